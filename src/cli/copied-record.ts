@@ -53,7 +53,7 @@ export function oversizedBatch(
   }
   throw new ProglogError(
     "RECORD_TOO_LARGE",
-    `${where} has ${bytes} bytes and ${headers} headers, and does not fit into an lz4 batch of ${batchLimitOf(recordLimit)} bytes: raise max.message.bytes of the copy, or erase it in the original to copy the rest`,
+    `${where} (${bytes} bytes, ${headers} headers) does not fit into an lz4 batch of ${batchLimitOf(recordLimit)} bytes: raise max.message.bytes on the target topic, or erase the record from the source to copy the rest`,
   );
 }
 
@@ -74,7 +74,7 @@ export function watchOrigins(context: Context): (line: Uint8Array, where: string
     const start = at + PARTITION_FIELD.length;
     if (!/^\d/.test(bytes.toString("latin1", start, start + 1))) return false;
     warn(
-      `${where}: "topic" and "partition" of records are ignored; mirror, and log export with log import, keep the partitions`,
+      `${where}: the "topic" and "partition" fields are ignored; to preserve partitions, use mirror, or log export and log import`,
     );
     return true;
   };

@@ -8,7 +8,7 @@ import { withUnit } from "./operator.ts";
 import { notice } from "./output/notice.ts";
 import type { Context } from "./run.ts";
 
-const DROPPED = "the record is a duplicate, and was dropped";
+const DROPPED = "the record is a duplicate and was dropped";
 const CLOSED = "standard output was closed: the rest of the input was not read";
 
 export interface DelayChoice extends Omit<ScheduleOptions, "delayMs" | "dedupeMs" | "signal"> {
@@ -24,9 +24,9 @@ export function addDelayOptions(command: Command): void {
   };
   const later = "append the records after this delay, like 90s or 7d";
   add("--delay <duration>", later, ["at", "cron"]).argParser(withUnit);
-  add("--at <time>", "append the records at this time (without a zone: UTC)", ["cron"]).argParser(
-    moment,
-  );
+  add("--at <time>", "append the records at this time (UTC unless a zone is specified)", [
+    "cron",
+  ]).argParser(moment);
   add("--cron <fields>", 'append the record on this cron schedule, like "0 9 * * MON"; needs --id');
   add("--time-zone <name>", "for --cron, like Europe/Berlin (default: UTC)");
   add(
@@ -105,7 +105,9 @@ async function atMostOne(records: AsyncIterable<RecordInput>): Promise<RecordInp
   const all: RecordInput[] = [];
   for await (const record of records) {
     if (all.push(record) === 1) continue;
-    throw invalid("--id and --dedupe-id name one record, but there are several: nothing was sent");
+    throw invalid(
+      "--id and --dedupe-id apply to a single record, but the input contains several: nothing was sent",
+    );
   }
   return all;
 }

@@ -22,7 +22,7 @@ export function addJobCommand(command: Command, run: Run): void {
     .addOption(topicOption("topic of the record").makeOptionMandatory())
     .option(
       "-p, --partition <number>",
-      "partition of the record (default: the only one)",
+      "partition of the record (optional if the topic has only one)",
       wholeNumber(0, UINT32_MAX),
     )
     .requiredOption("--offset <offset>", "offset of the record", wholeNumber(0))

@@ -17,7 +17,7 @@ export function addPartitionOptions(command: Command): void {
   command
     .addOption(topicOption(`topic (default: ${DEFAULT_TOPIC})`))
     .addOption(
-      partitionsOption("partition, from 0; all only if the topic has no other (default: 0)"),
+      partitionsOption('partition number; "all" requires a single-partition topic (default: 0)'),
     );
 }
 
@@ -40,7 +40,7 @@ export async function findPartition(
   if (given === undefined && count !== undefined && count > 1) {
     notice(
       context,
-      `${topic} has ${count} partitions, and this command affects only partition 0: --partition selects another`,
+      `${topic} has ${count} partitions, and this command affects only partition 0: use --partition to select another`,
     );
   }
   const partition = typeof given === "number" ? given : 0;

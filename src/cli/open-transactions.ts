@@ -82,7 +82,7 @@ export async function heldInGroup(
 /** A topic that is hidden from the caller, deleted or unavailable does not fail the description of its group. */
 function withoutTopic(context: Context, name: string, caught: unknown): undefined {
   const { code, message, retryable } = ProglogError.from(caught);
-  if (retryable) notice(context, `open transactions of ${name} are not shown: ${message}`);
+  if (retryable) notice(context, `open transactions in ${name} are not shown: ${message}`);
   else if (code !== "PERMISSION_DENIED" && code !== "UNKNOWN_LOG") throw caught;
   return undefined;
 }
@@ -94,8 +94,8 @@ function adviceFor(held: Omit<HeldTopic, "advice">, address: string | undefined)
     ({ partition, stable }) => `offset ${stable} of partition ${partition}`,
   );
   const lines = [
-    `Readers of ${topic} stop at an open transaction: ${namesInWords(positions)}.`,
-    "They continue when its producer ends it, or after its timeout.",
+    `Readers of ${topic} are blocked by an open transaction: ${namesInWords(positions)}.`,
+    "They will continue once the transaction is committed, is aborted or times out.",
   ];
   if (transactions === null) {
     lines.push(
@@ -108,7 +108,7 @@ function adviceFor(held: Omit<HeldTopic, "advice">, address: string | undefined)
     // A producer chooses the id, so it must not be able to inject shell syntax into the suggested command.
     const argument = /^\w[\w.:-]*$/.test(id) ? id : "ID";
     lines.push(
-      `The transaction of ${JSON.stringify(id)} has been open for ${duration(ageMs)}, with a timeout of ${duration(timeoutMs)}. If its producer is gone, abort it:`,
+      `The transaction for ${JSON.stringify(id)} has been open for ${duration(ageMs)}, with a timeout of ${duration(timeoutMs)}. If its producer is gone, abort it:`,
       `  proglog transaction abort ${argument} ${flags}`,
     );
   }

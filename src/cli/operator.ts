@@ -10,7 +10,7 @@ import type { ClientOptions } from "./client-options.ts";
 import { notice } from "./output/notice.ts";
 import type { Context, Run } from "./run.ts";
 
-const DURATION = "one number with ms, s, m, h, d or w, like 90m";
+const DURATION = "a number followed by ms, s, m, h, d or w, like 90m";
 
 export interface RetentionOptions {
   readonly retention?: number;
@@ -109,10 +109,10 @@ export function withUnit(text: string): number {
 function parseDuration(text: string, expected: string): number {
   const result = SETTINGS.retentionMs.schema.safeParse(text);
   if (!result.success || isUnlimited(text)) {
-    throw new InvalidArgumentError(`It is not a duration: ${expected}.`);
+    throw new InvalidArgumentError(`Expected a duration: ${expected}.`);
   }
   if (Number(text) !== 0 && !/[a-z]/.test(text)) {
-    throw new InvalidArgumentError("It needs a unit: ms, s, m, h, d or w.");
+    throw new InvalidArgumentError("The duration must include a unit: ms, s, m, h, d or w.");
   }
   return result.data;
 }

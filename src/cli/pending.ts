@@ -35,7 +35,7 @@ export interface PendingOptions extends ClientOptions {
 /** A leader of release 0.4.0 does not count the schedules. */
 export type Pending = DelayedRecords & { readonly scheduleCount?: number };
 
-const ID = "its id, which proglog topic pending shows";
+const ID = "record or schedule id, as shown by proglog topic pending";
 
 /** `addNamed` adds a subcommand whose first argument is a topic. */
 export function addPendingCommands(addNamed: AddCommand<PendingOptions>): void {
@@ -58,10 +58,10 @@ export function addPendingCommands(addNamed: AddCommand<PendingOptions>): void {
         .argParser(withUnit)
         .conflicts("at"),
     )
-    .option("--at <time>", "the new time (without a zone: UTC)", moment);
+    .option("--at <time>", "the new time (UTC unless a zone is specified)", moment);
   addNamed(
     "release",
-    "append a delayed record, or the next occurrence of a schedule, now",
+    "immediately append a delayed record or a schedule's next occurrence",
     (context, options, name, id) => reschedule(context, { ...options, delay: 0 }, name, id),
   ).argument("<id>", ID);
   addNamed("cancel", "remove a delayed record or a schedule", cancel).argument("<id>", ID);
@@ -100,7 +100,7 @@ async function list(
   } while (after !== "" && left > 0);
   if (after !== "") {
     if (json) context.terminal.json({ next: after });
-    else context.terminal.say(`the list continues with --after ${after}`);
+    else context.terminal.say(`to see more, use --after ${after}`);
   } else if (isEmpty && !json) {
     out.line(
       `${name} has no ${options.after ? "further " : ""}${schedules ? "schedules" : "pending records"}`,
@@ -188,16 +188,16 @@ async function cancel(
   });
   const outcome = wasPending
     ? ": it was removed"
-    : ", and had none: it was appended or cancelled before, or the id is wrong";
+    : ": it was already appended or cancelled, or the id is wrong";
   context.print(
     { topic: name, cancelled: id, wasPending },
-    `${name} now has no pending record ${printable(id)}${wasPending === undefined ? "" : outcome}`,
+    `${printable(id)} is ${wasPending ? "no longer" : "not"} pending in ${name}${wasPending === undefined ? "" : outcome}`,
   );
 }
 
 function notPending(name: string, id: string): ProglogError {
   return invalid(
-    `${name} has no pending record ${printable(id)}: it was appended or cancelled before, or the id is wrong`,
+    `${name} has no pending record ${printable(id)}: it was already appended or cancelled, or the id is wrong`,
   );
 }
 
@@ -248,7 +248,7 @@ export function pendingText(name: string, pending: Pending): string {
   return [
     `${pendingInWords(pending)}; the next ${records.length}:`,
     tableOf(records),
-    `proglog topic pending ${name} lists all${schedulesHint}`,
+    `proglog topic pending ${name} lists them all${schedulesHint}`,
   ].join("\n");
 }
 

@@ -55,8 +55,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandEntry>>>>
       load: () => import("./commands/topic.ts"),
     },
     group: {
-      description:
-        "show and change consumer groups, their stuck keys and dead-letter queues (DLQs)",
+      description: "inspect and manage consumer groups, stuck keys and dead-letter queues (DLQs)",
       load: () => import("./commands/group.ts"),
     },
     schema: {
@@ -70,8 +69,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandEntry>>>>
   },
   "Operate a cluster:": {
     cluster: {
-      description:
-        "show and change the members, the leader and the retention of a cluster; delete and erase records",
+      description: "manage cluster membership, leadership and retention; delete and erase records",
       load: () => import("./commands/cluster.ts"),
     },
     servers: {
@@ -93,7 +91,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandEntry>>>>
   },
   "Back up and copy data:": {
     backup: {
-      description: "copy a whole cluster at one point in time to a directory, a tar file or S3",
+      description: "write a point-in-time backup of a cluster to a directory, a tar file or S3",
       load: () => import("./commands/backup.ts"),
     },
     restore: {
@@ -102,7 +100,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandEntry>>>>
       load: () => import("./commands/restore.ts"),
     },
     archive: {
-      description: "show or check a backup or a continuous archive, or give up lost records",
+      description: "inspect or verify a backup or continuous archive, or mark records as lost",
       load: () => import("./commands/archive.ts"),
     },
     mirror: {

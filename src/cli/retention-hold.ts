@@ -24,6 +24,6 @@ export async function holdIn(
 export function holdText({ group, partition, offset, sinceMs }: RetentionHold): string {
   const oldest = `offset ${offset} of partition ${partition} has been unfinished since ${new Date(sinceMs).toISOString()}`;
   return group === ""
-    ? `records are kept beyond their retention, because the topic has no group: ${oldest}`
-    : `the group ${printable(group)} keeps records beyond their retention: ${oldest}`;
+    ? `records are being kept past the retention limit because the topic has no consumer group: ${oldest}`
+    : `the group ${printable(group)} is preventing retention from deleting records: ${oldest}`;
 }

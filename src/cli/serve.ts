@@ -41,7 +41,9 @@ export async function serve(
   await using agent = await startAgent(settings, options);
   const isJson = settings.logFormat === "json";
   if (!isJson && config.fsync === "relaxed") {
-    terminal.warn("fsync is relaxed: acknowledged records can be lost when this machine stops");
+    terminal.warn(
+      "fsync is relaxed: acknowledged records can be lost if this machine crashes or loses power",
+    );
   }
   if (!isJson) announceAccess(terminal, config);
   const announce = isJson ? announceInJson : announceInWords;
@@ -60,7 +62,7 @@ export async function serve(
     if (!isJson) suggest(terminal, agent, config, access?.curl);
   }
   await untilAborted(end);
-  if (!isJson) terminal.say("shutting down: running calls are completed, new ones are rejected");
+  if (!isJson) terminal.say("shutting down: finishing in-flight calls and rejecting new ones");
 }
 
 /** Prints the environment variables that authenticate the CLI as `root`, and the equivalent steps for a browser. */
@@ -70,7 +72,7 @@ export function sayVariables(
   { variables, browser }: DevSecurity,
 ): void {
   terminal.say(`to connect as root: export PROGLOG_ADDRESS=${local(rpcAddress)} ${variables}`);
-  if (consoleUrl !== undefined) terminal.say(`to be root in a browser: ${browser}`);
+  if (consoleUrl !== undefined) terminal.say(`to connect as root from a browser: ${browser}`);
 }
 
 /** The address for a client on this machine. Certificates have the name localhost, but not 0.0.0.0 or ::. */
@@ -130,28 +132,28 @@ function announceAccess(terminal: Terminal, config: AgentConfig): void {
   if (config.basicAuth) {
     terminal.say(
       hasPolicy
-        ? `${config.aclPolicyFile} says what clients may do`
+        ? `client permissions are defined in ${config.aclPolicyFile}`
         : "no ACL: every authenticated client has all permissions",
     );
   } else if (hasPolicy && !hasAuthority) {
     const needed = hasTls ? "--server-tls-ca-file" : "TLS";
     terminal.warn(
       hasUsers
-        ? `${config.aclPolicyFile} says what Kafka clients with a password may do; without ${needed}, gRPC and HTTP clients cannot be identified and their calls are denied`
+        ? `${config.aclPolicyFile} defines the permissions of password-authenticated Kafka clients; without ${needed}, gRPC and HTTP clients cannot be identified and their calls are denied`
         : `the ACL needs ${needed}: without it, clients cannot be identified and all calls are denied`,
     );
   } else if (!hasAuthority) {
-    const ports = hasUsers ? "the ports for gRPC and HTTP" : "the ports";
-    const open = `every client that reaches ${ports} has all permissions`;
+    const ports = hasUsers ? "the gRPC and HTTP ports" : "the ports";
+    const open = `every client that can reach ${ports} has all permissions`;
     if (hasTls) terminal.warn(`no --server-tls-ca-file: ${open}`);
     else terminal.say(`no ACL: ${open}`);
   } else if (!hasPolicy) {
     terminal.say("no ACL: every client with a certificate signed by the CA has all permissions");
   } else {
-    terminal.say(`${config.aclPolicyFile} says what clients may do`);
+    terminal.say(`client permissions are defined in ${config.aclPolicyFile}`);
   }
   if (!hasUsers) return;
-  const certificate = hasAuthority ? "by a certificate, or " : "";
+  const certificate = hasAuthority ? "with a certificate or " : "";
   const clients = config.basicAuth ? "all clients" : "Kafka clients";
   terminal.say(`${clients} authenticate ${certificate}as a user in ${config.kafkaUsersFile}`);
 }

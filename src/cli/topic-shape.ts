@@ -104,7 +104,10 @@ export async function noticeOfPartitions(
 
 export function noticeOfFirstPartition(context: Context, topic: TopicShape, remedy: string): void {
   if (topic.partitions === 1) return;
-  notice(context, `using only partition 0 of ${topic.partitions} of ${topic.name}: ${remedy}`);
+  notice(
+    context,
+    `using only partition 0 of ${topic.name}, which has ${topic.partitions} partitions: ${remedy}`,
+  );
 }
 
 /** Warns that only `default` is copied, in case the user expects a copy of all topics. */
@@ -129,7 +132,7 @@ export function noticeOfDefault(
 ): void {
   const names = others.filter((each) => !isInternalTopic(each)).map(({ name }) => name);
   if (names.length === 0) return;
-  notice(context, `copying only the topic default, not ${namesInWords(names)}: ${remedy}`);
+  notice(context, `copying only the default topic, not ${namesInWords(names)}: ${remedy}`);
 }
 
 /**
@@ -145,7 +148,10 @@ export function creatable(context: Context, original: TopicShape): TopicShape {
       checkNewTopicSettings(settings, Object.fromEntries(others));
       return true;
     } catch (error) {
-      notice(context, `the copy of ${name} lacks a setting: ${ProglogError.from(error).message}`);
+      notice(
+        context,
+        `one of the settings of ${name} cannot be copied: ${ProglogError.from(error).message}`,
+      );
       return false;
     }
   });
@@ -175,7 +181,7 @@ export function noticeOfSettings(context: Context, original: TopicShape, copy: T
   const names = new Set([...Object.keys(wanted), ...Object.keys(present)]);
   const others = [...names].filter((name) => wanted[name] !== present[name]);
   if (others.length === 0) return;
-  const text = `the target ${copy.name} keeps its own settings, which differ from the original in ${others.sort().join(", ")}`;
+  const text = `the target ${copy.name} will keep its own settings, which differ from the source's in ${others.sort().join(", ")}`;
   notice(context, text);
 }
 
@@ -185,6 +191,6 @@ export function noticeOfAppendTimes(
   { name, settings }: Pick<TopicShape, "name" | "settings">,
 ): void {
   if (!hasAppendTimes(settings)) return;
-  const text = `the target ${name} has message.timestamp.type=LogAppendTime, so records get the time of the copy: set CreateTime there to keep their times`;
+  const text = `the target ${name} has message.timestamp.type=LogAppendTime, so records will get new timestamps when copied: change it to CreateTime to preserve the original timestamps`;
   notice(context, text);
 }

@@ -33,7 +33,7 @@ interface RestoreOptions extends StoreChoice {
 
 const REUSED_OFFSETS =
   "new records will reuse the offsets of any records after the restored point. A program that stores offsets " +
-  "elsewhere, such as in its database, can silently skip them: correct those offsets before you start it";
+  "elsewhere, such as in its database, may silently skip the new records: correct its stored offsets before you start it";
 
 export function define(command: Command, run: Run): void {
   addStoreOptions(command)
@@ -43,12 +43,12 @@ export function define(command: Command, run: Run): void {
     )
     .requiredOption(
       "--data-dir <directory>",
-      "the data directory to create; it must be empty or missing",
+      "the data directory to create; it must be empty or not exist yet",
     )
     .addOption(
       new Option(
         "--to <time>",
-        "restore up to this time, like 2026-01-31T12:00:00Z (without a zone: UTC) (default: the end)",
+        "restore up to this time, like 2026-01-31T12:00:00Z (UTC unless a zone is specified; default: the latest point)",
       ).argParser(moment),
     )
     .addOption(
@@ -64,11 +64,11 @@ export function define(command: Command, run: Run): void {
     )
     .option(
       "--force",
-      "take over even if the archive has the only copy of its cluster's older records",
+      "take over even if the archive holds the only copy of the original cluster's older records",
     )
     .option(
       "--allow-lost-erasures",
-      "restore a target before a lost part of the archive; records that this part erased come back",
+      "restore to a point before a lost part of the archive, even though records erased in that part will reappear",
     )
     .option(
       "--allow-lost-packs",
@@ -76,8 +76,8 @@ export function define(command: Command, run: Run): void {
     )
     .addHelpText(
       "after",
-      "\nThe result is a new cluster of one server, which others can join.\n" +
-        "proglog archive status shows the times that can be restored.",
+      "\nThe result is a new single-server cluster that other servers can join.\n" +
+        "proglog archive status shows the points in time that you can restore to.",
     )
     .action((source: string, options: RestoreOptions) =>
       run(options, (context) => restore(context, locationOf(source), options)),
@@ -116,8 +116,8 @@ async function restore(context: Context, location: string, options: RestoreOptio
         if (freeBytes >= neededBytes + reserveBytes) return;
         notice(
           context,
-          `only ${sizeInWords(freeBytes)} are free in ${dataDir}. The restore needs about ${needed}, and its server ` +
-            `accepts appends only while another ${sizeInWords(reserveBytes)} are free: free some space`,
+          `only ${sizeInWords(freeBytes)} are free in ${dataDir}. The restore needs about ${needed}, and the restored server ` +
+            `will reject appends unless another ${sizeInWords(reserveBytes)} remain free: free up some space`,
         );
       },
       onProgress: ({ doneBytes, totalBytes }) => show(doneBytes / totalBytes, doneBytes),
@@ -141,12 +141,12 @@ async function restore(context: Context, location: string, options: RestoreOptio
   for (const line of losses === undefined ? [] : lossLines(losses)) out.line(line);
   for (const { fromIndex, toIndex } of givenUp ?? []) {
     out.line(
-      `the original cluster gave up the entries ${fromIndex} to ${toIndex}; reads of their records fail with DATA_LOSS`,
+      `the original cluster marked entries ${fromIndex} to ${toIndex} as permanently lost; reading their records will fail with DATA_LOSS`,
     );
   }
   if (lacksSchemas) {
     out.line(
-      "schemas that were registered after the target are left out; no other schema gets their ids",
+      "schemas registered after the restore point were not restored; their ids will not be reused",
     );
   }
   out.line(
@@ -155,9 +155,9 @@ async function restore(context: Context, location: string, options: RestoreOptio
   out.line(`start its server: proglog agent --data-dir ${shellWord(dataDir)}${archive}`);
   if (restored.coldBytes !== undefined) {
     out.line(
-      `${sizeInWords(restored.coldBytes)} are only in the archive: add --local-bytes, or the server downloads them`,
+      `${sizeInWords(restored.coldBytes)} of data is stored only in the archive: the server will download it unless you add --local-bytes`,
     );
   }
   out.line("then add other servers with empty directories, and restart the clients");
-  if (!takeOver) out.line("its backups and its archive need a new location");
+  if (!takeOver) out.line("use a new location for the new cluster's backups and archive");
 }

@@ -76,7 +76,7 @@ export function define(command: Command, run: Run): void {
   ]) {
     each
       .argument("<subject>", SUBJECT)
-      .argument("<file>", "file with the schema; -: standard input")
+      .argument("<file>", "schema file, or - for standard input")
       .addOption(
         new Option(
           "--type <type>",
@@ -90,20 +90,20 @@ export function define(command: Command, run: Run): void {
       )
       .option(
         "--lenient",
-        "allow new optional properties in open objects of JSON Schema; register stores this for the subject",
+        "allow new optional properties in open JSON Schema objects; register saves this setting for the subject",
       );
   }
-  const from = `read the registry at this URL, as the user:password in ${USER_VARIABLE}`;
+  const from = `read from the registry at this URL, using the user:password in ${USER_VARIABLE}`;
   add("export", "print all versions and compatibility levels as JSON lines", exportAll).option(
     "--from <url>",
     from,
   );
-  add("import", "copy versions with their ids, and compatibility levels", importAll)
+  add("import", "import schema versions and compatibility levels, preserving ids", importAll)
     .argument("[file]", "output of proglog schema export (default: standard input)")
     .option("--from <url>", from)
     .option(
       "--all-contexts",
-      "include subjects such as :.staging:orders-value, whose context has its own ids",
+      "include subjects from other contexts, like :.staging:orders-value; ids may conflict",
     );
 }
 
@@ -169,7 +169,7 @@ async function register(
   );
   context.print(
     { subject, version, id },
-    printable(`${nameOf({ subject, version })} has the id ${id}`),
+    printable(`${nameOf({ subject, version })} has id ${id}`),
   );
 }
 
@@ -186,7 +186,9 @@ async function check(
   if ((await registry(path).catch(ifUnregistered)) === undefined) {
     const meant = `${subject}-value`;
     if ((await registry(versionsPath(meant)).catch(() => undefined)) !== undefined) {
-      throw invalid(`${subject} has no versions. For the values of that topic, check ${meant}`);
+      throw invalid(
+        `${subject} has no versions. To check that topic's value schema, use the subject ${meant}`,
+      );
     }
     notice(context, `${subject} has no versions, so every valid schema is compatible`);
   }
@@ -235,7 +237,7 @@ async function importAll(
 ): Promise<void> {
   let lines: ExportLine[] = [];
   if (options.from === undefined) lines = parseExport(await textOf(context, file));
-  else if (file !== "-") throw invalid("both a file and --from are given: remove one of them");
+  else if (file !== "-") throw invalid("specify either a file or --from, not both");
   else for await (const line of exportOf(sourceOf(context, options))) lines.push(line);
   if (lines.length === 0) throw invalid("the input is empty");
   if (options.allContexts !== true) lines = inDefaultContext(context, lines);
@@ -243,7 +245,7 @@ async function importAll(
   context.print({ versions }, `imported ${counted(versions, "version")}`);
   if (rejected === 0) return;
   throw invalid(
-    `the import has skipped ${counted(rejected, "item")}. Records with the id of a skipped version cannot be decoded, or get the schema that has this id here: correct the causes, and repeat the import`,
+    `the import skipped ${counted(rejected, "item")}. Records that use a skipped version's id will fail to decode or be decoded with the wrong schema: fix the errors and run the import again`,
   );
 }
 
@@ -264,7 +266,7 @@ async function schemaIn(
   if (type === "json" && /"type"\s*:\s*"record"/.test(schema)) {
     notice(
       context,
-      `${file} is read as JSON Schema, but looks like Avro: if it is, add --type avro`,
+      `${file} is being parsed as JSON Schema but looks like Avro: to parse it as Avro, add --type avro`,
     );
   }
   return {

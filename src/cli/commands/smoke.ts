@@ -67,7 +67,7 @@ async function untilComplete(
     if (missing === undefined) return servers;
     if (Date.now() > deadlineMs) {
       const ids = servers.map(({ id }) => id).join(", ");
-      const sentence = `servers of the cluster: ${servers.length} (${ids}), ${missing}`;
+      const sentence = `the cluster has ${servers.length} ${servers.length === 1 ? "server" : "servers"} (${ids}), ${missing}`;
       throw new ProglogError("UNAVAILABLE", sentence);
     }
     await pause(baseLimits.retryDelayMsMax, signal);
@@ -79,11 +79,11 @@ function missingOf(
   servers: readonly ServerListing[],
   wanted: number | undefined,
 ): string | undefined {
-  if (!servers.some(({ isLeader }) => isLeader)) return "and none of them is the leader";
+  if (!servers.some(({ isLeader }) => isLeader)) return "but no leader";
   if (wanted !== undefined && servers.length !== wanted) return `but ${wanted} are expected`;
   // A server that has just started knows all voters, but not yet their addresses, which gossip brings.
   const lost = servers.find(({ rpcAddress }) => rpcAddress === "");
-  return lost === undefined ? undefined : `and the address of ${lost.id} is not known yet`;
+  return lost === undefined ? undefined : `but the address of ${lost.id} is not known yet`;
 }
 
 /** Reads the records from this server only, not from others of the cluster. */
@@ -100,7 +100,7 @@ async function readBack(
     if (sent.equals(value ?? Buffer.alloc(0))) continue;
     throw new ProglogError(
       "DATA_LOSS",
-      `${id} has a different record at offset ${offset} than was appended`,
+      `the record that ${id} returned for offset ${offset} differs from the one that was appended`,
     );
   }
 }

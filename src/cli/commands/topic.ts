@@ -51,7 +51,7 @@ const NOTHING_TO_SET =
 export function define(command: Command, run: Run): void {
   command.addHelpText(
     "after",
-    "\nWith an ACL, create, set, truncate and delete need the administer permission for the topic or for default.",
+    "\nWith an ACL, the create, set, truncate and delete commands require the administer permission on the topic or on the default topic.",
   );
   const addCommand = subcommandsOf<TopicOptions>(command, run);
   const addNamed: typeof addCommand = (...definition) =>
@@ -83,19 +83,19 @@ export function define(command: Command, run: Run): void {
 
   addNamed(
     "truncate",
-    "delete all records of a topic, and keep the topic, its delayed records and its schedules",
+    "delete all records in a topic, but keep the topic, its delayed records and its schedules",
     async (context, options, name) => {
       const { partitions } = await context.ask("TruncateTopic", { name });
       context.print(
         { topic: name, partitions },
-        `all records of ${name} were deleted, in ${counted(partitions.length, "partition")}`,
+        `deleted all records in ${name} (${counted(partitions.length, "partition")})`,
       );
       await using client = connectTo(context, options);
       const pending = await pendingIn(context, client, { name, settings: {} });
       if (pending === undefined) return;
       notice(
         context,
-        `${name} keeps ${pendingInWords(pending)}, to be appended when due: see proglog topic pending ${name}`,
+        `${name} still has ${pendingInWords(pending)}, which will be appended when due: see proglog topic pending ${name}`,
       );
     },
   );
@@ -111,12 +111,14 @@ export function define(command: Command, run: Run): void {
       const topic = await findTopic(client, name, signal).catch(() => undefined);
       if (isInternalName(name, { named: () => topic }) && options.force !== true) {
         if (sourceIdOfDelayed(name) !== undefined) {
-          throw invalid(`${name} has all delayed records of a topic: delete them with --force`);
+          throw invalid(
+            `${name} stores another topic's delayed records: use --force to delete it anyway`,
+          );
         }
         const message =
           name === SCHEMAS_TOPIC
-            ? `${name} has all schemas, without which records cannot be decoded, and other schemas would get their ids: delete it with --force`
-            : `${name} has the offsets of all consumer groups: delete one with proglog group delete, or all with --force`;
+            ? `${name} stores all schemas. If you delete it, records that use them can no longer be decoded, and schema ids will be reused: use --force to delete it anyway`
+            : `${name} stores the offsets of all consumer groups: use proglog group delete to delete one group, or --force to delete them all`;
         throw invalid(message);
       }
       const pending = topic && (await pendingIn(context, client, topic));
@@ -133,13 +135,13 @@ export function define(command: Command, run: Run): void {
 
   addNamed(
     "describe",
-    "show the settings, the partitions and the delayed records of a topic",
+    "show a topic's settings, partitions and delayed records",
     async (context, options, name) => {
       const { signal } = context;
       await using client = connectTo(context, options);
       if (name === DEFAULT_TOPIC) {
         const message =
-          "default has one partition: proglog cluster status shows its offsets and its retention";
+          "the default topic has one partition: run proglog cluster status to see its offsets and retention";
         throw invalid(message);
       }
       const topic = await client.describeTopic(name, { signal });
@@ -172,7 +174,7 @@ export function define(command: Command, run: Run): void {
     out.line(rows.length === 1 ? "there are no topics except default" : table(rows));
     if (disabledCount > 0) {
       out.line(
-        `compaction is not enabled for ${counted(disabledCount, "topic")}: proglog topic set NAME --compact starts it`,
+        `compaction is not enabled for ${counted(disabledCount, "topic")}: enable it with proglog topic set NAME --compact`,
       );
     }
     const { reclaimableBytes, reclaimedBytes, pendingErasures } = await client.reclaimStatus({
@@ -180,16 +182,16 @@ export function define(command: Command, run: Run): void {
     });
     if (reclaimableBytes + reclaimedBytes > 0) {
       out.line(
-        `removed records: ${reclaimedBytes} bytes were reclaimed, ${reclaimableBytes} are still on the disk`,
+        `removed records: ${reclaimedBytes} bytes were reclaimed, ${reclaimableBytes} are still on disk`,
       );
     }
     if (pendingErasures > 0) {
       const ranges = counted(pendingErasures, "range");
       out.line(
-        `erased records: the content of ${ranges} may still be on the disk, or with tiering in the archive`,
+        `erased records: the data in ${ranges} may still be on disk or, with tiered storage, in the archive`,
       );
     }
-  }).argument("[prefix]", "only topics whose names begin with this");
+  }).argument("[prefix]", "only topics whose names begin with this prefix");
 }
 
 function addSettings(command: Command, partitions: string): void {
@@ -198,7 +200,7 @@ function addSettings(command: Command, partitions: string): void {
     .addOption(retentionOption("remove records that are older than this, like 7d, or unlimited"))
     .addOption(
       retentionBytesOption(
-        "remove the oldest records of a partition that is larger than this, like 10GB, or unlimited",
+        "remove the oldest records once a partition exceeds this size, like 10GB, or unlimited",
       ),
     )
     .option(
@@ -242,7 +244,7 @@ function settingsOf(options: TopicOptions, present: TopicSettings): TopicSetting
   if (options.compact !== true) return given;
   const policy = given["cleanup.policy"];
   if (policy !== undefined && !hasCompactPolicy(given)) {
-    throw invalid(`--compact contradicts cleanup.policy=${policy}: remove one of them`);
+    throw invalid(`--compact conflicts with cleanup.policy=${policy}: remove one of them`);
   }
   // Set explicitly, because a leader of release 0.2.0 would not add this setting.
   const enabled = { [COMPACTION_ENABLED]: "true" };

@@ -22,10 +22,10 @@ export function define(command: Command, run: Run): void {
   command.addHelpText(
     "after",
     "\nReaders of a partition stop at the first record of an open transaction, until the transaction ends.\n" +
-      "With an ACL, list needs the monitor permission, and abort needs administer for default.",
+      "With an ACL, list requires the monitor permission, and abort requires administer on the default topic.",
   );
   const add = subcommandsOf<TransactionOptions>(command, run);
-  add("list", "list the open transactions, the oldest first", list).addOption(
+  add("list", "list open transactions, oldest first", list).addOption(
     topicOption("only transactions with records in this topic"),
   );
   add("abort", "abort an open transaction, and fence its producer", abort)
@@ -47,7 +47,7 @@ async function list(context: OperatorContext, options: TransactionOptions): Prom
   else if (total === 0) out.line(`there are no open transactions${where}`);
   else out.line(table([HEADINGS, ...transactions.map(rowOf)]));
   if (total > transactions.length) {
-    notice(context, `these are the oldest ${transactions.length} of ${total} open transactions`);
+    notice(context, `showing the oldest ${transactions.length} of ${total} open transactions`);
   }
 }
 
@@ -72,9 +72,9 @@ async function abort(
   const { aborted } = await context.ask("AbortTransaction", { transactionalId, firstIndex });
   const name = printable(transactionalId);
   if (!aborted) {
-    const which = firstIndex === undefined ? "" : ` with the first index ${firstIndex}`;
+    const which = firstIndex === undefined ? "" : ` with first index ${firstIndex}`;
     const text = `${name} has no open transaction${which}: proglog transaction list shows the open ones`;
     throw new ProglogError("INVALID_ARGUMENT", text);
   }
-  context.print({ aborted: transactionalId }, `the transaction of ${name} was aborted`);
+  context.print({ aborted: transactionalId }, `aborted the open transaction for ${name}`);
 }

@@ -201,7 +201,8 @@ export function producerNameOf({ topic, partition }: TopicPartition): string {
 function explained(caught: unknown): never {
   const error = ProglogError.from(caught);
   if (error.code !== "OFFSET_MISMATCH") throw error;
-  const causes = "another client appends to the mirror, or --from and --to are the same log";
+  const causes =
+    "another client is appending to the mirror, or --from and --to refer to the same log";
   const message = `${causes}: ${error.message}`;
   throw new ProglogError(error.code, message, { cause: error, details: error.details });
 }

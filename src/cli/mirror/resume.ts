@@ -59,7 +59,7 @@ export function noticeOfRounds(
   resumesAt: (partition: number) => number,
 ): void {
   if (partitions.every((each, partition) => resumesAt(partition) >= compactedEndOf(each))) return;
-  const text = `${name} was compacted beyond the end of the mirror: if the mirror has stopped for longer than delete.retention.ms, it keeps deleted keys. Then mirror into an empty topic`;
+  const text = `${name} was compacted beyond the end of the mirror: if the mirror was stopped for longer than delete.retention.ms, it may still contain deleted keys. In that case, mirror into an empty topic`;
   notice(context, text);
 }
 
@@ -81,12 +81,12 @@ export async function startOf(pair: PartitionPair, signal: AbortSignal): Promise
     end === 0
       ? `: set --shift ${shiftFlag(from.lowest)} to mirror the remaining records`
       : start < from.lowest
-        ? `: the records between were deleted before they were copied. Mirror the remaining ones into an empty log, with --shift ${shiftFlag(from.lowest)}`
-        : ": the target is not a mirror of this log";
-  const where = `the log has ${offsetsInWords(from.lowest, from.next)}`;
+        ? `: the records in between were deleted before they were copied. Mirror the remaining ones into an empty log, with --shift ${shiftFlag(from.lowest)}`
+        : ": the target is not a mirror of the source";
+  const where = `the source has ${offsetsInWords(from.lowest, from.next)}`;
   throw new ProglogError(
     "OFFSET_OUT_OF_RANGE",
-    `${where}, but the mirror needs offset ${start} next${hint}`,
+    `${where}, but the mirror must continue from offset ${start}${hint}`,
   );
 }
 
@@ -109,9 +109,9 @@ async function checkLastCopy(
     const { timestampMs = copy.timestampMs } = toAppend<RecordInput>(original);
     if (timestampMs === copy.timestampMs || (await hasAppendTime(target, offset, signal))) return;
   }
-  const where = shift === 0 ? "" : ` (${offset + shift} in the log)`;
-  const message = `the last record of the mirror, at offset ${offset}${where}, differs from that in the log`;
-  throw new ProglogError("OFFSET_MISMATCH", `${message}: the target is not a mirror of this log`);
+  const where = shift === 0 ? "" : ` (${offset + shift} in the source)`;
+  const message = `the target's last record, at offset ${offset}${where}, differs from the source record`;
+  throw new ProglogError("OFFSET_MISMATCH", `${message}: the target is not a mirror of the source`);
 }
 
 /**

@@ -22,12 +22,12 @@ export function watchSchemas(
     for (;;) {
       const subjects = await subjectsOf(context, source, topic);
       if (subjects.length > 0) {
-        const risk = "so the target can read the records with a wrong schema";
+        const risk = "so consumers of the target may decode records with the wrong schema";
         const remedy =
-          "run proglog schema export at the source and proglog schema import at the target, and again after each new version";
+          "run proglog schema export on the source and proglog schema import on the target, and repeat this for each new schema version";
         notice(
           context,
-          `mirror copies no schemas, ${risk}. The source has ${namesInWords(subjects)}: ${remedy}`,
+          `mirror does not copy schemas, ${risk}. The source has ${namesInWords(subjects)}: ${remedy}`,
         );
         return;
       }

@@ -107,7 +107,7 @@ export class TopicMirror {
       await this.#checkIsMirror(target, count);
       await this.#grow(count, this.#context.signal);
     } else if (present > count) {
-      const text = `the target ${topic} has ${present} partitions, and the original ${count}: producers would put keys into other partitions there`;
+      const text = `the target ${topic} has ${present} partitions, but the source has ${count}: producers writing to the target would map keys to different partitions`;
       notice(this.#context, text);
     }
     noticeOfSettings(this.#context, shapeOf(source), shapeOf(target));
@@ -132,7 +132,7 @@ export class TopicMirror {
     if (needed.every((shift, partition) => shift === this.#shiftOf(partition))) return;
     throw new ProglogError(
       "OFFSET_OUT_OF_RANGE",
-      `the first records of ${topic} are deleted: set --shift ${needed.join()} to mirror the remaining records`,
+      `the oldest records in ${topic} have been deleted: set --shift ${needed.join()} to mirror the remaining records`,
     );
   }
 
@@ -145,14 +145,17 @@ export class TopicMirror {
     } catch (caught) {
       if (ProglogError.from(caught).code !== "PERMISSION_DENIED") throw caught;
       if (partitions > 1) {
-        const remedy = `run proglog topic create ${name} --partitions ${partitions} there`;
-        throw prefixed(`the target lacks ${name}, and mirror cannot create it (${remedy})`, caught);
+        const remedy = `run proglog topic create ${name} --partitions ${partitions} on the target`;
+        throw prefixed(
+          `${name} does not exist on the target, and mirror cannot create it (${remedy})`,
+          caught,
+        );
       }
       this.#createsByAppend = true;
       if (Object.keys(settings).length === 0) return;
       notice(
         this.#context,
-        `${name} is created without its settings, which need the administer permission`,
+        `${name} will be created without its settings, because applying them requires the administer permission`,
       );
     }
   }
@@ -164,7 +167,7 @@ export class TopicMirror {
   async #checkIsMirror({ name, partitions }: TopicInfo, count: number): Promise<void> {
     if (partitions.every(({ next }) => next === 0)) {
       throw invalid(
-        `the target ${name} has ${counted(partitions.length, "partition")}, but the original has ${count}: run proglog topic set ${name} --partitions ${count} there, or copy one --partition`,
+        `the target ${name} has ${counted(partitions.length, "partition")}, but the source has ${count}: run proglog topic set ${name} --partitions ${count} on the target, or copy a single partition with --partition`,
       );
     }
     for (const [partition, { next }] of partitions.entries()) {
@@ -180,9 +183,9 @@ export class TopicMirror {
   async #grow(partitions: number, signal: AbortSignal): Promise<void> {
     const { mirrored, topic } = this.#options;
     await mirrored.changeTopic(topic, { partitions, signal }).catch((error: unknown) => {
-      const remedy = `run proglog topic set ${topic} --partitions ${partitions} there`;
+      const remedy = `run proglog topic set ${topic} --partitions ${partitions} on the target`;
       throw prefixed(
-        `the target ${topic} lacks partitions, and mirror cannot add them (${remedy})`,
+        `the target ${topic} has too few partitions, and mirror cannot add more (${remedy})`,
         error,
       );
     });

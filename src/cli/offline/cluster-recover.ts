@@ -11,16 +11,16 @@ export interface RecoverOptions {
 }
 
 const WARNING = [
-  "The server of this directory becomes the only voter of a new cluster, which has its records.",
-  "Acknowledged records that only other servers have are lost. This cannot be undone.",
-  "New records reuse their offsets, so correct any offsets that your programs store elsewhere.",
+  "The server that owns this directory will keep its records and become the only voter of a new cluster.",
+  "Acknowledged records that exist only on other servers will be lost. This cannot be undone.",
+  "New records will reuse the lost offsets, so correct any offsets that your programs store elsewhere.",
   "First stop all other servers. If several of them still have their data, recover the one with the",
-  "highest last term, and of those the highest last index: proglog log verify shows both. Afterwards",
+  "highest last term or, if tied, the highest last index: proglog log verify shows both. Afterwards",
   "empty the data directories of the others, and start them again with --start-join-addrs.",
-  "With local-bytes, keep their data until proglog archive verify passes: they may have the last copy",
-  "of a lost pack.",
-  "A continuous archive may have more records than this server. If proglog archive status LOCATION",
-  "ends after the last index of this log, do not recover: run proglog restore LOCATION --data-dir",
+  "With local-bytes, keep their data until proglog archive verify passes: they may hold the last copy",
+  "of a lost archive file (pack).",
+  "A continuous archive may be ahead of this server. If proglog archive status LOCATION shows entries",
+  "beyond this log's last index, do not recover: run proglog restore LOCATION --data-dir",
   "NEW-DIRECTORY --take-over --force, and keep this directory.",
 ];
 
@@ -32,7 +32,7 @@ function archiveSteps(directory: string): string[] {
   return [
     "If the cluster has a continuous archive, run this before you start the server:",
     `proglog archive take-over LOCATION --data-dir ${shellWord(directory)} --force`,
-    "If this log is behind the archive, that command changes nothing, and you can still restore the archive.",
+    "If this log is behind the archive, that command has no effect, and you can still restore the archive.",
   ];
 }
 
@@ -45,7 +45,7 @@ export async function recover(
   const { print, json, terminal } = context;
   terminal.warn(...WARNING);
   if (!isDirectory(directory) && parseAddress(directory) !== undefined) {
-    const text = `${directory} is an address: recover works on the directory of a stopped server, on its machine`;
+    const text = `${directory} is an address: run recover on the stopped server's machine, and specify its data directory`;
     throw invalid(text);
   }
   if (!yes) {
@@ -64,8 +64,8 @@ export async function recover(
   const topicGaps = await searchGaps(context, directory);
   print(
     { ...recovered, topicGaps },
-    `${name} is the only voter now; removed: ${others.join(", ") || "none"}`,
-    `the topic default has ${offsetsInWords(lowest, next)}${damage}; proglog log verify shows the other topics`,
+    `${name} is now the only voter; removed: ${others.join(", ") || "none"}`,
+    `the default topic has ${offsetsInWords(lowest, next)}${damage}; proglog log verify shows the other topics`,
     ...(topicGaps ?? []).map(gapInWords),
     `the id of the new cluster is ${clusterId}`,
   );

@@ -69,7 +69,7 @@ function markOf(fields: Readonly<Record<string, unknown>>): Mark {
       return { export: kind, topic, partition, firstOffset };
     }
   }
-  throw invalid("it marks neither a topic, a partition nor the end");
+  throw invalid("expected a topic, partition or end marker");
 }
 
 function isCount(value: unknown): value is number {

@@ -106,10 +106,10 @@ export class DirectorySource implements ExportSource {
     const from = await offsetOf(records, position);
     if (from > highWatermark) throw offsetOutOfRange(from, { lowestOffset, highWatermark });
     if (stableOffset < highWatermark && from < highWatermark) {
-      const held = `offsets ${Math.max(from, stableOffset)} to ${highWatermark - 1} of the topic ${topic} are left out, in partition ${partition}`;
+      const held = `offsets ${Math.max(from, stableOffset)} to ${highWatermark - 1} in partition ${partition} of the topic ${topic} are not exported`;
       notice(
         this.#context,
-        `${held}: a transaction is open. Start the server until it ends, and export again`,
+        `${held}: a transaction is open. Run the server until the transaction ends, then export again`,
       );
       this.isDamaged = true;
     }
@@ -163,8 +163,8 @@ export class DirectorySource implements ExportSource {
       .find(({ fromOffset, toOffset }) => fromOffset <= offset && offset < toOffset);
     if (gap === undefined) return caught;
     const missing = gap.isRemovedByLeader ? "were removed by the leader" : "are damaged";
-    const what = gap.isGivenUp ? "were given up" : missing;
-    const message = `offsets ${offset} to ${gap.toOffset - 1} of the topic ${topic} ${what}, in partition ${partition}`;
+    const what = gap.isGivenUp ? "were marked as permanently lost" : missing;
+    const message = `offsets ${offset} to ${gap.toOffset - 1} in partition ${partition} of the topic ${topic} ${what}`;
     const details = { from_offset: String(offset), to_offset: String(gap.toOffset) };
     return new ProglogError("DATA_LOSS", message, { details });
   }
@@ -287,7 +287,7 @@ export class ClusterSource implements ExportSource {
     if (stable !== undefined && from < next) {
       notice(
         this.#context,
-        `the export waits for an open transaction in partition ${partition} of ${topic}`,
+        `the export is waiting for an open transaction in partition ${partition} of ${topic}`,
       );
     }
     return { topic, partition, from, end: next };
@@ -305,7 +305,7 @@ export class ClusterSource implements ExportSource {
       if (!(await this.#isOvertaken(range))) return count;
       range = await this.range(range, range.end, to.signal);
     }
-    const message = `compaction keeps overtaking the export of "${first.topic}", which would lack keys: raise min.compaction.lag.ms of the topic, and export again`;
+    const message = `"${first.topic}" is being compacted faster than it can be exported, so keys would be missing: raise the topic's min.compaction.lag.ms and export again`;
     throw new ProglogError("UNAVAILABLE", message);
   }
 

@@ -67,7 +67,7 @@ export class SpoolStore implements AsyncDisposable {
     const chunk = Buffer.allocUnsafe(length);
     const read = await (await this.#file)?.handle.read(chunk, 0, length, position);
     if (read?.bytesRead === length) return chunk;
-    const message = "the temporary file of the export is truncated: export again";
+    const message = "the export's temporary file is truncated: export again";
     throw new ProglogError("STORAGE_FAILED", message);
   }
 

@@ -142,6 +142,6 @@ function firstItemBytes(bytes: Buffer): number {
 
 function checkMarkBytes(bytes: number, where: string): void {
   if (bytes <= limits.exportMarkBytesMax) return;
-  const message = `${where} is not valid log export output: it has more than ${limits.exportMarkBytesMax} bytes`;
+  const message = `${where} is not valid log export output: it is longer than ${limits.exportMarkBytesMax} bytes`;
   throw invalid(message);
 }

@@ -67,7 +67,7 @@ export class ImportRouter {
   async target(): Promise<ImportTarget | undefined> {
     if (this.#state === "nothing") await this.#beginPlain();
     if (this.#state === "plain" || this.#state === "partition") return this.#target;
-    throw malformed("it has a record outside of a partition");
+    throw malformed("it contains a record outside of a partition");
   }
 
   /** Call it with the original offset of each record that has a target. */
@@ -77,13 +77,13 @@ export class ImportRouter {
     if (this.#hasGaps || offset === undefined || offset <= (expected ?? offset)) return;
     this.#hasGaps = true;
     const where = `offset ${expected} for ${this.#target?.topic}, partition ${this.#target?.partition}`;
-    const text = `the input has no record at ${where}: this gap and all others are closed, so later records get different offsets`;
+    const text = `the input has no record at ${where}: offset gaps are not preserved, so later records will get different offsets`;
     notice(this.#context, text);
   }
 
   async take(mark: Mark): Promise<void> {
     if (this.#state === "plain" || this.#state === "end") {
-      throw malformed("it has several exports; import them one by one");
+      throw malformed("it contains several exports; import them one by one");
     }
     if (mark.export === "topic") {
       this.#addTopic(mark);
@@ -106,13 +106,17 @@ export class ImportRouter {
     }
     if (this.#renumbered.size === 0) return;
     const names = namesInWords([...this.#renumbered]);
-    const text = `offsets are not kept in ${names}: in the export, partitions begin above 0, at their first_offset`;
+    const text = `offsets are not preserved in ${names}, because some exported partitions do not start at offset 0 (see first_offset in the export)`;
     notice(this.#context, text);
   }
 
   async #complete({ damaged = false }: EndMark): Promise<void> {
-    if (this.#missing > 0) throw malformed(`it lacks ${counted(this.#missing, "partition")}`);
-    if (damaged) notice(this.#context, "the export lacks records: its data directory was damaged");
+    if (this.#missing > 0) throw malformed(`it is missing ${counted(this.#missing, "partition")}`);
+    if (damaged)
+      notice(
+        this.#context,
+        "the export is missing records, because it was taken from a damaged data directory",
+      );
     for (const [name, settings] of this.#deferred) await this.#sink.change(name, settings);
   }
 
@@ -120,7 +124,7 @@ export class ImportRouter {
     const { topic = DEFAULT_TOPIC, partition } = this.#choice;
     if (partition === ALL_PARTITIONS) {
       throw invalid(
-        "the input is not the export of a whole topic: name one --partition, or distribute the records by their keys with proglog produce --partition all --format json",
+        "the input is not a whole-topic export: select a partition with --partition, or distribute the records by key with proglog produce --partition all --format json",
       );
     }
     if (partition === undefined && topic !== DEFAULT_TOPIC) {
@@ -140,11 +144,13 @@ export class ImportRouter {
     const { partition } = this.#choice;
     if (typeof partition === "number") {
       throw invalid(
-        `the input has the whole topic ${topic.name}, which cannot go into one partition: remove --partition ${partition}`,
+        `the input contains the whole topic ${topic.name}, which cannot be imported into one partition: remove --partition ${partition}`,
       );
     }
     if (this.#state === "partition" || this.#topics.has(topic.name)) {
-      throw malformed(`it has the topic ${topic.name} twice, or after records`);
+      throw malformed(
+        `the topic ${topic.name} is declared twice, or after the start of the records`,
+      );
     }
     this.#missing += topic.partitions;
     if (this.#missing > limits.exportPartitionsMax) {
@@ -208,7 +214,7 @@ export class ImportRouter {
   async #beginPartition({ topic, partition, firstOffset }: PartitionMark): Promise<void> {
     const key = `${topic}/${partition}`;
     if (partition >= (this.#topics.get(topic)?.partitions ?? 0) || this.#begun.has(key)) {
-      throw malformed(`it has an unexpected partition ${partition} of ${topic}`);
+      throw malformed(`it contains an unexpected partition ${partition} of ${topic}`);
     }
     this.#begun.add(key);
     this.#missing -= 1;
@@ -234,5 +240,5 @@ function otherCount({ name, partitions }: TopicShape, exported: number): Proglog
 }
 
 function malformed(reason: string): ProglogError {
-  return invalid(`the input is not one complete export: ${reason}`);
+  return invalid(`the input is not a single, complete export: ${reason}`);
 }

@@ -247,12 +247,12 @@ function rejectShared({ directory, log }: OfflineLog, dataDir: string): void {
     (member) => member.replicaId !== replicaId,
   );
   if (clusterId === "") {
-    const text = `the server of ${dataDir} has not joined a cluster yet: start it, and import to --address`;
+    const text = `the server that owns ${dataDir} has not joined a cluster yet: start it, then import with --address`;
     throw misconfigured(text);
   }
   if (others.length === 0) return;
   const names = others.map(({ name }) => name).toSorted();
   throw misconfigured(
-    `the log in ${dataDir} is shared with ${names.join(", ")}: import to --address of one of the servers`,
+    `the log in ${dataDir} is shared with ${names.join(", ")}: use --address to import through one of the servers`,
   );
 }

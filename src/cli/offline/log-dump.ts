@@ -48,11 +48,11 @@ export async function dump(
   const { log } = data;
   if (log.topics.size > 0 && !context.json) {
     context.terminal.say(
-      "these are the entries of all topics: base_offset and record_count count default, and parts has the other topics",
+      "showing entries for all topics: base_offset and record_count refer to the default topic, and the parts field lists the other topics",
     );
   }
   if (log.tiering.status.coldSegments > 0) {
-    context.terminal.say("the entries of cold segments are left out: only the archive has them");
+    context.terminal.say("entries stored only in the archive (cold segments) are not shown");
   }
   let exitCode: number = EXIT.done;
   const report = (error: ProglogError): void => {

@@ -79,7 +79,10 @@ async function wholeTopics(
   if (allTopics) {
     const topics = await source.topics();
     if (address !== undefined) {
-      notice(context, "exporting the topics that this client may use: an ACL can hide others");
+      notice(
+        context,
+        "exporting the topics that this client can access: an ACL may be hiding others",
+      );
     }
     for (const { name } of topics.filter(isInternalTopic)) {
       notice(context, `${name} is left out: ${whyLeftOut(name)}`);
@@ -95,13 +98,16 @@ async function wholeTopics(
   if (pending !== undefined) {
     notice(
       context,
-      `the export leaves out ${pending} of ${topic}: only backups and archives have them`,
+      `the export omits ${pending} in ${topic}: only backups and archives include them`,
     );
   }
   if (typeof partition === "number") return undefined;
   if (shape.partitions > 1 || partition === ALL_PARTITIONS) return [shape];
   if (Object.keys(shape.settings).length > 0) {
-    notice(context, `the settings of ${topic} are left out: --partition all includes them`);
+    notice(
+      context,
+      `the settings of ${topic} are not exported: use --partition all to include them`,
+    );
   }
   return undefined;
 }
@@ -181,6 +187,6 @@ async function* writePartitions<Of extends TopicPartition>(
 function whyLeftOut(name: string): string {
   if (name === SCHEMAS_TOPIC) return "copy the schemas with proglog schema export";
   return sourceIdOfDelayed(name) === undefined
-    ? "the offsets of consumer groups are valid only in their cluster"
-    : "only backups and archives have pending records, schedules and dedupeIds";
+    ? "consumer group offsets are valid only in the source cluster"
+    : "only backups and archives include pending records, schedules and dedupeIds";
 }

@@ -36,7 +36,7 @@ export async function importLog(
   const { dataDir, address, topic = DEFAULT_TOPIC, partition } = options;
   if ((dataDir === undefined) === (address === undefined)) {
     throw misconfigured(
-      "the import needs exactly one target: set either --data-dir of a stopped server, or --address of a running one",
+      "the import needs exactly one target: specify either --data-dir for a stopped server or --address for a running one",
     );
   }
   const isTopic = topic !== DEFAULT_TOPIC;

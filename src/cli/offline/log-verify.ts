@@ -44,7 +44,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
   } else {
     for (const { file, position, endPosition, fromOffset, toOffset } of damage) {
       const lost = `offsets ${fromOffset} to ${toOffset - 1} are lost`;
-      const none = topicGaps.length === 0 ? "no record is lost" : "see the missing offsets below";
+      const none = topicGaps.length === 0 ? "no records are lost" : "see the missing offsets below";
       const what = toOffset > fromOffset ? lost : none;
       out.line(`${file}: bytes ${position} to ${endPosition} are damaged: ${what}`);
     }
@@ -55,16 +55,18 @@ export async function verify(context: Context, directory: string): Promise<numbe
     const extent = `${counted(segmentCount, "segment")}, ${sizeBytes} bytes, ${nextOffset - lowestOffset} offsets`;
     const where = nextOffset > lowestOffset ? ` (${lowestOffset} to ${nextOffset - 1})` : "";
     const { entries, lastIndex, lastTerm, topics, partitions, records } = content;
-    const of = topics > 1 ? "; the offsets below are those of default" : "";
+    const of = topics > 1 ? "; the offsets below refer to the default topic" : "";
     out.line(`entries: ${entries}, last term ${lastTerm}, last index ${lastIndex}`);
     const all = `${counted(partitions, "partition")}, ${counted(records, "record")}`;
     out.line(`topics: ${topics} including default, with ${all}${of}`);
     if (openTransactions > 0) {
-      out.line(`open transactions: ${openTransactions}; reads of their partitions end before them`);
+      out.line(
+        `open transactions: ${openTransactions}; reads stop at the first open transaction in each partition`,
+      );
     }
     if (coldSegments > 0) {
-      const cold = `${counted(coldSegments, "segment")} with ${coldBytes} bytes`;
-      out.line(`not checked: ${cold} only in the archive; check that with proglog archive verify`);
+      const cold = `${counted(coldSegments, "segment")} (${coldBytes} bytes)`;
+      out.line(`not checked: ${cold} stored only in the archive; run proglog archive verify`);
     }
     // Scripts take the last line for the verdict, and parse it.
     out.line(`${isWhole ? "whole" : "DAMAGED"}: ${extent}${where}`);

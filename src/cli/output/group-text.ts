@@ -89,7 +89,7 @@ function figuresOf(group: GroupTopic): string {
   ];
   if (skippedRecords > 0) {
     lines.push(
-      `skipped: ${counted(skippedRecords, "record")}, erased or deleted before the group had finished`,
+      `skipped: ${counted(skippedRecords, "record")}, erased or deleted before the group finished processing them`,
     );
   }
   for (const { message } of group.waits ?? []) lines.push(`waits: ${message}`);
@@ -136,7 +136,10 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
   if (stuck !== undefined) {
     const { partition, offset, redriven } = stuck;
     const source = redriven ? deadTopic : topic;
-    const behind = order === "none" ? "" : ` Later records of its ${order} wait for it.`;
+    const behind =
+      order === "none"
+        ? ""
+        : ` Later records with the same ${order} are blocked until it finishes.`;
     const lane = `--partition ${partition} --offset ${offset}${redriven ? " --redriven" : ""}`;
     advice.push([
       `Offset ${offset} in partition ${partition} of ${source} is unfinished after ${duration(stuck.ageMs)}: ${causeOf(stuck)}.${behind}`,
@@ -162,12 +165,12 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
       to - from > 1 ? `${from}-${to - 1}` : `${from}`,
     );
     advice.push([
-      `${deadTopic} has ${counted(deadRecords, "dead letter")} to handle. The headers have the errors:`,
+      `${deadTopic} has ${counted(deadRecords, "dead letter")} to handle. The errors are in the record headers:`,
       command("consume", `--topic ${deadTopic} --from ${first} --json`),
       ...(offsets.length > 0
-        ? [`These offsets are already redriven or discarded: ${namesInWords(offsets)}.`]
+        ? [`These offsets have already been redriven or discarded: ${namesInWords(offsets)}.`]
         : []),
-      "When the cause is fixed, redrive the dead letters, or some of them with --offset:",
+      "Once the cause is fixed, redrive the dead letters (use --offset to select specific ones):",
       command("group redrive", `--topic ${topic}`, name),
     ]);
   }
@@ -179,7 +182,7 @@ function causeOf(lane: GroupLane): string {
   const causes = [];
   if (failures > 0) causes.push(`its handler has failed ${counted(failures, "time")}`);
   if (expiries > 0) {
-    causes.push(`its worker has died or was blocked ${counted(expiries, "time")}`);
+    causes.push(`its worker has crashed or stalled ${counted(expiries, "time")}`);
   }
   if (runningMsOf(lane) >= limits.slowHandlerAdviceMs) causes.push("its handler has not returned");
   return causes.join(", and ");

@@ -125,7 +125,7 @@ function shown(data: string | Uint8Array): Buffer {
 }
 
 function unwritable(cause: Error): ProglogError {
-  const message = `standard output cannot be written: ${cause.message}`;
+  const message = `cannot write to standard output: ${cause.message}`;
   return new ProglogError("STORAGE_FAILED", message, { cause });
 }
 

@@ -59,10 +59,10 @@ function compactionProblem(topic: TopicInfo): string | undefined {
   if (compaction.state === "invalid") return `compaction is stopped: ${compaction.problem}`;
   const untilMs = deferredUntilOf(topic);
   if (untilMs !== undefined) {
-    return `compaction is behind max.compaction.lag.ms until ${new Date(untilMs).toISOString()}, because rounds copy much more than clients append: the servers' --compaction-extra-bytes-per-hour allows more`;
+    return `compaction is overdue (max.compaction.lag.ms) but throttled until ${new Date(untilMs).toISOString()}, because it is rewriting much more data than clients are appending: raise --compaction-extra-bytes-per-hour on the servers`;
   }
   if (compaction.state !== "disabled") return undefined;
-  return `compaction is not enabled: proglog topic set ${topic.name} --compact starts it`;
+  return `compaction is not enabled: enable it with proglog topic set ${topic.name} --compact`;
 }
 
 export function rowOf(topic: TopicInfo): string[] {

@@ -20,7 +20,7 @@ export function ownRegistry({ ask, signal }: Pick<OperatorContext, "ask" | "sign
 export function otherRegistry(context: Context, url: string, timeoutMs: number): Registry {
   if (!/^https?:\/\/[^@?#]+$/.test(url) || !URL.canParse(url)) {
     throw invalid(
-      `--from needs an http: or https: URL without a password: put user:password in ${USER_VARIABLE}`,
+      `--from must be an http: or https: URL without a password: put user:password in ${USER_VARIABLE}`,
     );
   }
   const user = context.env[USER_VARIABLE];
@@ -49,7 +49,7 @@ export async function readWhole(
   for await (const chunk of chunks) {
     bytes += chunk.length;
     if (bytes > limits.schemaInputBytesMax) {
-      throw invalid(`${name} has more than ${limits.schemaInputBytesMax} bytes`);
+      throw invalid(`${name} is larger than ${limits.schemaInputBytesMax} bytes`);
     }
     all.push(chunk);
   }

@@ -51,7 +51,7 @@ export function parseExport(text: string): ExportLine[] {
     } catch {
       // The line is not a JSON object.
     }
-    throw invalid(`line ${index + 1} is not a line of proglog schema export`);
+    throw invalid(`line ${index + 1} is not valid proglog schema export output`);
   });
 }
 
@@ -72,7 +72,7 @@ export function inDefaultContext(context: Context, lines: readonly ExportLine[])
     const names = namesInWords([...others]);
     notice(
       context,
-      `the subjects of other contexts (${names}) are left out, because each context has its own ids: --all-contexts includes them`,
+      `skipping subjects in other contexts (${names}), because each context has its own ids: use --all-contexts to include them`,
     );
   }
   return lines.filter((line) => contextOf(line) === undefined);
@@ -158,7 +158,7 @@ function checkIds(versions: readonly VersionLine[]): void {
     const first = firstById.get(line.id) ?? line;
     firstById.set(line.id, first);
     if (first.schema === line.schema) continue;
-    const problem = `${nameOf(first)} and ${nameOf(line)} have different schemas with the id ${line.id}`;
+    const problem = `${nameOf(first)} and ${nameOf(line)} have different schemas with the same id ${line.id}`;
     throw invalid(`nothing was imported, because ${problem}: import only one registry or context`);
   }
 }
@@ -183,7 +183,7 @@ async function configsFor(
   if (isDeepStrictEqual({ ...inForce, ...global }, inForce)) return configs;
   notice(
     context,
-    "this registry has other subjects, so the global compatibility level of the source is set only for the imported ones",
+    "this registry already contains other subjects, so the source's global compatibility level is applied only to the imported subjects",
   );
   for (const subject of imported) configs.set(subject, { ...global, ...configs.get(subject) });
   return configs;

@@ -82,7 +82,7 @@ export class Endpoint {
     this.#credentials = options.credentials;
     this.#authorization = basicAuthorization(options);
     if (this.#authorization !== undefined && protocolOf(url) !== "https:") {
-      throw misconfigured(`a password is sent only over TLS, and "${url}" is not an https: URL`);
+      throw misconfigured(`passwords can only be sent over TLS, but "${url}" is not an https: URL`);
     }
   }
 
@@ -190,7 +190,7 @@ export class Endpoint {
     if (count !== null) {
       const topic = queryOf(path).get("topic") ?? "";
       this.warnings.once(
-        `the topic "${topic}" has ${count} partitions, and only partition 0 is used. Pass { partition: "all" } to topic() to use all of them, or pass a partition number.`,
+        `the topic "${topic}" has ${count} partitions, but only partition 0 is being used. Pass { partition: "all" } to topic() to use all of them, or pass a partition number.`,
         `partitions of ${topic}`,
       );
     }

@@ -470,7 +470,10 @@ export class HttpLog extends Admin {
     return this.#endpoint.get("/v1/servers", signal, async (response) => {
       const { servers, cluster_id: clusterId, term } = await bodyOf(response);
       if (!Array.isArray(servers)) {
-        throw new ProglogError("INTERNAL", "the server's response has no list of servers");
+        throw new ProglogError(
+          "INTERNAL",
+          "the server's response does not contain a list of servers",
+        );
       }
       return {
         clusterId: String(clusterId),

@@ -306,7 +306,7 @@ export class HttpWholeTopic {
     const isList =
       Array.isArray(from) && from.every((one) => Number.isSafeInteger(one) && one >= 0);
     if (!isList && from !== "start" && from !== "end" && !(from instanceof Date)) {
-      const message = `"from" of a whole topic must be "start", "end", a Date, or a list with an offset for each partition`;
+      const message = `when reading a whole topic, "from" must be "start", "end", a Date, or a list with an offset for each partition`;
       throw new ProglogError("INVALID_ARGUMENT", message);
     }
     const timestampMs = from instanceof Date ? from.getTime() : undefined;

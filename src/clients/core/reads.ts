@@ -41,7 +41,7 @@ export function unusableOption(
 ): string | undefined {
   const { partition = ALL_PARTITIONS } = options;
   if (partition === ALL_PARTITIONS) return unknownOptions("connect()", options, known);
-  return '"partition" of connect() can only be "all": select one with topic(name, { partition })';
+  return 'the "partition" option of connect() can only be "all": select a single partition with topic(name, { partition })';
 }
 
 /**

@@ -118,7 +118,7 @@ export function delayOf(options: AnyScheduleOptions): Delay {
   const { delayMs = isNow ? 0 : undefined } = options;
   const isDate = typeof (at as Partial<Date> | null | undefined)?.getTime === "function";
   if (at !== undefined && ((!isDate && typeof at !== "number") || Number.isNaN(Number(at)))) {
-    throw rejected("the option at must be a valid Date, or milliseconds since 1970");
+    throw rejected('the "at" option must be a valid Date or a Unix timestamp in milliseconds');
   }
   return {
     id,

@@ -49,7 +49,7 @@ export async function* searchPages<Found>(
   const query = searchQueryOf(options);
   const { follow = false, consistency } = options;
   if (follow && (query.newestFirst || options.to !== undefined)) {
-    throw invalid('a search with "follow" has no end: leave out "to" and "newestFirst"');
+    throw invalid('a search cannot combine "follow" with "to" or "newestFirst"');
   }
   let request: SearchRequest = {
     ...query,
@@ -83,6 +83,7 @@ export async function* searchPages<Found>(
 
 function explainOldServer(cause: unknown): never {
   if (!(cause instanceof ProglogError) || cause.code !== "UNKNOWN_METHOD") throw cause;
-  const message = "the server cannot search, because it is older than version 0.3.0: upgrade it";
+  const message =
+    "the server does not support search because it is older than version 0.3.0: upgrade it";
   throw new ProglogError("UNKNOWN_METHOD", message, { cause });
 }

@@ -148,7 +148,7 @@ async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
     for (const { type } of entries) {
       const what = FINAL_ENTRIES.get(type);
       if (what === undefined) continue;
-      const message = `a server has ${what} after these records; they cannot be truncated`;
+      const message = `a server has ${what} since these records were appended, so they cannot be truncated`;
       throw new ProglogError("CONFIGURATION", message);
     }
     // None of these entries is a skip, which spans several indexes: sparse segments are committed, and the caller

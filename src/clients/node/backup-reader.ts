@@ -91,7 +91,7 @@ export class BackupReader {
     if (state.clusterId === this.#clusterId) return state;
     this.close();
     throw misconfigured(
-      "the backup reconnected to a server of another cluster: use addresses from one cluster only",
+      "the backup reconnected to a server in another cluster: use addresses from one cluster only",
     );
   }
 

@@ -86,7 +86,7 @@ function checkOwnTopic(options: AnyConnectOptions): void {
   const topic = ownTopic(options);
   if (topic === "" || options.partition !== ALL_PARTITIONS) return;
   throw invalid(
-    `the client's own methods use one partition, not "all": remove the option "topic", and use client.topic("${topic}")`,
+    `the "topic" option cannot be combined with partition: "all". Remove "topic" and use client.topic("${topic}")`,
   );
 }
 

@@ -322,7 +322,7 @@ export class Admin {
    * ```
    */
   async describeGroup(name: string, options: SignalOptions = {}): Promise<GroupDetails> {
-    checkScalar("the name of a group", "a string", name);
+    checkScalar("the group name", "a string", name);
     this.#ports.warnings.ofOptions("describeGroup()", options, CALL_OPTIONS);
     return this.#ports.call("DescribeGroup", { group: name }, options.signal);
   }
@@ -337,7 +337,7 @@ export class Admin {
    * ```
    */
   async resetGroup(name: string, options: ResetGroupOptions): Promise<ResetGroupResponse> {
-    checkScalar("the name of a group", "a string", name);
+    checkScalar("the group name", "a string", name);
     checkOptions("resetGroup()", options, {
       ...GROUP_OPTIONS,
       partition: true,
@@ -359,7 +359,7 @@ export class Admin {
    * ```
    */
   async deleteGroup(name: string, options: GroupTopicOptions = {}): Promise<void> {
-    checkScalar("the name of a group", "a string", name);
+    checkScalar("the group name", "a string", name);
     checkOptions("deleteGroup()", options, GROUP_OPTIONS);
     const { topic, signal } = options;
     if (topic === undefined) await this.#ports.call("DeleteGroup", { group: name }, signal);
@@ -376,7 +376,7 @@ export class Admin {
    * ```
    */
   async redriveGroup(name: string, options: GroupTopicOptions = {}): Promise<RedriveGroupResponse> {
-    checkScalar("the name of a group", "a string", name);
+    checkScalar("the group name", "a string", name);
     checkOptions("redriveGroup()", options, GROUP_OPTIONS);
     return this.#ports.call("RedriveGroup", { group: name, topic: options.topic }, options.signal);
   }
@@ -393,7 +393,7 @@ export class Admin {
    * ```
    */
   async changeGroup(group: string, options: ChangeGroupOptions): Promise<ChangeGroupResponse> {
-    checkScalar("the name of a group", "a string", group);
+    checkScalar("the group name", "a string", group);
     const known = {
       ...GROUP_OPTIONS,
       paused: true,
@@ -410,7 +410,7 @@ export class Admin {
     } catch (cause) {
       if (ProglogError.from(cause).code !== "UNKNOWN_METHOD") throw cause;
       const message =
-        "to pause a group, retry its records or select dead letters, the servers need a version of proglog after 0.3.0: upgrade all servers first";
+        "pausing a group, retrying its records and selecting dead letters require a proglog version newer than 0.3.0: upgrade all servers first";
       throw new ProglogError("UNKNOWN_METHOD", message, { cause });
     }
   }
@@ -420,7 +420,7 @@ export class Admin {
    * it.
    */
   async skipRecord(group: string, options: SkipRecordOptions): Promise<SkipRecordResponse> {
-    checkScalar("the name of a group", "a string", group);
+    checkScalar("the group name", "a string", group);
     const known = { ...GROUP_OPTIONS, partition: true, offset: true, redriven: true } as const;
     checkOptions("skipRecord()", options, known);
     const { topic, partition, offset, redriven, signal } = options;

@@ -197,7 +197,9 @@ function withCompaction(settings: TopicSettings, compact: unknown): TopicSetting
   if (typeof compact !== "boolean") throw rejected('"compact" must be true or false');
   const policy = settings["cleanup.policy"];
   if (policy !== undefined && hasCompactPolicy(settings) !== compact) {
-    throw rejected(`compact: ${compact} contradicts cleanup.policy=${policy}: remove one of them`);
+    throw rejected(
+      `compact: ${compact} conflicts with cleanup.policy=${policy}: remove one of them`,
+    );
   }
   if (!compact) return settings;
   // With the policy `compact` alone, retention would have no effect.
@@ -220,7 +222,7 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
   for (const [name, value] of Object.entries<unknown>(all)) {
     if (typeof value === "string") continue;
     throw rejected(
-      `the setting ${name} of a topic must be a string such as "1000", not ${describeType(value)}`,
+      `the topic setting ${name} must be a string such as "1000", not ${describeType(value)}`,
     );
   }
   for (const unit of ["ms", "bytes"] as const) {

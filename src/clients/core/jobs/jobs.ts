@@ -124,7 +124,7 @@ function checkedPosition(given: Partial<JobPosition> | undefined, of: JobTopic):
     return { partition, offset };
   }
   throw invalid(
-    "the position of a job must be the result of produce(), or { offset } and an optional partition as whole numbers. Delayed and deduplicated appends return no position",
+    "a job's position must be the result of produce(), or an object with an integer offset and an optional integer partition. Delayed and deduplicated appends do not return a position",
   );
 }
 

@@ -26,7 +26,7 @@ export function nameOfKey(key: string | Uint8Array): string {
   if (!ArrayBuffer.isView(key)) {
     throw new ProglogError(
       "INVALID_ARGUMENT",
-      `a key is a string or bytes, not ${describeValue(key)}`,
+      `a key must be a string or bytes, not ${describeValue(key)}`,
     );
   }
   if (isUtf8(key, 0, key.length)) return getUtf8(key, 0, key.length);
@@ -73,7 +73,7 @@ export class Rows<Value> {
     if (this.#bytes > this.#bytesMax) {
       throw new ProglogError(
         "RESOURCE_EXHAUSTED",
-        `the table of "${this.#topic}" needs more than ${this.#bytesMax} bytes after ${this.byKey.size} keys: raise bytesMax in table(), or delete keys`,
+        `the table for "${this.#topic}" exceeded its limit of ${this.#bytesMax} bytes after loading ${this.byKey.size} keys: raise bytesMax in table(), or delete keys`,
         { details: { topic: this.#topic, retryable: "false" } },
       );
     }

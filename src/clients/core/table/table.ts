@@ -72,7 +72,7 @@ export async function openTable<Value>(
 export function checkTablePartition(partition: number | undefined): void {
   if (partition === undefined) return;
   throw invalid(
-    `a table covers all partitions of its topic: leave out { partition: ${partition} } in topic()`,
+    `a table covers all partitions of its topic: remove { partition: ${partition} } from topic()`,
   );
 }
 

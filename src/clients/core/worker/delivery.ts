@@ -141,7 +141,7 @@ class DeliveredRecord implements Delivery {
     const handling = this.#running("postpone");
     if (typeof delayMs !== "number" || !(delayMs >= 0 && delayMs <= limits.laneDelayMsMax)) {
       const expected = `a number of milliseconds from 0 to ${limits.laneDelayMsMax}`;
-      throw mustBe("the delay of postpone()", expected, delayMs);
+      throw mustBe("the delay passed to postpone()", expected, delayMs);
     }
     handling.verdict = { outcome: "release", delayMs: Math.ceil(delayMs) };
   }
@@ -187,7 +187,7 @@ class DeliveredRecord implements Delivery {
     if (outputs.length >= limits.workOutputsMax || bytes > bytesMax) {
       throw new ProglogError(
         "BATCH_TOO_LARGE",
-        `one record can have at most ${limits.workOutputsMax} outputs and ${bytesMax} output bytes, but this one has ${outputs.length + 1} and ${bytes}: use a producer to append more`,
+        `one record can have at most ${limits.workOutputsMax} outputs and ${bytesMax} output bytes, but this one has ${outputs.length + 1} ${outputs.length === 0 ? "output" : "outputs"} and ${bytes} bytes: use a producer to append more`,
         { notAppended: true },
       );
     }
@@ -198,7 +198,7 @@ class DeliveredRecord implements Delivery {
   #running(method: string): Handling {
     if (!this.#handling.hasReturned) return this.#handling;
     throw rejected(
-      `${method}() was called after the handler of ${describeRecord(this)} had returned: await all work in the handler`,
+      `${method}() was called after the handler for ${describeRecord(this)} had returned: await all work in the handler`,
     );
   }
 }

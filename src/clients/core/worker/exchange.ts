@@ -356,7 +356,7 @@ export class WorkExchange {
     if (failingMs >= limits.workOutageWarningMs && !this.#isOutageReported) {
       this.#isOutageReported = true;
       const seconds = Math.round(failingMs / 1000);
-      const message = `calls have failed for ${seconds} s, and the consumer is still retrying: ${error.message}`;
+      const message = `calls have been failing for ${seconds} s, and the consumer is still retrying: ${error.message}`;
       this.#problems.reportWorkerError(reworded(error, message));
     }
     return true;
@@ -374,11 +374,11 @@ export class WorkExchange {
   #explained(error: ProglogError): ProglogError {
     const { topic, group } = this.#identity;
     if (error.code === "UNKNOWN_METHOD") {
-      const message = `the server does not support consumers, which need a version of proglog after 0.2.0: upgrade all servers`;
+      const message = `the server does not support consumers, which require a proglog version newer than 0.2.0: upgrade all servers`;
       return reworded(error, message);
     }
     if (error.code === "INVALID_ARGUMENT" && OLD_SERVER.test(error.message)) {
-      const message = `delayed outputs, runBatch, perKey, ratePerSecond and groupConcurrency need a version of proglog after 0.3.0: upgrade all servers`;
+      const message = `delayed outputs, runBatch, perKey, ratePerSecond and groupConcurrency require a proglog version newer than 0.3.0: upgrade all servers`;
       return reworded(error, message);
     }
     if (error.code !== "UNKNOWN_LOG" || !this.#hasResponse) return error;

@@ -102,7 +102,7 @@ export function checkConsumer(group: string, options: ConsumerOptions): void {
 export function checkWholeTopic(partition: number | undefined): void {
   if (partition === undefined) return;
   throw rejected(
-    `a consumer covers all partitions of its topic: leave out { partition: ${partition} } in topic()`,
+    `a consumer covers all partitions of its topic: remove { partition: ${partition} } from topic()`,
   );
 }
 
@@ -112,13 +112,13 @@ export function checkRun(
   options: RunBatchOptions,
   order: ConsumerOrder = "key",
 ): void {
-  checkFunction(`the handler of ${call}`, handler);
+  checkFunction(`the handler passed to ${call}`, handler);
   const known = call === "run()" ? RUN_OPTIONS : BATCH_OPTIONS;
   checkNames(call, options, known, { call: "consumer()", known: CONSUMER_OPTIONS });
   checkWhole("size", options.size, 1, limits.workBatchRecordsMax);
   checkWhole("perKey", options.perKey, 1, limits.runRecordsMax);
   if (options.perKey !== undefined && order !== "key") {
-    throw rejected(`perKey needs the order "key", not "${order}": leave it out`);
+    throw rejected(`perKey requires order: "key", not "${order}": remove perKey`);
   }
   checkWhole("concurrency", options.concurrency, 1, limits.workLeasesMax);
   checkWhole("timeoutMs", options.timeoutMs, 1, limits.timerMsMax);
@@ -150,7 +150,7 @@ export function checkNames(
 ): void {
   if (typeof options !== "object" || options === null || Array.isArray(options)) {
     const expected = `an object like { ${Object.keys(known).join(", ")} }`;
-    throw mustBe(`the options of ${call}`, expected, options);
+    throw mustBe(`the options passed to ${call}`, expected, options);
   }
   for (const [name, value] of Object.entries(options)) {
     const problem = unknownOptions(call, { [name]: value as unknown }, known);

@@ -240,7 +240,7 @@ export class Worker {
     const offset = record?.offset ?? sent[0]?.offset;
     const message =
       error.code === "LEASE_LOST"
-        ? `the lease of offset ${offset} was lost, so the record may be handled again, unless an operator has skipped it. If handlers block the event loop for a long time, raise leaseMs`
+        ? `the lease on offset ${offset} was lost, so the record may be handled again, unless an operator has skipped it. If handlers block the event loop for a long time, raise leaseMs`
         : `the record at offset ${offset} has failed: ${error.message}`;
     const reason = new ProglogError(error.code, message, { cause: error, details: error.details });
     const isNews = held === undefined ? !isRepeated : !held.isLost;
@@ -361,7 +361,7 @@ export class Worker {
     if (batch.leases.size > 0 || batch.unexplained === undefined) return;
     const { thrown } = batch.unexplained;
     const text = (): string =>
-      `a batch failed, but none of its records failed alone: ${describeError(thrown)}`;
+      `a batch failed, but none of its records failed when retried individually: ${describeError(thrown)}`;
     this.#problems.reportRecordError(thrown, first.record, text);
   }
 
@@ -434,7 +434,7 @@ export class Worker {
       this.#returned(held, handling);
     } else if (thrown === LOOP_LEFT) {
       this.#leave(held, handling, undefined);
-      this.#giveUp(held, "fail", 0, "the loop was left by break or an exception");
+      this.#giveUp(held, "fail", 0, "the loop was exited by a break statement or an exception");
     } else if (handling.isInterrupted) {
       // The abort probably caused the error, so release the record without counting an attempt.
       this.#leave(held, handling, describeError(thrown));
@@ -460,13 +460,13 @@ export class Worker {
     const { attempts } = this.#options.settings;
     const next =
       attempts === Infinity
-        ? "is retried until it succeeds"
-        : `${this.#goesToDeadLetters} after failure ${attempts}`;
+        ? "will be retried until it succeeds"
+        : `${this.#goesToDeadLetters} after ${attempts} ${attempts === 1 ? "failure" : "failures"}`;
     return `${describeRecord(record)} failed on attempt ${record.attempt} (it ${next}): ${error}`;
   }
 
   get #goesToDeadLetters(): string {
-    return `goes to the topic "${this.#options.topic}.${this.#options.group}.dead"`;
+    return `will be moved to the topic "${this.#options.topic}.${this.#options.group}.dead"`;
   }
 
   #leave(held: HeldLease, handling: Handling, failure: string | undefined): void {
@@ -608,14 +608,14 @@ export class Worker {
     const { record, startedMs } = handling;
     const nowMs = this.#ports.clock.monotonic();
     if (nowMs >= held.deadlineMs) {
-      const message = `the lease of ${describeRecord(record)} could not be extended in time`;
+      const message = `the lease on ${describeRecord(record)} could not be extended in time`;
       handling.abort(new ProglogError("LEASE_LOST", message));
     }
     if (this.#options.timeoutMs !== undefined) return;
     const slowMs = limits.slowHandlerLeases * this.#options.settings.leaseMs;
     if (handling.isReportedAsSlow || nowMs - startedMs < slowMs) return;
     handling.isReportedAsSlow = true;
-    const message = `the handler of ${describeRecord(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s, and keeps its record until it returns. If it hangs, set timeoutMs in run()`;
+    const message = `the handler for ${describeRecord(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s; the record stays leased until the handler returns. If the handler is stuck, set timeoutMs in run()`;
     this.#problems.reportRecordError(
       new ProglogError("DEADLINE_EXCEEDED", message),
       record,
@@ -682,6 +682,6 @@ export class Worker {
 }
 
 function overdue(timeoutMs: number): ProglogError {
-  const message = `the handler has not returned within timeoutMs, ${timeoutMs} ms`;
+  const message = `the handler did not return within timeoutMs (${timeoutMs} ms)`;
   return new ProglogError("DEADLINE_EXCEEDED", message);
 }

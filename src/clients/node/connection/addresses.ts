@@ -55,7 +55,7 @@ export function parseSeeds(address: string): HostPort[] {
   for (const part of list.split(",")) {
     const seed = parseHostPort(part.trim());
     if (seed === undefined) {
-      throw invalid(`"${part}" is not a server's host:port${remedy(part.trim())}`);
+      throw invalid(`"${part}" is not a valid host:port address${remedy(part.trim())}`);
     }
     seeds.set(formatHostPort(seed), seed);
   }

@@ -69,7 +69,7 @@ const CAUSES: readonly (readonly [pattern: RegExp, text: string, tls?: TlsProble
   ],
   [
     /^Protocol error$/,
-    "it does not use gRPC: perhaps this is the gossip port, or another program's",
+    "it does not use gRPC: perhaps this is the gossip port, or it belongs to another program",
   ],
 ];
 /** grpc-js appends the time only to errors after the TCP connection and TLS are set up. */

@@ -47,7 +47,7 @@ export function secureCredentials(
 ): ChannelCredentials {
   if ((cert === undefined) !== (key === undefined)) {
     const [given, missing] = cert === undefined ? ["key", "certificate"] : ["certificate", "key"];
-    const message = `the client has a ${given} without its ${missing}: set both (certFile and keyFile)`;
+    const message = `the client has a ${given} but no ${missing}: set both (certFile and keyFile)`;
     throw new ProglogError("CONFIGURATION", message);
   }
   const authorities =

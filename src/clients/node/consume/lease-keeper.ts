@@ -93,6 +93,6 @@ function threadFailed(error: unknown): void {
   hasThreadFailed = true;
   thread?.end();
   warnings.once(
-    `Leases are not extended while handlers block the event loop, because the lease extension thread failed: ${ProglogError.from(error).message}`,
+    `Leases will not be extended while handlers block the event loop, because the lease extension thread failed: ${ProglogError.from(error).message}`,
   );
 }

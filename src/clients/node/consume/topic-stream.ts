@@ -307,7 +307,7 @@ function checkFrom(from: Start): void {
     for (const offset of from) checkOffset(offset, 'each offset in "from"');
   } else if (from !== "start" && from !== "end" && !(from instanceof Date)) {
     throw invalid(
-      `"from" of a whole topic must be "start", "end", a Date or a list with one offset for each partition, not ${JSON.stringify(from)}`,
+      `when reading a whole topic, "from" must be "start", "end", a Date or a list with one offset for each partition, not ${JSON.stringify(from)}`,
     );
   } else {
     checkRecords({ from });

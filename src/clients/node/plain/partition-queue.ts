@@ -229,7 +229,7 @@ export class PartitionQueue {
     } else if (outcome.duplicate && !batch.mayBeStored) {
       // No earlier attempt explains this duplicate. The stored records may be another client's identical records,
       // because a restored log can assign the same producer epoch again.
-      const message = `the server already has this append: either the request was delivered twice, or another client uses producer ${batch.stamp.id}. Read offset ${outcome.baseOffset} before you retry`;
+      const message = `the server already has this append: either the request was delivered twice, or another client is using producer ${batch.stamp.id}. Read offset ${outcome.baseOffset} before you retry`;
       this.#host.registration.retire(batch.producer);
       batch.state = "stored";
       for (const call of batch.calls) call.fail(new ProglogError("UNAVAILABLE", message));
@@ -338,7 +338,7 @@ export class PartitionQueue {
   /** Retires the producer, and fails the calls of all batches with an unknown outcome. */
   #giveUp(error: ProglogError): void {
     const isCausedByRetry = PRODUCER_ERRORS.has(error.code) || error.message === NO_RECORD_MESSAGE;
-    const message = `the response to the append was lost, and the server cannot tell whether it is stored: ${error.message}`;
+    const message = `the response to the append was lost, and the server cannot tell whether the append succeeded: ${error.message}`;
     const reported = isCausedByRetry
       ? new ProglogError("UNAVAILABLE", message, { cause: error })
       : error;

@@ -110,7 +110,7 @@ export function withOutcome(error: ProglogError, notAppended: boolean): ProglogE
   const { code, details } = error;
   const outcome = notAppended
     ? "these records were not appended"
-    : "whether these records were appended is unknown";
+    : "these records may or may not have been appended";
   return new ProglogError(code, `${outcome}: ${error.message}`, {
     cause: error,
     details,
