@@ -1,7 +1,7 @@
 import { ProglogError } from "#base";
 
 export function tooLarge(bytesMax: number, cause?: unknown): ProglogError {
-  const message = `the compressed batch has more than ${bytesMax} bytes after decompression`;
+  const message = `the compressed batch exceeds ${bytesMax} bytes after decompression`;
   return new ProglogError("BATCH_TOO_LARGE", message, {
     cause,
     details: { bytesMax: String(bytesMax) },

@@ -567,7 +567,7 @@ export class Appender {
       }
       this.#continueAtEnd();
     } catch (failed) {
-      this.fail("truncating an incomplete write on the full disk failed", failed);
+      this.fail("could not truncate an incomplete write after the disk filled up", failed);
       return;
     } finally {
       this.#isTruncating = false;

@@ -272,7 +272,7 @@ export class Catalog {
       await this.ports.retry(() => readObject(this.ports, row, { frames: () => undefined }));
     } catch (error) {
       if (!hasCode(error, "DATA_LOSS")) throw error;
-      const message = `${this.ports.store.location} did not return ${keyOf(row)} as it was uploaded`;
+      const message = `${keyOf(row)} was missing or damaged when it was read back from ${this.ports.store.location} after the upload`;
       throw new ProglogError("UNAVAILABLE", message, { cause: error });
     }
   }

@@ -204,8 +204,8 @@ export function firstUploadUnfinished(
   const restore =
     lastExact === undefined ? "" : `run ${commandText("restore", store, flags)}, and `;
   return misconfigured(
-    `the first upload to ${store.location} ends at index ${nextIndex - 1} of ${head.goalIndex}, so it is not a complete copy. ` +
-      `Let its server finish it. If that server is lost, ${restore}use another location for the archive`,
+    `the first upload to ${store.location} has only reached index ${nextIndex - 1} of ${head.goalIndex}, so the archive is not a complete copy. ` +
+      `Wait for the original server to finish the upload. If that server is lost, ${restore}use another location for the archive`,
   );
 }
 
@@ -244,7 +244,7 @@ export function checkOwner(store: NamedStore, head: HeadSummary, request: ClaimR
         `If its log is behind the archive, ${stepsIfBehind(store, head, request.reliance)}`;
   throw new ProglogError(
     "CONFIGURATION",
-    `${location} belongs to the cluster ${printable(head.owner)}, and this cluster is ${printable(request.owner)}. ${advice}`,
+    `${location} belongs to the cluster ${printable(head.owner)}, but this cluster is ${printable(request.owner)}. ${advice}`,
     { details: { reason: "foreign", owner: head.owner } },
   );
 }
@@ -264,21 +264,23 @@ async function compare(
   const advice = isTakeOver
     ? `Nothing was changed. If the server was behind when it was recovered, ${stepsIfBehind(store, listing.head, reliance)}`
     : "Another server with this cluster's id has written there, perhaps from a copy of a data directory, or this log is an older copy. " +
-      `Each may have records that the other lacks, so keep the data directory. ${beforeLeaving(reliance)}To continue with this log, use another location`;
+      `The log and the archive may each contain records that the other does not, so keep the data directory. ${beforeLeaving(reliance)}To continue with this log, use another location`;
   const diverged = (why: string): ProglogError =>
     new ProglogError(
       "CONFIGURATION",
-      `this log does not continue the archive ${store.location}: ${why}. ${advice}`,
+      `this log is not a continuation of the archive ${store.location}: ${why}. ${advice}`,
       { details: { reason: "diverged" } },
     );
   const lastIndex = listing.chain.nextIndex - 1;
   if (commitIndex < lastIndex) {
-    throw diverged(`the log ends at index ${commitIndex}, and the archive at index ${lastIndex}`);
+    throw diverged(
+      `the log ends at index ${commitIndex}, but the archive ends at index ${lastIndex}`,
+    );
   }
   const isGap = firstIndex > end.index;
   if (isGap && !(allowsGap && listing.head.owner !== NO_OWNER)) {
     throw diverged(
-      `the log begins at index ${firstIndex}, and the archive ends at index ${lastIndex}`,
+      `the log begins at index ${firstIndex}, but the archive ends at index ${lastIndex}`,
     );
   }
   const cursor = await log.cursorAt(Math.max(end.index, firstIndex), signal);
@@ -384,9 +386,13 @@ async function epochOfRemains(
   const isOnlyCopy =
     (reliance?.archiveId ?? (await readOnlyCopyId({ store, signal }))) !== undefined;
   const rejection = (what: string, advice: string): ProglogError =>
-    new ProglogError("DATA_LOSS", `${store.location} has ${what}, but no ${HEAD_KEY}. ${advice}`, {
-      details: { key: HEAD_KEY, reason: "headless" },
-    });
+    new ProglogError(
+      "DATA_LOSS",
+      `${store.location} contains ${what}, but its catalog object "${HEAD_KEY}" is missing. ${advice}`,
+      {
+        details: { key: HEAD_KEY, reason: "headless" },
+      },
+    );
   const listed = new Set(previous?.packs.map(keyOf));
   let epoch = 0;
   let newest: ListedTail | undefined;
@@ -398,9 +404,9 @@ async function epochOfRemains(
     if (key.startsWith(PACK_PREFIX) && (name.epoch !== previous?.head.epoch || listed.has(key))) {
       const rebuild = rebuildSteps(store, { hasHead: false });
       const advice = isOnlyCopy
-        ? `They are the only copy of the older records, so delete nothing there, and ${rebuild}`
+        ? `They are the only copy of the older records, so do not delete anything there. To rebuild the catalog, ${rebuild}`
         : `To keep them, ${rebuild}. To start a new archive, delete all objects there`;
-      throw rejection("packs", advice);
+      throw rejection("packs (archived log data)", advice);
     }
     epoch = Math.max(epoch, name.epoch);
     if (key > (newest?.key ?? "")) newest = tail ?? newest;
@@ -411,9 +417,9 @@ async function epochOfRemains(
   const cursor = await log.cursorAt(after.index, signal);
   if (cursor !== undefined && fitsLog(cursor, after)) return epoch;
   throw rejection(
-    "tail objects that this log lacks",
+    "tail objects (recent uploads) with entries that are not in this log",
     isOnlyCopy
-      ? "Its packs were the only copy of the older records: put all objects back, or set --archive to their location"
-      : "They cannot be restored without packs. Delete them, or use another location",
+      ? "The archive's packs were the only copy of the older records: put all objects back, or set --archive to their location"
+      : "The tail objects cannot be restored without the archive's packs. Delete them, or use another location",
   );
 }

@@ -150,7 +150,7 @@ export function encodeHead(head: Head): Uint8Array {
   if (SUMMARY_BYTES + rest.length <= limits.headBytesMax) return concatBytes([bytes, rest]);
   throw new ProglogError(
     "RESOURCE_EXHAUSTED",
-    `the head of the archive cannot hold ${head.erasures.length} pending erasures: resolve the error that keeps packs from being rewritten${head.isOnlyCopy ? "" : ", or use a new archive"}`,
+    `the archive's catalog cannot hold ${head.erasures.length} pending erasures: resolve the error that is preventing packs from being rewritten${head.isOnlyCopy ? "" : ", or use a new archive"}`,
   );
 }
 
@@ -205,12 +205,12 @@ export function epochOfHead(bytes: Uint8Array): number | undefined {
 
 function decodeSummary(bytes: Uint8Array, store: NamedStore): HeadSummary {
   if (bytes.length < SUMMARY_BYTES) throw damaged(store, "is truncated");
-  if (!hasSummary(bytes)) throw damaged(store, "has a wrong checksum");
+  if (!hasSummary(bytes)) throw damaged(store, "has an invalid checksum");
   const version = getU32(bytes, AT.version);
   const kind = KINDS[bytes[AT.kind] as number];
   if (!VERSIONS.includes(version) || kind === undefined) {
     throw unsupportedFormat(
-      `the archive ${store.location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: upgrade proglog`,
+      `the archive ${store.location} uses format version ${version} (kind ${bytes[AT.kind] ?? 0}), which this version of proglog does not support: upgrade proglog`,
     );
   }
   const featureLevel = getU32(bytes, AT.featureLevel);
@@ -233,7 +233,8 @@ function decodeSummary(bytes: Uint8Array, store: NamedStore): HeadSummary {
 export function decodeHead(bytes: Uint8Array, store: NamedStore): Head {
   const summary = decodeSummary(bytes, store);
   const rest = bytes.subarray(SUMMARY_BYTES);
-  if (crc32(rest) !== getU32(bytes, AT.restChecksum)) throw damaged(store, "has a wrong checksum");
+  if (crc32(rest) !== getU32(bytes, AT.restChecksum))
+    throw damaged(store, "has an invalid checksum");
   const fields = new FieldReader(rest, (why) => damaged(store, why));
   const list = <T>(read: () => T): T[] => {
     const items: T[] = [];
@@ -250,7 +251,7 @@ export function decodeHead(bytes: Uint8Array, store: NamedStore): Head {
   }));
   const rows = list(() => {
     const row = decodeRow(fields.bytesAsView());
-    if (row === undefined) throw damaged(store, "has an invalid row");
+    if (row === undefined) throw damaged(store, "contains an invalid catalog row");
     return row;
   });
   const tails = list(() => ({ epoch: fields.u64(), end: fields.u64() || Infinity }));

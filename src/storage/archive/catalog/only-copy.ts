@@ -58,10 +58,10 @@ export function wrongArchive(
 ): ProglogError | undefined {
   if (archiveId === undefined || archiveId === String(head?.archiveId)) return undefined;
   const found = head === undefined ? "no archive" : `the archive ${head.archiveId}`;
-  const what = `the older records of this server are only in the archive ${archiveId}, and ${store.location} has ${found}. `;
+  const what = `this server's older records exist only in the archive ${archiveId}, but ${store.location} contains ${found}. `;
   if (head?.owner === NO_OWNER) {
     return misconfigured(
-      `${what}Its head was rebuilt, which assigns a new id if the object "${ID_KEY}" is also lost. If its packs belong to this cluster, ` +
+      `${what}That archive's catalog was rebuilt, which assigns a new id if the object "${ID_KEY}" is also lost. If its packs belong to this cluster, ` +
         `store an object "${ID_KEY}" with the text ${archiveId} there, then ${rebuildSteps(store, { hasHead: true })}. ` +
         'Otherwise set --archive to the previous location. If that archive is permanently lost, use an empty location, and run "proglog archive give-up"',
     );
@@ -69,7 +69,7 @@ export function wrongArchive(
   return misconfigured(
     what +
       "Set --archive to the previous location, or copy all objects from there. " +
-      "To start a new archive, first run with the previous archive and --local-bytes 0, until the server has no cold bytes. " +
+      "To start a new archive, first run the server with the previous archive and --local-bytes 0 until it has downloaded all its records (no cold bytes remain). " +
       'If the previous archive is permanently lost, use an empty location, and run "proglog archive give-up"',
   );
 }
@@ -87,8 +87,8 @@ export function checkReliance(
   if (wrong !== undefined) throw wrong;
   if (head === undefined || !reliance.isCold(head.packsEnd, Infinity)) return;
   throw misconfigured(
-    `the head of ${store.location} lists packs up to index ${head.packsEnd - 1}, and this server has evicted later entries. ` +
-      `If head is an older copy, ${rebuildSteps(store, { hasHead: true })}`,
+    `the catalog of ${store.location} only lists packs up to index ${head.packsEnd - 1}, but this server has already evicted later entries from its disk. ` +
+      `If the catalog object "head" is an outdated copy, ${rebuildSteps(store, { hasHead: true })}`,
   );
 }
 
@@ -96,8 +96,8 @@ export function checkReliance(
 export function beforeLeaving(reliance: Reliance | undefined): string {
   if (reliance?.archiveId === undefined) return "";
   return (
-    "The older records of this server are only in that archive, whose new writer can delete them. " +
-    "To keep them, first run with --local-bytes 0 and without --archive-restore, until the server has no cold bytes. "
+    "This server's older records exist only in that archive, and the archive's new writer may delete them. " +
+    "To keep them, first run this server with --local-bytes 0 and without --archive-restore until it has downloaded them (no cold bytes remain). "
   );
 }
 
@@ -115,11 +115,11 @@ export function stepsIfBehind(
   const download =
     reliance?.archiveId === undefined
       ? ""
-      : "first run it with this archive and --local-bytes 0 until it has no cold bytes, which needs disk space for all records. Then ";
+      : "first run it with this archive and --local-bytes 0 until no cold bytes remain (this downloads all records, so they must fit on the disk). Then ";
   return (
     `continue with the archive's records: run ${commandText("restore", store, flags)}, and start the server there. ` +
-    "Keep the current directory, because only it has the records that were appended after the recovery. " +
-    `To continue with the log of the recovered server instead, ${download}give it another --archive`
+    "Keep the current directory, because it holds the only copy of the records appended after the recovery. " +
+    `To continue with the recovered server's log instead, ${download}start it with a different --archive`
   );
 }
 
@@ -127,7 +127,7 @@ export function stepsIfBehind(
 export function checkTakeOver({ location }: NamedStore, head: HeadSummary, isForced = false): void {
   if (!head.isOnlyCopy || isForced) return;
   throw misconfigured(
-    `${location} has the only copy of its cluster's older records, because that cluster has used --local-bytes. ` +
-      "After a take-over, the retention of the new owner deletes them. If the original servers are permanently shut down, add --force",
+    `${location} holds the only copy of its cluster's older records, because that cluster has used --local-bytes. ` +
+      "After a take-over, the new owner's retention policy will delete them. If the original servers are permanently shut down, add --force",
   );
 }

@@ -55,11 +55,11 @@ export function reservedArchive(
   { owner, isOnlyCopy }: HeadSummary,
 ): ProglogError {
   const why = isOnlyCopy
-    ? `has the only copy of the older records of the cluster ${printable(owner)}, whose server does not use`
+    ? `holds the only copy of older records from the cluster ${printable(owner)}, whose server does not use`
     : `belongs to the cluster ${printable(owner)}, whose server is running without`;
   return misconfigured(
     `${store.location} ${why} --archive-restore, so this server will not take it over. ` +
       `To replace that server, stop it permanently, and run ${commandText("restore", store, "--data-dir DIRECTORY --take-over --force")}. ` +
-      `For a copy of its records, run ${commandText("restore", store, "--data-dir DIRECTORY")}, and start with another --archive`,
+      `To get a copy of its records, run ${commandText("restore", store, "--data-dir DIRECTORY")}, and start this server with a different --archive`,
   );
 }

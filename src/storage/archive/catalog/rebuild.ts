@@ -65,7 +65,7 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
     erasures = await erasuresOf(ports, packs, unlessDamaged);
   } while (packs.some((row) => damaged.has(keyOf(row))));
   if (packs.length === 0) {
-    const message = `${store.location} has no intact pack, and nothing can be restored without one: use another archive`;
+    const message = `${store.location} does not contain any intact packs (archived log data), so it cannot be restored: use another archive`;
     throw new ProglogError("DATA_LOSS", message);
   }
   const names = [...objects.flatMap(({ key }) => nameInKey(key) ?? []), ...listed];

@@ -122,7 +122,11 @@ function viewOf(
       const { before } = facts.row;
       const { after } = (tail.at(-1) ?? packs.at(-1)) as Row;
       if (after.index === before.index && !isSameCursor(after, before)) {
-        damage = damagedObject(store, key, "it does not continue the entries before it");
+        damage = damagedObject(
+          store,
+          key,
+          "its entries are out of sequence with the preceding ones",
+        );
         continue;
       }
       tail.push(facts.row);
@@ -192,7 +196,7 @@ async function requireEmpty(store: ListableStore, { signal }: CallOptions): Prom
   const headless = (advice: string): ProglogError =>
     new ProglogError(
       "DATA_LOSS",
-      `${location} has objects of an archive, but no ${HEAD_KEY}. ${advice}`,
+      `${location} contains archive objects, but its catalog object "${HEAD_KEY}" is missing. ${advice}`,
       { details: { key: HEAD_KEY, reason: "headless" } },
     );
   let hasObjects = false;
@@ -204,19 +208,19 @@ async function requireEmpty(store: ListableStore, { signal }: CallOptions): Prom
       // Retention deletes the first packs too, so only the operator knows whether they are lost.
       const ifLost =
         key !== HEAD_KEY && firstIndexOfPack(key) > 1
-          ? `. Its oldest pack is ${key}. A rebuild cannot recover older packs: if the servers need a lost pack, see proglog archive give-up --help`
+          ? `. The oldest remaining pack is ${key}. A rebuild cannot recover older packs: if the servers need a lost pack, see proglog archive give-up --help`
           : "";
       throw headless(`To rebuild it, ${rebuildSteps(store, { hasHead: false })}${ifLost}`);
     }
     if (!isOwn) {
-      const message = `${location} is neither an archive nor empty: it has "${printable(key)}". Use another location`;
+      const message = `${location} is neither an archive nor empty: it contains "${printable(key)}". Use another location`;
       throw misconfigured(message);
     }
     hasObjects = true;
   }
   if (hasObjects) {
     throw headless(
-      "They cannot be restored, because there is no pack. Delete them, or use another location",
+      "The remaining objects cannot be restored, because all packs (archived log data) are missing. Delete them, or use another location",
     );
   }
 }

@@ -221,7 +221,10 @@ export class ColdPacks implements ColdSource {
       const row = found !== undefined && found.before.index <= next ? found : undefined;
       try {
         if (row === undefined) {
-          throw new ProglogError("DATA_LOSS", `no pack in ${store.location} has entry ${next}`);
+          throw new ProglogError(
+            "DATA_LOSS",
+            `no pack in ${store.location} contains entry ${next}`,
+          );
         }
         const byteRange = await unlessAborted(this.#indexes.find(row, next, toIndex), signal);
         if (byteRange.to - byteRange.from >= limits.replayRequestBytesMin) {
@@ -349,9 +352,9 @@ export class ColdPacks implements ColdSource {
     const key = await this.#findPack((first) => this.#options.reliance.isCold(first, Infinity));
     if (key === undefined) return absent(wrong);
     return misconfigured(
-      `${store.location} has no ${HEAD_KEY}, but it has packs that may be the only copy of cold records, such as ${printable(key)}. ` +
-        `Delete nothing there, and ${rebuildSteps(store, { hasHead: false })}. ` +
-        'If other packs are lost too, then run "proglog archive give-up"',
+      `${store.location} is missing its catalog object "${HEAD_KEY}", but contains packs, such as ${printable(key)}, that may be the only copy of older records. ` +
+        `Do not delete anything there. To rebuild the catalog, ${rebuildSteps(store, { hasHead: false })}. ` +
+        'If other packs are lost too, run "proglog archive give-up" afterwards',
     );
   }
 
@@ -400,7 +403,7 @@ function unlessAbsent(error: unknown): undefined {
 
 /** Wraps an error as `UNAVAILABLE`. Only the detail `absent` is kept, because others can tell clients not to retry. */
 function unavailable(cause: unknown): ProglogError {
-  const message = `cold records cannot be fetched now: ${operationalError(cause).message}`;
+  const message = `records cannot be fetched from the archive at the moment: ${operationalError(cause).message}`;
   const details = isAbsent(cause) ? { absent: "true" } : {};
   return new ProglogError("UNAVAILABLE", message, { cause, details });
 }

@@ -201,7 +201,7 @@ export class IndexedPack {
     if (open === undefined) return;
     const end = this.#endOf(offsets, open.position);
     if (end > to) await download(to, end);
-    if (decodedTo < end) throw this.#damaged("its index is wrong");
+    if (decodedTo < end) throw this.#damaged("its index does not match its entries");
   }
 
   async #openOffsets(): Promise<OffsetIndex> {

@@ -77,7 +77,7 @@ export class Boundaries {
     assert(marker.firstIndex === index, "a dense pack is merged only if another one continues it");
     // The offsets of an incomplete state are guessed, so the proof cannot use them.
     if (flagsOfTable(topicsIn(marker.state)).isIncomplete) {
-      throw damagedObject(this.#access.store, keyOf(row), "its state is incomplete");
+      throw damagedObject(this.#access.store, keyOf(row), "its stored log state is incomplete");
     }
     return (this.#last = marker);
   }

@@ -121,7 +121,7 @@ export async function archivedStart(
 ): Promise<PrefixMarker> {
   const start = await archivedStateAt?.(fromIndex);
   if (start !== undefined) return start;
-  const message = `the state before entry ${fromIndex} is unknown: the log has merged that entry, and no readable pack ends there. Put that pack back from a copy, or use another location`;
+  const message = `the log state before entry ${fromIndex} is unknown: that entry's segment has been merged, and the archive has no readable pack that ends there. Restore the missing pack from a copy, or use another location`;
   throw new ProglogError("DATA_LOSS", message, { details: { state_index: String(nextIndex) } });
 }
 

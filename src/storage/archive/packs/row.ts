@@ -202,7 +202,7 @@ export function decodeRow(bytes: Uint8Array): Row | undefined {
   const version = bytes[AT.version] as number;
   const kind = bytes[AT.kind] as number;
   if (version !== VERSION || kind > KIND.sparseWithLost) {
-    const message = `an object of the archive has version ${version} and kind ${kind}, which this version of proglog does not support: upgrade proglog`;
+    const message = `an archive object uses format version ${version} (kind ${kind}), which this version of proglog does not support: upgrade proglog`;
     throw unsupportedFormat(message);
   }
   const featureLevel = getU32(bytes, AT.featureLevel);

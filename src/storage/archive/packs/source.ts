@@ -296,7 +296,7 @@ export class PackSource implements BackupSource {
     const merged = (): ProglogError =>
       new ProglogError(
         "UNAVAILABLE",
-        `the log has merged entry ${fromIndex}, so tail uploads are paused until that entry is archived in a pack`,
+        `the segment containing entry ${fromIndex} has been merged, so tail uploads (of the newest entries) are paused until that entry is archived in a pack`,
       );
     if (before.offsetMin !== undefined) throw merged();
     if (inThread !== undefined) {

@@ -90,7 +90,7 @@ async function open(
   // Start reading before closing, because a store releases an object only once reading has begun.
   await reader.isAtEnd().catch(() => undefined);
   await reader.close();
-  throw damagedObject(store, key, `it has ${object.sizeBytes} bytes instead of ${sizeBytes}`);
+  throw damagedObject(store, key, `its size is ${object.sizeBytes} bytes instead of ${sizeBytes}`);
 }
 
 export async function readRange(
@@ -112,7 +112,7 @@ export async function readRow(access: ReadAccess, object: ListedObject): Promise
   const range = { from: sizeBytes - ROW_BYTES, to: sizeBytes };
   const row = range.from > 0 && decodeRow(await readRange(access, object, range));
   if (row === false || row === undefined) {
-    throw damagedObject(access.store, key, "it does not end with a valid row");
+    throw damagedObject(access.store, key, "it does not end with a valid footer");
   }
   if (keyOf(row) !== key || objectBytes(row) !== sizeBytes) {
     throw damagedObject(access.store, key, "its name or size does not match its catalog row");
@@ -138,7 +138,7 @@ function sideOf(
 ): PrefixMarker {
   const side = decodeSide(bytes);
   if (side !== undefined && isSameCursor(cursorOfMarker(side), row[end])) return markerOf(side);
-  throw damagedObject(store, keyOf(row), `the state ${end} its entries is invalid`);
+  throw damagedObject(store, keyOf(row), `the stored log state ${end} its entries is invalid`);
 }
 
 /** The section `copies` of a pack that has one, with one request; undefined if it is damaged. */
@@ -191,13 +191,13 @@ export async function readObject(
     }
     const isSame = isSparse(row) ? isSamePlace : isSameCursor;
     if (!isSame(decoder.end() ?? row.before, row.after)) {
-      throw damaged("its entries do not end where its row says");
+      throw damaged("its entries do not end at the position recorded in the catalog");
     }
     for await (const chunk of reader.chunks(index + time + parts + copies)) hash?.update(chunk);
     const end = isSparse(row) ? await nextSide("after", after) : undefined;
     for await (const chunk of reader.chunks(runs)) hash?.update(chunk);
     if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row))) {
-      throw damaged("its row does not match the catalog");
+      throw damaged("its footer does not match the catalog");
     }
     if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");
     // Reading to the end lets a store use the connection again.
@@ -328,7 +328,7 @@ export async function* entriesAt(
     );
     const [first] = entries;
     if (first === undefined) return entries;
-    if (first.index > next) throw damaged("its index is wrong");
+    if (first.index > next) throw damaged("its index does not match its entries");
     next = indexAfter(entries.at(-1) as Entry);
     return entries;
   };
@@ -341,7 +341,7 @@ export async function* entriesAt(
         if (next > lastIndex) return;
       }
     }
-    throw damaged("its entries do not end where its row says");
+    throw damaged("its entries do not end at the position recorded in the catalog");
   }
   const { threads } = access.store;
   if (!isSorted(row) && isForThread(threads, leftBytes) && leftBytes <= limits.jobRangeBytesMax) {
@@ -376,7 +376,7 @@ export async function* entriesAt(
   } finally {
     await reader.close();
   }
-  throw damaged("its entries do not end where its row says");
+  throw damaged("its entries do not end at the position recorded in the catalog");
 }
 
 const NO_FRAMES = new Uint8Array(0);

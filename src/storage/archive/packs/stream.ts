@@ -96,7 +96,8 @@ async function receiveInto(
       getU32(end, 16) === crc32(end.subarray(0, 16)) &&
       getU64(end, 0) === entries.after.index &&
       entries.logBytes > 0;
-    if (!isWhole || !(await reader.isAtEnd())) throw invalid("its end does not match its entries");
+    if (!isWhole || !(await reader.isAtEnd()))
+      throw invalid("its trailer does not match its entries");
     return await builder.finishSpooled(getU64(end, 8), spool, after);
   } finally {
     await reader.close();
@@ -133,7 +134,7 @@ function continuing(frames: Frames, start: Cursor): Frames {
   const first = frames.entries[0] as Entry;
   const own = clipped(first, start);
   if (own.index !== start.index || own.baseOffset !== start.offset || own.term < start.term) {
-    throw invalid(`entry ${start.index} does not continue the entries before it`);
+    throw invalid(`entry ${start.index} is out of sequence with the preceding entries`);
   }
   return first.index === own.index ? frames : encodeFrames(frames.entries.with(0, own));
 }

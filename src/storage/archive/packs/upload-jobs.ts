@@ -117,7 +117,10 @@ async function readPlain(
       add(frames);
     }
     if (facts.hasEmptied || facts.erasures.count > 0) {
-      throw new ProglogError("UNAVAILABLE", "the entries have removed or erased records");
+      throw new ProglogError(
+        "UNAVAILABLE",
+        "the entries to upload are affected by a record removal or erasure",
+      );
     }
     if (facts.logBytes >= bytesMax) break;
   }

@@ -236,7 +236,11 @@ async function contentsOf(
   const contentOf = (id: number): Content => {
     const content = known.get(id);
     if (content !== undefined) return content;
-    throw damagedObject(access.store, keyOf(row), `its state lacks the topic ${id}`);
+    throw damagedObject(
+      access.store,
+      keyOf(row),
+      `topic ${id} is missing from its stored log state`,
+    );
   };
   await learn(ids);
   await learn(ids.map((id) => contentOf(id).origin.topicId));

@@ -57,7 +57,7 @@ export class Chain {
       const previous = links.at(-1);
       if (row.after.index <= (previous?.row.after.index ?? 0)) continue;
       if (!canFollow(previous?.row, row)) {
-        const message = `${keyOf(row)} in the archive ${access.store.location} does not continue the objects before it: use another archive`;
+        const message = `${keyOf(row)} in the archive ${access.store.location} is out of sequence with the preceding objects: use another archive`;
         throw new ProglogError("DATA_LOSS", message);
       }
       links.push(linkAfter(previous, row));

@@ -15,11 +15,13 @@ export interface ArchivePoint {
 }
 
 const FLAG = "--allow-lost-erasures";
-const RISK = "The lost entries may have erased records, which a restore would bring back";
-const REPAIR = "If its cluster still has its data, restart the leader, which repairs what it can";
+const RISK =
+  "The lost entries may have included erasures, so a restore could bring back erased records";
+const REPAIR =
+  "If the source cluster still has the data, restart its leader, which will repair as much of the archive as possible";
 const GIVE_UP =
-  'If its cluster is running, and neither a server nor a copy has the records, give them up with "proglog archive give-up"';
-const NEEDS_NEW_ARCHIVE = "The restored server then needs another --archive";
+  'If the source cluster is running and the records cannot be recovered from any server or copy, accept the loss with "proglog archive give-up"';
+const NEEDS_NEW_ARCHIVE = "The restored server must then use a different --archive";
 
 export function timeText(timeMs: number): string {
   const date = new Date(timeMs);
@@ -57,7 +59,7 @@ export function skipPacksAdvice({ view, store }: Reading): string {
   if (view.damage !== undefined && !lacksLastPack(view)) return "";
   const risk = view.damage === undefined ? "" : ` ${FLAG}`;
   const flags = `--data-dir DIRECTORY --take-over${isOnlyCopy ? " --force" : ""} --allow-lost-packs${risk}`;
-  return `If its cluster is permanently shut down, restore the records of all other packs with ${commandText("restore", store, flags)}`;
+  return `If the source cluster is permanently shut down, restore the records from all other packs with ${commandText("restore", store, flags)}`;
 }
 
 /**
@@ -91,7 +93,7 @@ export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): P
     const flags = `--data-dir DIRECTORY --to-index ${point.index}${isRisky ? ` ${FLAG}` : ""}`;
     const command = commandText("restore", reading.store, flags);
     const advice = isRisky
-      ? `${RISK}. To accept that, run ${command}`
+      ? `${RISK}. To accept that risk, run ${command}`
       : `To restore that state, run ${command}`;
     const spared = isEndSpared(reading, details["key"])
       ? " A restore to the latest state does not need this object."
@@ -111,6 +113,6 @@ function isEndSpared({ view, chain }: Reading, key: string | undefined): boolean
 
 /** The error for a target that precedes a damaged part of the tail. `last` is the latest such target. */
 export function erasuresUnknown(damage: ProglogError, last: ArchivePoint): ProglogError {
-  const text = `${damage.message}. The last restorable point before the damage is ${pointText(last)}. ${RISK}. To accept that, add ${FLAG}`;
+  const text = `${damage.message}. The last restorable point before the damage is ${pointText(last)}. ${RISK}. To accept that risk, add ${FLAG}`;
   return new ProglogError("DATA_LOSS", text, { details: damage.details });
 }

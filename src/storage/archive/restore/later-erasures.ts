@@ -58,7 +58,7 @@ export async function appendLaterErasures(options: LaterErasuresOptions): Promis
     erasures.sort((a, b) => Number(isReadable(b)) - Number(isReadable(a)));
   }
   if (erasures.splice(capacity).some(isReadable)) {
-    const message = `more than ${erasedRangesMax} ranges of the restored records are erased`;
+    const message = `the restored log exceeds the limit of ${erasedRangesMax} ranges of erased records`;
     warn(new ProglogError("RESOURCE_EXHAUSTED", message));
   }
   if (erasures.length === 0) return;

@@ -165,17 +165,20 @@ export async function givenUpIn(options: ReadOptions, plan: RestorePlan): Promis
 export function whyIncomplete({ kind, goalIndex }: ArchiveView["head"]): string {
   return kind === "backup"
     ? `its last run ended before index ${goalIndex}; run the backup again`
-    : `its first upload has not reached index ${goalIndex}; let its cluster finish it`;
+    : `its first upload has not reached index ${goalIndex}; wait for the source cluster to finish the upload`;
 }
 
 function untilFilled({ kind }: ArchiveView["head"]): string {
-  return kind === "backup" ? "complete a backup first" : "let its cluster upload more";
+  return kind === "backup"
+    ? "complete a backup first"
+    : "wait for the source cluster to upload more entries";
 }
 
 function whyOutside({ links }: Chain, index: number, end: number): string {
-  if (index >= end) return "that is after its last entry";
-  if (index < (links[0] as Link).firstIndex) return "that is before its first entry";
-  return "it has a gap there";
+  if (index >= end) return "the target is after the archive's last entry";
+  if (index < (links[0] as Link).firstIndex)
+    return "the target is before the archive's first entry";
+  return "the archive has a gap at that point";
 }
 
 function textOf(target: RestoreTarget): string {
@@ -194,9 +197,9 @@ async function nearestExact({ view, chain }: Reading, position: number): Promise
       texts.push(pointText({ index, appendedAt: await chain.timeOf(index) }));
     }
   }
-  if (texts.length === 0) return `No target is exact yet: ${untilFilled(view.head)}`;
-  const subject = texts.length === 1 ? "target is" : "targets are";
-  return `The nearest exact ${subject} ${texts.join(" and ")}`;
+  if (texts.length === 0) return `There is no restorable point yet: ${untilFilled(view.head)}`;
+  const subject = texts.length === 1 ? "point is" : "points are";
+  return `The nearest restorable ${subject} ${texts.join(" and ")}`;
 }
 
 export interface ArchiveDescription {

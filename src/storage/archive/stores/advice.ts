@@ -47,7 +47,7 @@ export function rebuildSteps(
   const rebuilt = isTar ? { location: "DIRECTORY" } : store;
   return [
     ...(isTar ? ["unpack the tar file into a directory"] : []),
-    ...(hasHead ? ["move head and each head.NUMBER out of the archive"] : []),
+    ...(hasHead ? ['move the "head" object and any "head.NUMBER" files out of the archive'] : []),
     `run ${commandText("archive verify", rebuilt, "--rebuild")}`,
   ].join(", then ");
 }

@@ -27,10 +27,7 @@ export async function md5Of(body: ObjectBody, signal: AbortSignal | undefined): 
 }
 
 export function bodyChanged(key: string): ProglogError {
-  return new ProglogError(
-    "UNAVAILABLE",
-    `the bytes of ${key} changed while they were being stored`,
-  );
+  return new ProglogError("UNAVAILABLE", `the content of ${key} changed while it was being stored`);
 }
 
 /** The chunks of a body. Throws after the last one if their total differs from `sizeBytes`. */

@@ -171,7 +171,7 @@ export class DirectoryStore implements ObjectStore {
     }
     throw new ProglogError(
       "UNAVAILABLE",
-      `the folder of ${key} was deleted while the object was being written`,
+      `the directory containing ${key} was deleted while the object was being written`,
     );
   }
 
@@ -221,7 +221,7 @@ export class DirectoryStore implements ObjectStore {
     }
     throw new ProglogError(
       "UNAVAILABLE",
-      `${key} in ${this.location} changes too often to be read`,
+      `${key} in ${this.location} is changing too often to be read`,
     );
   }
 

@@ -11,13 +11,13 @@ export const FILE_MODE = 0o640;
 
 const NEEDS_OPERATOR: Readonly<Record<string, string>> = {
   EACCES: "permission is denied",
-  EPERM: "the operation is not permitted, or the file system has no hard links",
-  ENOTSUP: "the file system has no hard links",
+  EPERM: "the operation is not permitted, or the file system does not support hard links",
+  ENOTSUP: "the file system does not support hard links",
   EROFS: "the file system is read-only",
   ENOENT: "it does not exist",
   ENOTDIR: "it, or a part of its path, is not a directory",
   EISDIR: "there is a directory where a file should be",
-  ELOOP: "its path is a loop of symbolic links",
+  ELOOP: "its path contains a symbolic link loop",
   ENAMETOOLONG: "its path is too long",
   EPIPE: "the program reading it has exited",
 };
@@ -40,7 +40,7 @@ export function fileError(location: string, cause: unknown): unknown {
   if (!isError(cause) || errno === undefined || !("syscall" in cause)) return cause;
   const reason = printable(cause.message);
   if (errno === "ENOSPC" || errno === "EDQUOT" || errno === "EFBIG") {
-    const message = `the disk of ${location} is full (${reason}). Free up space there, or use another location`;
+    const message = `the disk containing ${location} is full (${reason}). Free up space there, or use another location`;
     return new ProglogError("RESOURCE_EXHAUSTED", message, { cause });
   }
   // Windows also reports EPERM when replacing a file that is being read, or opening one that is being deleted.

@@ -66,7 +66,7 @@ export function openStore(location: string, options: StoreOptions): ObjectStore 
   const scheme = /^([a-z][a-z\d+.-]+):\//i.exec(location)?.[1];
   if (location === "" || scheme !== undefined) {
     throw misconfigured(
-      `${scheme === undefined ? "an empty string" : `a URL with "${printable(scheme)}:"`} is not a valid archive location. ` +
+      `${scheme === undefined ? "an empty string" : `a URL starting with "${printable(scheme)}:"`} is not a valid archive location. ` +
         "Use s3://BUCKET/PREFIX or a directory; the URL of an S3 server belongs in AWS_ENDPOINT_URL",
     );
   }

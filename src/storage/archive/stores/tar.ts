@@ -167,7 +167,7 @@ export class TarReader implements ObjectStore {
         if (header.isFile) members.set(name, { at, sizeBytes });
         at += sizeBytes + paddingBytes(sizeBytes);
       }
-      throw this.#damaged(`has more than ${tarObjectsMax} files`);
+      throw this.#damaged(`contains more than ${tarObjectsMax} files`);
     } finally {
       await file.close();
     }

@@ -180,7 +180,7 @@ class BackupRun {
     const end = catalog.packs.at(-1)?.after;
     if (end === undefined) {
       const message =
-        "the server has no committed entry yet: try again when the cluster has a leader";
+        "the server has no committed entries yet: try again when the cluster has a leader";
       throw new ProglogError("UNAVAILABLE", message);
     }
     if (!isOneTime) {
@@ -210,7 +210,7 @@ class BackupRun {
     }
     throw new ProglogError(
       "UNAVAILABLE",
-      "the server deletes records faster than the backup copies them: use a faster store, or a longer retention",
+      "the server is deleting records faster than the backup can copy them: use a faster store, or increase retention",
     );
   }
 
@@ -226,8 +226,8 @@ class BackupRun {
       onRewritten: (_, replacedCount) => (this.#counts.rewrittenPacks += replacedCount),
       onUnproven: (inputs, { missing: { topicId, partition, from, to } }) => {
         const message =
-          `the replacement of the packs from ${keyOf(inputs[0] as Row)} onwards lacked the offsets ${from} to ${to - 1} of partition ${partition} of topic ${topicId}, so the original packs were kept. ` +
-          "The backup has all new entries. Run archive verify, and report this as a bug if that finds no damage";
+          `a new copy of the packs from ${keyOf(inputs[0] as Row)} onwards was missing offsets ${from} to ${to - 1} of partition ${partition} of topic ${topicId}, so the original packs were kept. ` +
+          "All new entries were backed up. Run archive verify, and report this as a bug if that finds no damage";
         throw new ProglogError("DATA_LOSS", message);
       },
       onExpired: (count) => (this.#counts.expiredPacks += count),

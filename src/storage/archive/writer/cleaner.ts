@@ -171,8 +171,8 @@ export class Cleaner {
       for (const erasure of waiting) done.delete(erasure);
       if (waiting.length === 0) continue;
       const message =
-        `${key} in the archive ${ports.store.location} may contain both erased content and the only copy of other records, but head does not list it. ` +
-        "Replace it with an intact copy and rebuild head, or delete it to give up those records";
+        `${key} in the archive ${ports.store.location} may contain both erased content and the only copy of other records, but it is not listed in the archive's catalog. ` +
+        "Replace it with an intact copy and rebuild the catalog, or delete it and accept the loss of those records";
       blocked ??= new ProglogError("DATA_LOSS", message, { details: { key } });
     }
     return blocked;

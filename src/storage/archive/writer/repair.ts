@@ -77,9 +77,9 @@ export async function repair(catalog: Catalog, source: PackSource, due: Repair):
   const cursor = await source.cursorAt(end.index);
   if (cursor !== undefined && !fitsLog(cursor, end)) {
     const advice = catalog.head.isOnlyCopy
-      ? "Keep this location, which has the only copy of the older records, and put the object back from a copy"
+      ? "Keep this location, which holds the only copy of the older records, and restore the object from a copy"
       : "Use another location";
-    const message = `${store.location} cannot be repaired at ${key}, because this log has a different entry at index ${end.index - 1}. ${advice}`;
+    const message = `${key} in ${store.location} cannot be repaired, because this log has a different entry at index ${end.index - 1}. ${advice}`;
     throw misconfigured(message);
   }
   const states = new Map<number, PrefixMarker | undefined>();
@@ -103,7 +103,10 @@ export async function repair(catalog: Catalog, source: PackSource, due: Repair):
     do {
       const pack = await source.pack(next, nextIndex - 1, options);
       if (pack.facts.after.index > nextIndex) {
-        throw new ProglogError("UNAVAILABLE", `the log merged entry ${nextIndex} during a repair`);
+        throw new ProglogError(
+          "UNAVAILABLE",
+          `the segment containing entry ${nextIndex} was merged during a repair`,
+        );
       }
       rows.push(await catalog.upload(pack));
       // The erasures in a lost pack entered `head` when that pack was listed. Those in a gap may

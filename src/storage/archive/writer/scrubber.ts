@@ -241,7 +241,7 @@ export function damageOf(
   const state = isMissingObject(error) ? "missing" : "damaged";
   const what = `${key} in the archive ${location} is ${isFrozen(error) ? "frozen" : state}${others}`;
   if (isFrozen(error) && lasting.length > 0) {
-    const text = `${what}: ${error.message}. New records are still archived. The leader notices a restored object within ten minutes`;
+    const text = `${what}: ${error.message}. New records are still being archived. The leader will detect a restored object within ten minutes`;
     return new ProglogError(error.code, text, { details: error.details });
   }
   if (lasting.length === 0 || row === undefined) {
@@ -249,7 +249,7 @@ export function damageOf(
   }
   const end = new Date(row.after.appendedAt).toISOString();
   const [failing, otherwise] = isBelowLogStart(row, packs)
-    ? ["restores to the past", "wait until the archive's retention or an erasure removes it"]
+    ? ["point-in-time restores", "wait until the archive's retention or an erasure removes it"]
     : head.isOnlyCopy
       ? [
           "reads and restores",
@@ -258,9 +258,9 @@ export function damageOf(
       : ["restores", "use another location"];
   return new ProglogError(
     "DATA_LOSS",
-    `${what}. The leader no longer has its entries, which end at ${end}, so ${failing} that need them fail. ` +
-      `New records are still archived. Put the object back from a copy, or ${otherwise}. ` +
-      "The leader notices a restored object at its next check, which can take ten minutes or more",
+    `${what}. The leader no longer has the object's entries, which end at ${end}, so ${failing} that need them will fail. ` +
+      `New records are still being archived. Restore the object from a copy, or ${otherwise}. ` +
+      "The leader will detect a restored object at its next check, which can take ten minutes or more",
     { details: { key } },
   );
 }

@@ -773,7 +773,7 @@ export class Session {
 }
 
 const LOST_REASON =
-  "the pack with these entries is lost, and the log has deleted them. The archive cannot be restored to a point in this range";
+  "the pack containing these entries is lost, and they have already been deleted from the log. The archive cannot be restored to a point in this range";
 const GAP_REASON =
-  "the log deleted these entries before they were archived in a pack. The archive cannot be restored to a point in this range. " +
-  "Records that they erase may remain in older packs until those packs expire";
+  "these entries were deleted from the log before they were archived in a pack. The archive cannot be restored to a point in this range. " +
+  "If the entries included erasures, the erased records may remain in older packs until those packs expire";

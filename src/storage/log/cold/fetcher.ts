@@ -389,8 +389,8 @@ export class Fetcher {
         // Clients must not learn the location of the archive. The server's log has the reason.
         const message =
           frozenRangeOf(error) === undefined
-            ? "the records are only in the archive, which cannot be read now: try again"
-            : "the records are only in the archive, and the object store has frozen their pack (InvalidObjectState). They are not lost: try again after an operator has restored the pack";
+            ? "the records are only in the archive, which cannot be read at the moment: try again"
+            : "the records are only in the archive, and the object store has frozen their pack in an offline storage class (InvalidObjectState). They are not lost: try again after an operator has restored the pack";
         throw new ProglogError("UNAVAILABLE", message, { cause: error });
       }
       chunk.to = Math.min(chunk.to, indexAfter(last));

@@ -394,12 +394,13 @@ function entriesBetween(entries: readonly Entry[], from: number, to: number): En
 /** The error for records that have left the archive, before this replica has the entry that removes them. */
 export function behindArchive(removalIndex?: number): ProglogError {
   if (removalIndex === Infinity) {
-    const text = "the archive has lost these records, and another server's copy is not usable yet";
+    const text =
+      "these records are missing or damaged in the archive, and another server's copy is not usable yet";
     return new ProglogError("UNAVAILABLE", `${text}: try again`);
   }
   const message =
-    "the archive has removed some of these records. If this server is catching up, try again. " +
-    "If another cluster has taken over the archive, that cluster deleted them: use it instead";
+    "some of these records have been removed from the archive. If this server is catching up, try again. " +
+    "If another cluster has taken over the archive, it has deleted them: connect to that cluster instead";
   const details = removalIndex === undefined ? {} : { removal_index: String(removalIndex) };
   return new ProglogError("UNAVAILABLE", message, { details });
 }

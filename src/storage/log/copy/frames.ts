@@ -184,7 +184,7 @@ export class FrameReader {
       const total = this.#wholeBytesAt(bytes, at);
       if (total === 0) break;
       if (!isChecked && !frameIsIntact(bytes, at, total)) {
-        throw this.#invalid("has a wrong checksum");
+        throw this.#invalid("has an invalid checksum");
       }
       const frame = readFrame(bytes, at, total);
       if (this.#cursor !== undefined && !continues(frame, this.#cursor)) {

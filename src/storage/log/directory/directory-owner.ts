@@ -30,9 +30,9 @@ export async function rejectSharedDirectory(directory: string): Promise<void> {
   if (!isOthers && !isOpenToAll) return;
   if ((await isMountPoint(directory)) || (await hasFixedOwners(directory, found))) return;
   const reason = isOthers
-    ? `it belongs to user ${found.uid}, who could read and replace its files, and this process runs as ` +
+    ? `it belongs to user ${found.uid}, who could read and replace its files, but this process is running as ` +
       `user ${user}. Run proglog as user ${found.uid}`
-    : "all users of this machine may write to it, and could replace its files. Choose another directory";
+    : "it is world-writable, so any user could replace its files. Choose another directory";
   const command = isOthers ? `chown -R ${user}` : "chmod o-w";
   throw new ProglogError(
     "CONFIGURATION",

@@ -75,7 +75,7 @@ export function unreadable(cause: unknown): ProglogError {
     return new ProglogError("UNAVAILABLE", message, { cause });
   }
   if (!isDiskError(cause) && !isIoError(cause)) return problemOf(cause);
-  return new ProglogError("DATA_LOSS", `the disk cannot read stored data: ${reason}`, {
+  return new ProglogError("DATA_LOSS", `stored data cannot be read from the disk: ${reason}`, {
     cause,
   });
 }
@@ -137,7 +137,7 @@ export function lostInArchive(from: number, to: number): ProglogError {
 
 /** `recordsLost` for cold records that an operator has given up. */
 export function givenUp(from: number, to: number, more?: object): ProglogError {
-  const what = `were lost in the archive, and an operator has accepted the loss: continue at offset ${to}`;
+  const what = `were lost from the archive, and an operator has accepted the loss: continue at offset ${to}`;
   return recordsLost(from, to, what, { cold: "true", ...more });
 }
 

@@ -125,7 +125,7 @@ class OverlayDisk implements Disk {
     if (++this.#pageCount * PAGE_BYTES > limits.overlayBytesMax) {
       throw new ProglogError(
         "RESOURCE_EXHAUSTED",
-        `reading this log would need more than ${limits.overlayBytesMax} bytes of changes in memory`,
+        `reading this log without modifying its files would require keeping more than ${limits.overlayBytesMax} bytes of changes in memory`,
       );
     }
     return new Uint8Array(PAGE_BYTES);

@@ -40,7 +40,7 @@ export const logWire: LogWire = {
     const isCut = bytes.length - at < ENTRY_HEADER_BYTES;
     const total = isCut ? BAD_FRAME : claimedFrameBytes(bytes, at);
     if (total === BAD_FRAME || at + total > bytes.length || !frameIsIntact(bytes, at, total)) {
-      throw new ProglogError("UNAVAILABLE", "a received entry has a wrong checksum");
+      throw new ProglogError("UNAVAILABLE", "a received entry has an invalid checksum");
     }
     return { entry: readEntry(bytes, at, total), end: at + total };
   },
@@ -54,7 +54,7 @@ export const logWire: LogWire = {
   decodeMarker(bytes) {
     const side = decodeSide(bytes);
     if (side === undefined) {
-      throw new ProglogError("UNAVAILABLE", "a received snapshot has a wrong checksum");
+      throw new ProglogError("UNAVAILABLE", "a received snapshot has an invalid checksum");
     }
     return markerOf(side);
   },

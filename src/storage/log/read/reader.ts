@@ -331,7 +331,7 @@ export class Reader {
     if (hasLost) {
       throw new ProglogError(
         "DATA_LOSS",
-        `the archive has lost the entries ${next} to ${gapEnd - 1}: "proglog archive verify" names their pack; restore the pack if you have a copy, or run "proglog archive give-up"`,
+        `entries ${next} to ${gapEnd - 1} are missing or damaged in the archive. Run "proglog archive verify" to identify the affected pack. Restore the pack if you have a copy, or run "proglog archive give-up"`,
       );
     }
     throw this.#cold.beforeArchive(segment);

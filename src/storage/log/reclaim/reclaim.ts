@@ -303,7 +303,7 @@ export class Reclaim {
   #setOutlook(outlook: ReclaimOutlook): void {
     const { bytes, obstacle, missingBytes } = outlook;
     if (obstacle === "no-room" && this.#outlook.obstacle !== obstacle) {
-      const reason = `reclaiming ${bytes} bytes of deleted records needs ${missingBytes} more free bytes: enlarge the disk, or delete other files`;
+      const reason = `reclaiming ${bytes} bytes of deleted records requires another ${missingBytes} bytes of free disk space: enlarge the disk, or delete other files`;
       this.#deps.options.observer.log("warn", "log.rewrite-failed", { reason });
     }
     this.#outlook = outlook;
@@ -405,7 +405,7 @@ export class Reclaim {
         const result = await this.#rewriter.rewrite(segment, job, true);
         if (result === "unavailable") unavailableCount++;
         if (result === "no-room") {
-          reason ??= `erasing records in ${segment.path("log")} needs ${job.bytes} free bytes: free some space`;
+          reason ??= `erasing records in ${segment.path("log")} requires ${job.bytes} bytes of free disk space: free some space`;
         }
         return result === "rewritten";
       });

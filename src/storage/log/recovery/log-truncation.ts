@@ -147,8 +147,11 @@ export class LogTruncation {
     const bytes = await readWhole(this.#deps.options.disk, this.#deletionsPath);
     const side = bytes && decodeSide(bytes);
     if (bytes === undefined || side !== undefined) return side;
-    const advice = "delete it, open the log, and repeat your latest deletions and erasures";
-    throw damagedFile(this.#deletionsPath, `is damaged, and deleted records may return: ${advice}`);
+    const advice = "delete the file, reopen the log, and repeat your latest deletions and erasures";
+    throw damagedFile(
+      this.#deletionsPath,
+      `is damaged, so deleted records may reappear: ${advice}`,
+    );
   }
 
   /** Call this after the deletions are reapplied and synced, and before anything else is appended. */

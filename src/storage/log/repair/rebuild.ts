@@ -167,7 +167,7 @@ export class Rebuild {
         }
         const entry = clipped(received, cursor, end);
         if (!continues(entry, cursor) || indexAfter(entry) > end.index) {
-          throw lost(this.#segment, "the received entries do not continue the log");
+          throw lost(this.#segment, "the received entries are out of sequence with the local log");
         }
         this.#file.proof.source.add(entry);
         const isDropped = removed !== undefined && isAllRemoved(entry, isRemovedIn(removed));

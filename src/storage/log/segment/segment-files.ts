@@ -196,7 +196,7 @@ export class MissingSegment extends ProglogError {
   constructor(directory: string, before: number, sealedFirstIndex?: number) {
     super(
       "DATA_LOSS",
-      `a segment is missing in ${directory}: the segment before index ${before}. Restore it from a backup`,
+      `the segment before index ${before} is missing from ${directory}. Restore it from a backup`,
       { details: { directory, before: String(before) } },
     );
     this.sealedFirstIndex = sealedFirstIndex;

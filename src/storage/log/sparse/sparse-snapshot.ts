@@ -60,7 +60,7 @@ export class SparseSnapshot {
     const { options, segments, reader } = deps;
     const replaced = segments.forIndex(fromIndex);
     if (replaced === undefined || fromIndex > replaced.end.index) {
-      throw unusableSnapshot("it does not continue the log");
+      throw unusableSnapshot("it is not contiguous with the local log");
     }
     const file = await Replacement.open(replaced, { options, purpose: "piece" });
     const snapshot = new SparseSnapshot(deps, fromIndex, replaced, file);
@@ -70,7 +70,7 @@ export class SparseSnapshot {
         const wanted = { maxBytes: limits.copyStepBytes, toIndex: fromIndex - 1 };
         const entries = await reader.entries(snapshot.cursor.index, wanted);
         if (entries.length === 0) {
-          throw unusableSnapshot("the log was replaced while it was copied");
+          throw unusableSnapshot("the log was replaced while it was being copied");
         }
         await snapshot.write(entries);
       }
@@ -123,7 +123,7 @@ export class SparseSnapshot {
     await this.#file.writer.end();
     const file = await this.#file.prove(cursorOfMarker(marker));
     if (file === undefined) {
-      throw unusableSnapshot("its entries do not end at the position of its state");
+      throw unusableSnapshot("its entries do not end at the position recorded in its metadata");
     }
     const sideAfter = followingSparse({
       ...marker,

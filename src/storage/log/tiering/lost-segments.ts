@@ -140,8 +140,8 @@ export class LostSegments {
     const server = found?.server;
     if (found !== undefined && server !== owners.delayOf(segment, "peer-copy")?.server) {
       const reason =
-        `the archive has lost entries that the server ${server} still has. They cannot be copied, ` +
-        `because no server has the rest of their segment: keep the disk of ${server} until the pack is restored, or run "proglog archive give-up"`;
+        `entries that were lost from the archive still exist on the server ${server}. They cannot be copied, ` +
+        `because no server has the rest of their segment: keep ${server}'s disk until the pack is restored, or run "proglog archive give-up"`;
       observer.log("warn", "log.last-copy-found", { fromIndex: found.entries[0].index, reason });
     }
     owners.delay(segment, "peer-copy", limits.lostPollMs, { server });

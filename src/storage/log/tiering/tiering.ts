@@ -616,7 +616,7 @@ export class Tiering {
     await space.refresh();
     const availableBytes = Math.max(0, space.freeBytes - space.reserveBytes);
     if (availableBytes >= bytes) return availableBytes;
-    const message = `fetching ${segment.path("log")} needs ${bytes} free bytes above the reserve: free some space`;
+    const message = `fetching ${segment.path("log")} requires ${bytes} bytes of free disk space in addition to the reserve: free some space`;
     throw new ProglogError("RESOURCE_EXHAUSTED", message);
   }
 

@@ -26,7 +26,7 @@ export function checkCompaction(step: CompactionStep, topics: TopicTable): void 
   }
   const copy = topics.unfinishedCopy;
   if (copy?.topicId !== step.copyId || copy.origin !== partition) {
-    throw invalidStep(step, `it has no unfinished copy with the id ${step.copyId}`);
+    throw invalidStep(step, `the partition has no unfinished copy with the id ${step.copyId}`);
   }
   if (step.kind === "switch") checkEnd(step, copy);
 }
@@ -36,7 +36,7 @@ function checkEnd(step: CompactionSwitch, { origin, lowestOffset, nextOffset }: 
   if (offset !== nextOffset) {
     throw invalidStep(step, `the copy ends at ${nextOffset}, not ${offset}`);
   }
-  if (offset === lowestOffset) throw invalidStep(step, "the copy has no offsets");
+  if (offset === lowestOffset) throw invalidStep(step, "the copy does not cover any offsets");
   if (offset < origin.ownLowestOffset) {
     throw invalidStep(step, `the current copy ends at ${origin.ownLowestOffset}, after ${offset}`);
   }
@@ -50,7 +50,7 @@ function checkCapacity(partition: Partition, { encodedBytes }: TopicTable): void
   if (partition.copy !== undefined || encodedBytes <= limits.copyingStateBytesMax) return;
   throw new ProglogError(
     "RESOURCE_EXHAUSTED",
-    `the topic table uses ${encodedBytes} bytes, and no more partitions can be compacted above ${limits.copyingStateBytesMax} bytes: delete topics that are no longer needed`,
+    `topic metadata uses ${encodedBytes} bytes, and additional partitions cannot be compacted while it exceeds ${limits.copyingStateBytesMax} bytes: delete topics that are no longer needed`,
     { notAppended: true, details: { retryable: "false" } },
   );
 }

@@ -297,7 +297,7 @@ export function checkErasureCapacity(erasures: Erasures, count: number): void {
   if (count <= 0 || erasures.count + count <= limits.erasedRangesMax) return;
   throw limitError(
     "erased_ranges",
-    `this log already tracks ${erasures.count} ranges of erased records, and ${count} more would exceed the limit of ${limits.erasedRangesMax}. A range counts while its records are stored: erase fewer and wider ranges, or wait until retention or compaction has removed records that were erased earlier`,
+    `this log already tracks ${erasures.count} ranges of erased records, and ${count} more would exceed the limit of ${limits.erasedRangesMax}. A range counts towards the limit as long as its records are stored: erase fewer, wider ranges, or wait until retention or compaction has removed records that were erased earlier`,
   );
 }
 

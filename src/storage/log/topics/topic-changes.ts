@@ -112,7 +112,7 @@ function checkUnfinished(settings: TopicSettings, present: TopicSettings): void 
   const hasBoth = (each: TopicSettings): boolean => keepsUnfinished(each) && hasCompactPolicy(each);
   if (!hasBoth(settings) || hasBoth(present)) return;
   throw rejected(
-    "a compacted topic cannot have retention.unfinished=keep, because compaction deletes unfinished records: use only one of them",
+    "a compacted topic cannot have retention.unfinished=keep, because compaction deletes unfinished records: use either compaction or this setting",
   );
 }
 
@@ -127,7 +127,7 @@ function checkCapacity({ partitionCount, encodedBytes }: TopicTable, more: numbe
   if (fits && encodedBytes <= topicStateBytesMax) return;
   throw limitError(
     "partitions",
-    `the topics of this log have ${partitionCount} partitions, and their metadata uses ${encodedBytes} bytes; at most ${partitionsMax} partitions and ${topicStateBytesMax} bytes are allowed: delete topics that are no longer needed`,
+    `this log's topics have ${partitionCount} partitions in total, and their metadata uses ${encodedBytes} bytes; at most ${partitionsMax} partitions and ${topicStateBytesMax} bytes are allowed: delete topics that are no longer needed`,
     { notAppended: true, details: { retryable: "false" } },
   );
 }
@@ -140,6 +140,6 @@ function exists(name: string): ProglogError {
 }
 
 function aboutDefault(): ProglogError {
-  const message = `every log has the topic "${DEFAULT_TOPIC}": it cannot be created, changed or deleted like other topics. \`proglog cluster set\` changes its retention`;
+  const message = `the topic "${DEFAULT_TOPIC}" is built in, so it cannot be created, changed or deleted like other topics. Use \`proglog cluster set\` to change its retention`;
   return rejected(message);
 }

@@ -302,7 +302,7 @@ export class TopicTable implements SideState {
       const partition = this.partition(part);
       const next = partition && (ends.get(partition) ?? partition.nextOffset);
       if (partition === undefined || from !== next) {
-        const found = next === undefined ? "does not exist" : `has the next offset ${next}`;
+        const found = next === undefined ? "does not exist" : `expects offset ${next}`;
         return `partition ${part.partition} of topic ${part.topicId} ${found}, not ${from}`;
       }
       ends.set(partition, to);
@@ -689,7 +689,8 @@ export class TopicTable implements SideState {
     const { at, length } = topic.text;
     const { origin: id, state } = decodeCopyState(texts.subarray(at + TOPIC_BYTES, at + length));
     const origin = this.#byId.get(id.topicId)?.partitions[id.partition];
-    if (origin === undefined || topic.partitionCount !== 1) throw malformed("has an invalid copy");
+    if (origin === undefined || topic.partitionCount !== 1)
+      throw malformed("contains an invalid compacted copy");
     this.#addCopy(new Copy(topic, origin, state));
   }
 

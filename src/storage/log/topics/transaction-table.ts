@@ -381,7 +381,7 @@ export class TransactionTable {
 
   #restoreOpen(reader: FieldReader, holds: OpenPartition[]): void {
     const row = this.#byProducer.get(reader.u64());
-    if (row === undefined) throw malformed("has a transaction without an id");
+    if (row === undefined) throw malformed("contains a transaction without an id");
     const open = this.#opened(row, { index: reader.u64(), appendedAt: reader.u64() });
     for (let left = reader.u32(); left > 0; left--) {
       const partition = this.#added(row, open, readPartition(reader));

@@ -44,7 +44,7 @@ function fromVariables(env: Variables): Credentials {
     const value = firstSet(env[name]);
     // Validate here, because Node would reject such a header with an error that quotes the secret.
     if (value === undefined || /^[ -~]+$/.test(value)) return value;
-    throw misconfigured(`${name} has a character that is not printable ASCII`);
+    throw misconfigured(`${name} contains a character that is not printable ASCII`);
   };
   const accessKeyId = read("AWS_ACCESS_KEY_ID");
   const secretAccessKey = read("AWS_SECRET_ACCESS_KEY");

@@ -9,7 +9,7 @@ export interface Rejection {
 }
 
 const CHECK_KEYS =
-  "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or the profile or role of " +
+  "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or the profile or role used by " +
   "--archive-credentials aws";
 const RENEW_KEYS =
   "Renew the credentials. With --archive-credentials aws, a server rereads the credentials file; " +
@@ -33,8 +33,8 @@ const ADVICE: Readonly<Record<string, string>> = {
   ...KEY_ADVICE,
   NoSuchBucket: "Create the bucket, or check its name and the endpoint",
   AccessDenied:
-    "Check the credentials. They need s3:ListBucket and s3:GetObject, and to write, " +
-    "s3:PutObject and s3:DeleteObject. If the bucket's policy requires encryption, set --archive-encryption",
+    "Check the credentials. They need s3:ListBucket and s3:GetObject for reading, plus " +
+    "s3:PutObject and s3:DeleteObject for writing. If the bucket's policy requires encryption, set --archive-encryption",
   RequestTimeTooSkewed: "Correct this machine's clock",
   NotImplemented: "The store must support If-Match and If-None-Match on PUT",
   [FROZEN]:

@@ -28,7 +28,7 @@ export function encryptionHeaders(options: EncryptionOptions): Readonly<Record<s
     throw misconfigured("--archive-kms-key needs --archive-encryption aws:kms or aws:kms:dsse");
   }
   if (!/^[!-~]+$/.test(kmsKey)) {
-    const message = "--archive-kms-key has a space, or a character that is not printable ASCII";
+    const message = "--archive-kms-key contains a space or a character that is not printable ASCII";
     throw misconfigured(message);
   }
   return { [ENCRYPTION_HEADER]: encryption, [`${ENCRYPTION_HEADER}-aws-kms-key-id`]: kmsKey };
@@ -36,7 +36,7 @@ export function encryptionHeaders(options: EncryptionOptions): Readonly<Record<s
 
 function notEncrypted(encryption: string): ProglogError {
   return misconfigured(
-    `the S3 server accepted an object without confirming the encryption ${encryption}, so it may store records ` +
+    `the S3 server accepted an object without confirming ${encryption} encryption, so it may store records ` +
       "unencrypted. Enable this encryption in the store, or remove --archive-encryption",
   );
 }

@@ -73,7 +73,10 @@ export class S3Store implements ObjectStore {
     const wanted = rangeIn(sizeBytes ?? 0, options);
     if (sizeBytes === undefined || version === undefined || Number(first) > wanted.from) {
       response.discard();
-      throw unexpected(action, "the response has no ETag, no length, or the wrong range");
+      throw unexpected(
+        action,
+        "the response is missing its ETag or length, or covers the wrong byte range",
+      );
     }
     this.#warnIfVersioned(response);
     const chunks = part(response, wanted.from - Number(first), wanted.to - wanted.from, action);
@@ -120,7 +123,10 @@ export class S3Store implements ObjectStore {
         const key = isEncoded ? decodeKey(text) : text;
         const sizeBytes = sizeOf(textOf(entry, "Size"));
         if (key?.startsWith(wholePrefix) !== true || sizeBytes === undefined) {
-          throw unexpected(action, "an entry has no size, or a key outside of the prefix");
+          throw unexpected(
+            action,
+            "a listed object is missing its size, or its key is outside the requested prefix",
+          );
         }
         emptyPages = 0;
         // Skip the placeholder keys that web consoles create for folders.
@@ -131,7 +137,7 @@ export class S3Store implements ObjectStore {
       if (next === undefined || next === "" || next === token) break;
       token = next;
     }
-    throw unexpected(action, "the listing is incomplete, and its pagination makes no progress");
+    throw unexpected(action, "the listing is incomplete, and pagination is not advancing");
   }
 
   async delete(keys: readonly string[], { signal }: CallOptions = {}): Promise<void> {
@@ -197,7 +203,7 @@ export class S3Store implements ObjectStore {
     if (this.#hasWrittenVersionId && hasVersionId(getResponse)) {
       this.#warn(
         `the bucket ${this.#address.bucket} has versioning enabled, so it keeps deleted objects and erased ` +
-          "records. Add a lifecycle rule that expires noncurrent versions, after as many days as you need to notice a lost object. Suspending versioning does not delete them",
+          "records. Add a lifecycle rule that expires noncurrent versions, allowing enough days for you to notice a lost object. Suspending versioning does not delete existing versions",
       );
     }
   }
