@@ -243,14 +243,15 @@ export class PackSource implements BackupSource {
       }
     }
     this.#stateAfter = state?.marker();
-    const { after, logBytes, hasEmptied } = builder.entries;
+    const { after, logBytes, hasEmptied, hasSkips } = builder.entries;
     if (sparse !== undefined && !isSamePlace(after, cursorOfMarker(sparse.end))) {
       throw otherEntries(after.index - 1);
     }
     // The upload must repeat the same reads to produce the same bytes.
     const sameEnd: EndOf = (index) =>
       Promise.resolve(index === sparse?.fromIndex ? sparse.end : undefined);
-    const again = () => this.#readAgain({ ...read, endOf: sameEnd }, { logBytes, checksum });
+    const again = () =>
+      this.#readAgain({ ...read, endOf: sameEnd }, { logBytes, checksum, hasSkips });
     return builder.finish(await this.#requiredIndexOf(hasEmptied, signal), again, sparse?.end);
   }
 
@@ -364,7 +365,7 @@ export class PackSource implements BackupSource {
     const { fromIndex, toIndex } = inFiles.entries;
     const endOf: EndOf = () => Promise.resolve(undefined);
     const read = { fromIndex, toIndex, bytesMax: Infinity, start: row.before, endOf, signal };
-    const first = { logBytes: row.sectionBytes.log, checksum: inFiles.checksum };
+    const first = { logBytes: row.sectionBytes.log, checksum: inFiles.checksum, hasSkips: false };
     return packOf(built, () => this.#readAgain(read, first), {
       earlierErasures: erasuresIn(start.state),
       forgottenIndex: forgottenIndexIn(start.state),
@@ -445,7 +446,7 @@ export class PackSource implements BackupSource {
 
   async *#readAgain(
     read: Read,
-    first: { readonly logBytes: number; readonly checksum: number },
+    first: { readonly logBytes: number; readonly checksum: number; readonly hasSkips: boolean },
   ): AsyncGenerator<Uint8Array> {
     let logBytes = 0;
     let checksum = 0;
@@ -457,6 +458,9 @@ export class PackSource implements BackupSource {
       for (const step of steps) {
         logBytes += step.bytes.length;
         if (logBytes > first.logBytes) throw changed();
+        // The final checksum would detect a merge too late: a backup replays entries as they arrive, and cannot replay a skip.
+        if (!first.hasSkips && step.entries.some(({ type }) => type === ENTRY_TYPE.skip))
+          throw changed();
         checksum = checksumOf(step, checksum);
         yield step.bytes;
       }
