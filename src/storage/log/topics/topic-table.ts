@@ -302,8 +302,8 @@ export class TopicTable implements SideState {
       const partition = this.partition(part);
       const next = partition && (ends.get(partition) ?? partition.nextOffset);
       if (partition === undefined || from !== next) {
-        const found = next === undefined ? "does not exist" : `expects offset ${next}`;
-        return `partition ${part.partition} of topic ${part.topicId} ${found}, not ${from}`;
+        const found = next === undefined ? "does not exist" : `expects offset ${next}, not ${from}`;
+        return `partition ${part.partition} of topic ${part.topicId} ${found}`;
       }
       ends.set(partition, to);
     }
