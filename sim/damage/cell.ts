@@ -97,7 +97,9 @@ export class Cell {
     return site.play(async () => {
       const damage = this.#damage;
       if (damage !== undefined && damage.when !== "while running") this.#inflict(damage);
-      if (this.#refusesToStart) return assert.rejects(site.startAll(), /a segment is missing/);
+      if (this.#refusesToStart) {
+        return assert.rejects(site.startAll(), /the segment before index \d+ is missing/);
+      }
       await this.#step("start", () => site.startAll());
       if (damage?.when === "while running") {
         await site.sleep(START_MS);

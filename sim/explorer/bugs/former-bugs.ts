@@ -38,7 +38,7 @@ export const FORMER_BUGS: readonly OverlapBug[] = [
     replace: "});\nawait first.removeEntries();\nawait first.removeOtherFiles();",
     why: "retention continues after a segment that it could not delete, and leaves a gap",
     search: { states: ["backlog"], first: ["delete"], second: ["expire"], outcomes: ["EIO"] },
-    violation: /^restart: .*segment is missing/,
+    violation: /^restart: .*segment before index \d+ is missing/,
   },
   {
     name: "repair-during-roll",
@@ -75,7 +75,7 @@ export const FORMER_BUGS: readonly OverlapBug[] = [
       second: ["scrub"],
       outcomes: ["resume"],
     },
-    violation: /^restart: .*segment is missing/,
+    violation: /^restart: .*segment before index \d+ is missing/,
   },
   {
     name: "rejected-truncation-remembered",

@@ -63,7 +63,7 @@ export const REMOVED_GUARDS: readonly OverlapBug[] = [
     replace: "",
     why: "with relaxed fsync, segments are deleted before the log start that explains it is durable",
     search: { states: ["relaxed"], first: ["expire"], second: ["append", "read"] },
-    violation: /^restart: .*segment is missing/,
+    violation: /^restart: .*segment before index \d+ is missing/,
   },
   {
     name: "repair-undoes-erasure",

@@ -38,7 +38,7 @@ export async function copyAll(source: ModelledLog): Promise<void> {
   await copyEntries(source, entries.firstIndex).catch((error: unknown) => {
     // If the first pack has expired, the read waits for a fetch back, which any truncation cancels.
     const isBehindArchive =
-      hasCode(error, "UNAVAILABLE") && error.message.includes("the archive has removed");
+      hasCode(error, "UNAVAILABLE") && error.message.includes("have been removed from the archive");
     if (!isExpired || !isBehindArchive) throw error;
   });
 }

@@ -31,7 +31,7 @@ function deleteClicks(replica: Replica): Promise<unknown> {
 test("ranges count while their records are stored, and only their forgetting raises the level", () =>
   withReplica(async (replica) => {
     const more = await fill(replica);
-    const message = /A range counts while its records are stored/;
+    const message = /A range counts towards the limit as long as its records are stored/;
     await assert.rejects(replica.eraser.eraseAll(more), { code: "RESOURCE_EXHAUSTED", message });
     assert.ok(replica.levels.current < SPARSE_LEVEL);
     await deleteClicks(replica);
@@ -62,7 +62,7 @@ test("below the level, nothing is forgotten, and the error says why", () =>
       const more = await fill(replica);
       await deleteClicks(replica);
       const message =
-        /50000 ranges have been removed, but those ranges count toward the limit until the log has feature level 6 .*old-one/;
+        /50000 ranges have been removed, but those ranges count toward the limit until the log reaches feature level 6 .*old-one/;
       await assert.rejects(replica.eraser.eraseAll(more), { code: "RESOURCE_EXHAUSTED", message });
     },
     {

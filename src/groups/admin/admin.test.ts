@@ -139,7 +139,10 @@ test("reset takes the start, the end, an offset and a time, and changes nothing 
     const { partitions } = await cluster.ask("ResetGroup", asked);
     return partitions.map(({ oldOffset, newOffset }) => [oldOffset, newOffset]);
   };
-  const outside = { code: "OFFSET_OUT_OF_RANGE", message: /partition 1 of orders has no offset 3/ };
+  const outside = {
+    code: "OFFSET_OUT_OF_RANGE",
+    message: /partition 1 of orders does not contain offset 3/,
+  };
   await assert.rejects(reset(3), outside);
   assert.deepEqual(await reset("start"), [
     [2, 1],

@@ -121,7 +121,7 @@ test("the commands that describe suggests show the stuck record, free its key an
   );
   assert.match(
     text,
-    /Offset 1 in partition 0 of orders .* failed 1 time\. Later records of its key wait/,
+    /Offset 1 in partition 0 of orders .* failed 1 time\. Later records with the same key are blocked/,
   );
   const [read = [], skip = [], retry = [], dead = [], redrive = []] = Array.from(
     text.matchAll(/^ {2}proglog (.*)$/gm),
@@ -129,10 +129,10 @@ test("the commands that describe suggests show the stuck record, free its key an
   );
   assert.match(await run(read), /^\{.*"offset":1,.*\}\n$/);
   assert.match(await run(dead), /^\{.*proglog-.*\}\n$/);
-  assert.match(await run(retry), /will retry 1 record of orders now/);
+  assert.match(await run(retry), /will retry 1 record from orders now/);
   assert.match(await run(skip), /offset 1 is now a dead letter in orders\.billing\.dead/);
   assert.equal(await worker.handle("done"), 3);
-  assert.match(await run(redrive), /will handle 2 dead letters of orders again/);
+  assert.match(await run(redrive), /will handle 2 dead letters from orders again/);
   assert.deepEqual([await worker.handle("done"), await worker.handle("fail", "again")], [0, 1]);
   const [, again = ""] =
     /^ {2}proglog (group skip .* --redriven .*)$/m.exec(await run(describe)) ?? [];
@@ -190,7 +190,10 @@ test("a change names the topic and the partition if there are several", async ()
     await server.client().topic(name, { partition: 1 }).produce({ value: "x" });
     await new HttpWorker(server.httpUrl, group, name).handle("fail");
   }
-  const several = { code: "INVALID_ARGUMENT", message: /name one with --topic: orders, refunds/ };
+  const several = {
+    code: "INVALID_ARGUMENT",
+    message: /specify one with --topic: orders, refunds/,
+  };
   await assert.rejects(cluster.ask("DeleteGroup", { group }), several);
   await assert.rejects(cluster.ask("RedriveGroup", { group }), several);
   await assert.rejects(cluster.ask("ResetGroup", { group, to: "end" }), several);
@@ -205,7 +208,7 @@ test("a change names the topic and the partition if there are several", async ()
   await connect(server.httpUrl).deleteGroup(group, { topic: "orders" });
   await assert.rejects(
     cluster.ask("SkipRecord", { group, offset: 1 }),
-    /in none of the 2 partitions.*name one with --partition/,
+    /in none of the 2 partitions.*specify the partition with --partition/,
   );
   await cluster.ask("SkipRecord", { group, offset: 0 });
   assert.deepEqual(await cluster.ask("RedriveGroup", { group }), { topic: "refunds", records: 1 });

@@ -29,7 +29,8 @@ import { Meter } from "../../server/service/memory/meter.ts";
 import { GrpcConnection } from "./connection.ts";
 import * as limits from "./limits.ts";
 
-const FULL = "the memory held for callers exceeds the limit, and this connection holds the most";
+const FULL =
+  "client connections have exceeded their shared memory limit, and this connection is using the most memory";
 
 /** A server that records the connections it closes, and a raw connection to it. */
 interface Attack extends AsyncDisposable {
@@ -122,7 +123,10 @@ describe("the limits of a connection", () => {
     await flood(socket, () => many);
     // Node 24 closes the connection itself, and earlier.
     const isOurs = Number.parseInt(process.versions.node, 10) < 24;
-    assert.deepEqual(cut, isOurs ? ["the client sends too many frames without content"] : []);
+    assert.deepEqual(
+      cut,
+      isOurs ? ["the client sent too many frames that carry no request data"] : [],
+    );
     await server.client().unary("Produce", produceRequest("still here"));
   });
 

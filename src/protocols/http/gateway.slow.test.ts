@@ -316,7 +316,7 @@ describe("limits of the gateway", () => {
     assert.equal(held, 0);
     request.emit("data", Buffer.alloc(100));
     assert.equal(held, 0);
-    await assert.rejects(read, /more than 1000 bytes/);
+    await assert.rejects(read, /larger than 1000 bytes/);
   });
 
   test("a connection with an unfinished request is closed when the memory is used up", async () => {

@@ -160,10 +160,20 @@ describe("the routes about consumer groups", () => {
       ["POST", "/v1/groups/skip", { group: "g" }, /"offset" must be a whole/],
       ["POST", "/v1/groups/skip", { group: "g", offset: 1, redriven: 1 }, /must be true or false/],
       ["POST", "/v1/groups/reset", { ...reset, to: "soon" }, /"to" must be start, end, an offset/],
-      ["POST", "/v1/groups/reset", { ...reset, to: undefined }, /a time such as .*, not absent/],
+      [
+        "POST",
+        "/v1/groups/reset",
+        { ...reset, to: undefined },
+        /"to" is missing: .* a time such as/,
+      ],
       ["POST", "/v1/groups/reset", { ...reset, partition: -1 }, /"partition" must be a whole/],
       ["POST", "/v1/groups/reset", { ...reset, partitions: 1 }, /unknown field "partitions"/],
-      ["POST", "/v1/groups/change", { group: "g", retry_all: false }, /has no changes/],
+      [
+        "POST",
+        "/v1/groups/change",
+        { group: "g", retry_all: false },
+        /does not specify any changes/,
+      ],
       ["POST", "/v1/groups/change", { group: "g", retry: "all" }, /"retry" must be an object/],
       ["POST", "/v1/groups/change", { group: "g", retry: {} }, /"offset" must be a whole/],
       ["POST", "/v1/groups/change", { group: "g", discard: [{ to: 5 }] }, /"from" must be a whole/],
@@ -175,7 +185,7 @@ describe("the routes about consumer groups", () => {
         /unknown field "offset"/,
       ],
       ["POST", "/v1/groups/change", { group: "g", redrive: [{ from: 5, to: 5 }] }, /is empty/],
-      ["POST", "/v1/groups/delete", [], /the body must be an object, not a list/],
+      ["POST", "/v1/groups/delete", [], /the body must be an object, not an array/],
     ];
     for (const [method, path, body, reason] of wrong) {
       const sent = body === undefined ? {} : { body: JSON.stringify(body) };

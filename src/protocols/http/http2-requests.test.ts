@@ -189,7 +189,7 @@ describe("the HTTP API over HTTP/2", () => {
     stream.on("error", () => undefined).write(Buffer.alloc(200_000));
     await closed;
     assert.deepEqual(cut, [
-      "the memory held for callers exceeds the limit, and this connection holds the most",
+      "client connections have exceeded their shared memory limit, and this connection is using the most memory",
     ]);
     assert.equal(meter.free, 100_000);
   });

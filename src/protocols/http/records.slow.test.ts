@@ -158,7 +158,7 @@ describe("POST /v1/records", () => {
 
   const bad: readonly (readonly [body: string, sentence: RegExp])[] = [
     ["", /empty/],
-    ["[]", /the body must be an object, not a list/],
+    ["[]", /the body must be an object, not an array/],
     ["{}", /neither "value" nor "value_base64"/],
     ['{"vlaue":"a"}', /unknown field "vlaue"/],
     ['{"text":"a"}', /unknown field "text"/],
@@ -170,11 +170,11 @@ describe("POST /v1/records", () => {
     ['{"value":{"price":1.5}}', /"value" must be a string or null, not an object; write JSON/],
     [
       '{"records":[{"value":[1.5]}]}',
-      /^records\[0\]: "value" must be a string or null, not a list/,
+      /^records\[0\]: "value" must be a string or null, not an array/,
     ],
     ['{"value":"\\ud800"}', /an unpaired surrogate/],
     ['{"value":"a","key":7}', /must be a string or null/],
-    ['{"value":"a","headers":"a"}', /must be an object, or a list/],
+    ['{"value":"a","headers":"a"}', /must be an object, or an array/],
     ['{"value":"a","headers":["b"]}', /headers\[0\] must be an object/],
     ['{"value":"a","headers":[{"value":"b"}]}', /"key" must be a string, not absent/],
     ['{"value":"a","headers":[{"key":"b"}]}', /neither/],
@@ -184,8 +184,8 @@ describe("POST /v1/records", () => {
     ['{"value":"a","expected_offset":-1}', /expected_offset/],
     ['{"value":"a","expected_offset":null}', /expected_offset/],
     ['{"value":"a","producer":{}}', /producer id/],
-    ['{"value":"a","producer":[1,0,0]}', /"producer" must be an object, not a list/],
-    ['{"value":"a","expected_offset":[1]}', /not a list/],
+    ['{"value":"a","producer":[1,0,0]}', /"producer" must be an object, not an array/],
+    ['{"value":"a","expected_offset":[1]}', /not an array/],
     ['{"value":"a","headers":[\u0001]}', /not JSON/],
     ['{"value":"a","headers":[oops],"headers":[]}', /not JSON/],
     ['{"value":"a","producer":{"id":1,"epoch":0}}', /producer sequence/],

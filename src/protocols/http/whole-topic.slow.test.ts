@@ -173,7 +173,7 @@ describe("whole topics over HTTP", () => {
       assert.deepEqual(await linesOf(`${path}&from=end`), []);
       await refused(get(`${path}&offset=0.3.0`), 404, /OFFSET_OUT_OF_RANGE.*"partition":"1"/);
       await refused(get(`${path}&offset=0.0.0.0`), 404, /no partition 3/);
-      await refused(get(`${path}&offset=0,0,0`), 400, /joined by dots/);
+      await refused(get(`${path}&offset=0,0,0`), 400, /separated by dots/);
       await refused(get("/v1/records?topic=starts&partition=al"), 400, /a number or all/);
       const { partitions } = await ok<{ partitions: unknown[] }>(
         get("/v1/offsets?topic=starts&partition=all&timestamp_ms=1"),
@@ -341,8 +341,8 @@ describe("whole topics over HTTP", () => {
     test("rejects invalid requests", async () => {
       for (const [query, body, text] of [
         ["", { name: "bad" }, /add \?topic=NAME/],
-        ["?topic=a/b", {}, /cannot be the name/],
-        ["?topic=default", {}, /every log has/],
+        ["?topic=a/b", {}, /is not a valid topic name/],
+        ["?topic=default", {}, /is built in/],
         ["?topic=__proglog_groups", {}, /clients cannot change/],
         ["?topic=bad", { partitions: 0 }, /partitions/],
         ["?topic=bad", { partition: 2 }, /did you mean ..partitions/],
@@ -369,7 +369,7 @@ describe("whole topics over HTTP", () => {
       const other = "https://other.example";
       for (const path of ["/v1/topics", "/v1/topics/change", "/v1/topics/delete"]) {
         const refusal = from(other, path);
-        await refused(refusal, 403, /\* does not cover/);
+        await refused(refusal, 403, /\* wildcard does not grant/);
         assert.equal((await refusal).headers.get("access-control-allow-origin"), other);
         await ok(from(NAMED, path, path.endsWith("change") ? '{"partitions":2}' : ""));
         if (path === "/v1/topics") await ok(from(other, "/v1/records", '{"value":"x"}'));

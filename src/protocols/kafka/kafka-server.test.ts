@@ -31,5 +31,5 @@ test("requests that exceed the memory are refused by their length, and logged on
     await once(socket, "close");
   }
   assert.equal(reasons.length, 1);
-  assert.match(String(reasons[0]), /give it more memory/);
+  assert.match(String(reasons[0]), /increase the server's memory/);
 });

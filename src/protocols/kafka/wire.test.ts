@@ -137,11 +137,11 @@ test("invalid lengths, varints and truncated values are refused", () => {
   assert.throws(() => reader(0, 3, 65, 66).string(false), /3 bytes exceeds the 2 bytes left/);
   assert.throws(() => reader(0x7f, 0xff, 0xff, 0xff, 1).bytes(false), /exceeds the 1 bytes left/);
   assert.throws(() => reader(0xff, 0xff, 0xff, 0xff, 0x0f).bytes(true), MALFORMED);
-  assert.throws(() => reader(0xff, 0xff, 0xff, 0xff, 0x10).varint(), /more than 32 bits/);
-  assert.throws(() => reader(0x80, 0x80, 0x80, 0x80, 0x80, 0).varint(), /more than 32 bits/);
+  assert.throws(() => reader(0xff, 0xff, 0xff, 0xff, 0x10).varint(), /exceeds 32 bits/);
+  assert.throws(() => reader(0x80, 0x80, 0x80, 0x80, 0x80, 0).varint(), /exceeds 32 bits/);
   assert.throws(() => reader(0x80).varint(), MALFORMED);
   assert.throws(() => reader(1, 2, 3).int32(), MALFORMED);
-  assert.throws(() => reader(1).finish(), /1 bytes follow/);
+  assert.throws(() => reader(1).finish(), /1 unexpected bytes after/);
 });
 
 test("the number of array elements must fit into the message", () => {

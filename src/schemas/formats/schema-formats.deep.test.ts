@@ -79,7 +79,7 @@ describe("SchemaFormats", () => {
     const lines = found.map(({ position, message }) => `${position} ${message}`).join("\n");
     assert.match(
       lines,
-      /^2 .*"n": is required\n3 the key.*no 7\n4 .*has no schema id.*\n5 .*no id or GUID$/,
+      /^2 .*"n": is required\n3 the key.*no 7\n4 .*has no schema id.*\n5 .*does not contain a schema id or GUID$/,
     );
   });
 
@@ -149,7 +149,7 @@ describe("SchemaFormats", () => {
     assert.equal(found?.field, "users.ann@example.com.age");
     assert.equal(
       found.summary,
-      'the value does not fit the schema: field "users.*.age": is required',
+      'the value does not match the schema: field "users.*.age": is required',
     );
   });
 

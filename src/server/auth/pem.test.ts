@@ -42,7 +42,7 @@ test("common variants of PEM files", async (t) => {
   const wrong: readonly [string, string | Buffer, RegExp][] = [
     ["an empty file", "", /^a\.pem is empty/],
     ["blank lines", "\ufeff\r\n \n", /^a\.pem is empty/],
-    ["DER", der, /^a\.pem is in DER, .*openssl x509 -inform der/],
+    ["DER", der, /^a\.pem is in DER format, .*openssl x509 -inform der/],
     ["PKCS #12", pkcs12, /^a\.pem is a PKCS #12 archive/],
     ["PKCS #7", pkcs7, /^a\.pem is in PKCS #7/],
     ["UTF-16", utf16(authority.cert), /^a\.pem is UTF-16 text: save it as UTF-8/],
@@ -72,7 +72,7 @@ test("common variants of PEM files", async (t) => {
 
   const passphrase = { type: "pkcs8", format: "pem", cipher: "aes-256-cbc", passphrase: "x" };
   const wrongKeys: readonly [string, string | Buffer, RegExp][] = [
-    ["an empty file", "", /^k\.pem is empty: it needs a private key/],
+    ["an empty file", "", /^k\.pem is empty: it must contain a private key/],
     ["DER", key.export({ type: "pkcs8", format: "der" }), /^k\.pem .*openssl pkey -inform der/],
     ["UTF-16", utf16(root.key), /^k\.pem is UTF-16 text/],
     ["one with a passphrase", key.export(passphrase as never), /^k\.pem .* passphrase/],
@@ -86,7 +86,11 @@ test("common variants of PEM files", async (t) => {
       root.cert,
       /^k\.pem has no private key: it contains a PEM block of type "CERTIFICATE"/,
     ],
-    ["that of another certificate", server.key, /^k\.pem is not the key of .* c\.pem/],
+    [
+      "that of another certificate",
+      server.key,
+      /^k\.pem does not contain the private key for .* c\.pem/,
+    ],
   ];
   for (const [name, bytes, says] of wrongKeys) {
     await t.test(`instead of the key: ${name}`, () => {
@@ -108,7 +112,7 @@ test("common variants of PEM files", async (t) => {
       const ca = { name: "ca.pem", bytes: Buffer.from(server.cert) };
       assert.throws(
         () => readAuthorities(ca),
-        /ca\.pem has a certificate that is not a CA certificate/,
+        /ca\.pem contains a certificate that is not a CA certificate/,
       );
       assert.throws(() => readAuthorities(ca, { allowsSelfSigned: true }), /CN=localhost/);
       const mixed = { name: "ca.pem", bytes: Buffer.from(server.cert + authority.cert) };

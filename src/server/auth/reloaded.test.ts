@@ -174,8 +174,18 @@ describe("TLS files", () => {
     const mistakes: readonly [string, string, string, RegExp][] = [
       [half, server.key, authority.cert, /cert\.pem is truncated/],
       ["", server.key, authority.cert, /cert\.pem is empty/],
-      [server.cert, root.key, authority.cert, /key\.pem is not the key of .*cert\.pem/],
-      [server.cert, server.key.slice(0, 60), authority.cert, /key\.pem has a private key that/],
+      [
+        server.cert,
+        root.key,
+        authority.cert,
+        /key\.pem does not contain the private key for .*cert\.pem/,
+      ],
+      [
+        server.cert,
+        server.key.slice(0, 60),
+        authority.cert,
+        /key\.pem contains a private key that/,
+      ],
       [
         server.cert,
         server.cert,
@@ -187,13 +197,13 @@ describe("TLS files", () => {
         server.cert,
         server.key,
         server.cert,
-        /ca\.pem has a certificate that is not a CA certificate/,
+        /ca\.pem contains a certificate that is not a CA certificate/,
       ],
       [
         root.cert,
         root.key,
         authority.cert,
-        /cert\.pem has a certificate that is not valid for servers/,
+        /cert\.pem contains a certificate that is not valid for servers/,
       ],
       [made.expired.cert, made.expired.key, authority.cert, /cert\.pem expired on/],
       [

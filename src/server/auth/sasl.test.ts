@@ -31,7 +31,7 @@ describe("users with passwords", async () => {
     assert.equal((await login(plain("", "alice", "secret"))).user, "alice");
     assert.equal((await login(plain("Bob B.", "Bob B.", "pass,=word"))).user, "Bob B.");
     const refusals: readonly [Buffer, RegExp][] = [
-      [plain("", "alice", "Secret"), /^the password of alice is wrong$/],
+      [plain("", "alice", "Secret"), /^the password for alice is wrong$/],
       [plain("", "eve\n", "secret"), /^there is no user "eve\\n"$/],
       [plain("root", "alice", "secret"), /cannot act as another user/],
       [plain("", "alice", ""), /malformed/],

@@ -78,12 +78,15 @@ describe("invalid streams", () => {
     assert.equal(refused(Uint8Array.of(244)), "labelled");
     assert.equal(
       refused(nack, ring),
-      "not encrypted: one side has a gossip key, the other has none",
+      "the stream is not encrypted: only one side has a gossip key",
     );
-    assert.match(String(refused(Uint8Array.of(10, 0, 0, 0, 1))), /^encrypted: one side/);
+    assert.match(
+      String(refused(Uint8Array.of(10, 0, 0, 0, 1))),
+      /^the stream is encrypted, but only one side/,
+    );
     const body = new Keyring([Buffer.alloc(32, 2)]).seal(nack);
     const sealed = Buffer.concat([Uint8Array.of(10, 0, 0, 0, body.length), body]);
-    assert.match(String(refused(sealed, ring)), /another gossip key/);
+    assert.match(String(refused(sealed, ring)), /a different gossip key/);
   });
 
   test("excessive sizes are refused", () => {

@@ -103,9 +103,9 @@ describe("a gossip socket", () => {
     const key = new Keyring([Buffer.alloc(16, 1)]);
     const other = new Keyring([Buffer.alloc(16, 2)]);
     for (const [ours, theirs, said] of [
-      [key, other, /another gossip key/],
-      [key, none, /^not encrypted: one side has a gossip key/],
-      [none, key, /^encrypted: one side has a gossip key/],
+      [key, other, /a different gossip key/],
+      [key, none, /^the stream is not encrypted: only one side has a gossip key/],
+      [none, key, /^the stream is encrypted, but only one side has a gossip key/],
     ] as const) {
       const { observer, told } = hearing();
       const options = { host: "127.0.0.1", port: 0, keyring: ours, observer };

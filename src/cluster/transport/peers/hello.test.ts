@@ -6,7 +6,7 @@ import type { Frame } from "./frame.ts";
 import { decodeHelloResponse, decodeHello, encodeHelloResponse, encodeHello } from "./hello.ts";
 import type { Hello, HelloResponse, PeerIdentity } from "./hello.ts";
 
-const MALFORMED = { code: "UNAVAILABLE", message: "the handshake of a replica is malformed" };
+const MALFORMED = { code: "UNAVAILABLE", message: "the peer's handshake is malformed" };
 
 function bytesOf(...fields: string[]): Buffer {
   return Buffer.from(fields.join("").replaceAll(" ", ""), "hex");

@@ -320,7 +320,7 @@ describe("the handshake", () => {
     const message = { kind: "fetchedEntries", ...ENDS, request: 1, entries: [entry] } as const;
     assert.equal(bodiesOf(bytesOf(message)).length, 1);
     entry.payload[50_000] = ~(entry.payload[50_000] as number);
-    assert.throws(() => bodiesOf(bytesOf(message)), /a frame has a wrong checksum/);
+    assert.throws(() => bodiesOf(bytesOf(message)), /a frame has an invalid checksum/);
   });
 
   test("a frame created from several parts equals one created from a single part", () => {

@@ -77,7 +77,7 @@ test("a port whose second address is taken opens with a warning", needsIpv6, asy
       event: LOOPBACK_INCOMPLETE,
       address: `[::1]:${taken}`,
       reason:
-        `another program uses [::1]:${taken}, so clients of localhost:${taken} may reach that program instead: ` +
+        `another program is using [::1]:${taken}, so clients of localhost:${taken} may reach that program instead: ` +
         `connect to 127.0.0.1:${taken}, or choose another port`,
     },
   ]);

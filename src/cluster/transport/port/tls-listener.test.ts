@@ -143,14 +143,17 @@ describe("a port with TLS", () => {
     };
     const cases: readonly [() => Socket, RegExp][] = [
       [tls(made.otherCa), /certificate is signed by a CA that this server does not trust/],
-      [tls({ cert: undefined, key: undefined }), /has no certificate, and this port requires one/],
+      [
+        tls({ cert: undefined, key: undefined }),
+        /did not present a certificate, but this port requires one/,
+      ],
       [tls(made.expired), /certificate has expired/],
       [tls(made.notYetValid), /certificate is not valid yet/],
-      [tls(made.serverOnly), /certificate is not for clients/],
+      [tls(made.serverOnly), /certificate is not valid for client authentication/],
       [tls({ maxVersion: "TLSv1.2" }), /does not support TLS 1\.3/],
       [tls({ ALPNProtocols: ["spdy"] }), /have no protocol in common \(ALPN\)/],
       [tls({ ca: made.otherAuthority.cert }), /may not trust this server's certificate/],
-      [plain("GET / HTTP/1.1\r\n\r\n"), /does not use TLS, and this port requires it/],
+      [plain("GET / HTTP/1.1\r\n\r\n"), /does not use TLS, but this port requires it/],
     ];
     for (const [open, says] of cases) {
       const told = await refusal(open);
@@ -178,6 +181,6 @@ describe("a port with TLS", () => {
     const socket = port.dial(["h2"]).resume();
     const [error] = (await once(socket, "error")) as [NodeJS.ErrnoException];
     assert.equal(error.code, "ERR_SSL_WRONG_VERSION_NUMBER", "the client can report the reason");
-    assert.deepEqual(logged, ["warn", "the client uses TLS, and this port does not"]);
+    assert.deepEqual(logged, ["warn", "the client uses TLS, but this port does not"]);
   });
 });

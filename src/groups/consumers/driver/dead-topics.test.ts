@@ -219,11 +219,11 @@ test("a topic without its group takes the group's slot in the share of its owner
       return deadTopics.creating(value, () => core.create({ ...value, order: "key" }, [0]));
     };
     core.groupQuota.add("reader", 7_499);
-    assert.throws(() => create("other"), /share of groups.*dead letters/);
+    assert.throws(() => create("other"), /quota of groups.*dead letters/);
     const group = create(KEY.group);
     core.delete(group);
     deadTopics.follow(group);
-    assert.throws(() => create("other"), /share of groups/);
+    assert.throws(() => create("other"), /quota of groups/);
     await rig.deleteTopic(DEAD_TOPIC);
     deadTopics.sweep();
     create("other");

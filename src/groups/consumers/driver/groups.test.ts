@@ -153,7 +153,7 @@ test("each field of a call is checked", () => {
   const result: WorkResult = { lease: "x", offset: 0, outcome: "done" };
   const outputs = [{ topic: "t", record: { value: new Uint8Array(600_000) } }];
   const cases: [Partial<WorkRequest>, RegExp][] = [
-    [{ topic: "a b" }, /name of a topic/],
+    [{ topic: "a b" }, /is not a valid topic name/],
     [{ topic: CONSUMERS_TOPIC }, /internal/],
     [{ group: "a.b" }, /is not a valid consumer group name/],
     [{ group: "" }, /is not a valid consumer group name/],
@@ -169,12 +169,15 @@ test("each field of a call is checked", () => {
     [{ settings: { from: new Date(NaN) } }, /valid time/],
     [{ settings: { from: [-1] } }, /an offset in from/],
     [{ results: new Array<WorkResult>(1_001).fill(result) }, /1001 results/],
-    [{ results: [{ ...result, lease: "" }] }, /needs the token/],
+    [{ results: [{ ...result, lease: "" }] }, /must include its lease token/],
     [{ results: [{ ...result, offset: NaN }] }, /offset of a result/],
     [{ results: [{ ...result, outcome: "ok" as "done" }] }, /the outcome must be one of/],
     [{ results: [{ ...result, delayMs: 2 ** 40 }] }, /delay_ms/],
     [{ results: [{ ...result, outcome: "fail", outputs }] }, /cannot have outputs/],
-    [{ results: new Array<WorkResult>(2).fill({ ...result, outputs }) }, /2 outputs with 1200000/],
+    [
+      { results: new Array<WorkResult>(2).fill({ ...result, outputs }) },
+      /2 outputs totalling 1200000/,
+    ],
   ];
   for (const [fields, message] of cases) {
     assert.throws(() => checkWorkRequest(requestOf(fields)), { code: "INVALID_ARGUMENT", message });

@@ -164,7 +164,10 @@ test("a run continues after a result, and is repeated from its failed record", (
     await rig.produce(["f"]);
     const again = await rig.leaseOne(RUNS);
     assert.deepEqual([offsetsOf([again]), again.attempt], [[2, 3, 4], 2]);
-    await assert.rejects(rig.lease({ settings: { order: "key" } }), /has the order "partition"/);
+    await assert.rejects(
+      rig.lease({ settings: { order: "key" } }),
+      /uses the ordering mode "partition"/,
+    );
   }, 2));
 
 test("outputs are appended once, by their key", () =>

@@ -55,7 +55,7 @@ test("the error for a malformed entry names the fault", () => {
     "has a number above 2^53": "01 02 00000000 01000000 0000000000002000",
   };
   for (const [why, hex] of Object.entries(faults)) {
-    const message = `an entry about a consumer group ${why}`;
+    const message = `a consumer group entry ${why}`;
     assert.throws(() => decodeEntry(bytesOf(hex)), { code: "UNSUPPORTED_FORMAT", message });
   }
 });

@@ -39,7 +39,7 @@ test("invalid Avro schemas are refused", () => {
   for (const [type, reason] of [
     ["Other", /not defined/],
     [["int", "int"], /used twice/],
-    [[["int"]], /contains a union/],
+    [[["int"]], /cannot directly contain another union/],
     [{ type: "map" }, /no "values"/],
     [enumOf(['a"']), /not a valid name/],
     [enumOf(["A"], { default: "B" }), /default/],
@@ -103,9 +103,9 @@ test("invalid Avro is refused with its field", () => {
   for (const [type, bytes, problem] of [
     ["int", LONG_MIN, /^a: .*32 bits/],
     ["long", LONG_MIN.with(9, 2), /^a: .*64 bits/],
-    ["int", [2, 2], /follow the end/],
+    ["int", [2, 2], /unexpected bytes after the end/],
     ["string", [2, 200], /^a: .*UTF-8/],
-    ["string", [4, 65], /^a: .*too early/],
+    ["string", [4, 65], /^a: .*ends unexpectedly/],
     ["bytes", [1], /negative/],
     [enumOf(["A"]), [2], /symbol/],
     [{ type: "array", items: "boolean" }, [4, 1, 2, 0], /^a\[1\]: /],

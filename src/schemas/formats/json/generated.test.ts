@@ -87,5 +87,5 @@ test("a narrower type, option or pattern is refused", () => {
 test("a new property is no matter of spelling", () => {
   const from = z.object({});
   const to = z.object({ note: z.string().optional() });
-  assert.match(change(from, to, "spelling"), /only the reader declares it/);
+  assert.match(change(from, to, "spelling"), /only the reader schema declares this property/);
 });

@@ -212,10 +212,10 @@ test("a union gives the verdict of all its branches, and the field of the select
     ['{"n":1}', /^$/],
     ['{"type":"z","other":1}', /^$/],
     ["null", /^$/],
-    ["{}", /several/],
-    ['{"type":"a","other":1}', /several/],
+    ["{}", /more than one schema/],
+    ['{"type":"a","other":1}', /more than one schema/],
     ['{"type":"b","n":""}', /^n: must be integer/],
-    ["1", /^: matches no schema/],
+    ["1", /^: does not match any schema/],
   ] as const) {
     assert.match(reader.problem(value), problem, value);
   }

@@ -73,8 +73,8 @@ test("Protobuf's rules of compatibility name the field, also in a reference", ()
     ["int32 a = 1;", "repeated int32 a = 1;", /"M.a".*packed/],
     ["oneof o { M a = 1; M b = 2; }", "M a = 1;", /^$/],
     ["oneof o { M a = 1; M b = 2; }", "M a = 1; M b = 2;", /"M.b".*oneof/],
-    ["oneof o { M a = 1; }", "oneof o { M a = 1; M b = 2; }", /"M.b".*lacks/],
-    ["", "message N {}", /lacks the message M.N/],
+    ["oneof o { M a = 1; }", "oneof o { M a = 1; M b = 2; }", /"M.b".*is missing from the reader/],
+    ["", "message N {}", /does not define the message M.N/],
   ] as const) {
     assert.match(reasons(message(reader), message(writer)), expected);
   }
@@ -99,7 +99,7 @@ test("invalid Protobuf is refused with its field", () => {
   const old = readerOf(proto(PROTO2));
   assert.match(order.problem([0, 8, 1]), /^id: .*wire type 0/);
   assert.match(order.problem([0, 18, 5, 18, 3, 10, 1, 200]), /^by_sku.value.sku: .*UTF-8/);
-  assert.match(order.problem([0, 74, 3, 0, 0, 0]), /^weights: .*too early/);
+  assert.match(order.problem([0, 74, 3, 0, 0, 0]), /^weights: .*ends unexpectedly/);
   assert.match(order.problem([0, 120, 1]), /number 15/);
   assert.match(old.problem([0]), /^id: is required/);
   assert.match(old.problem([0, 8, 1, 40, 3]), /^kind: /);

@@ -257,7 +257,7 @@ describe("policies and Casbin", () => {
     "attributes of the request": [
       { matcher: `${EQUAL} && r.sub != r.obj.Owner` },
       line,
-      /matcher reads "r.obj.Owner", but names have no attributes/,
+      /matcher reads "r.obj.Owner", but .* are plain strings without attributes/,
     ],
     "attributes of the request, in a rule": [
       { fields: "rule, obj, act", matcher: "eval(p.rule) && r.obj == p.obj" },
@@ -282,17 +282,17 @@ describe("policies and Casbin", () => {
     "priority by role without roles": [
       { ...bySubject, more: "", matcher: EQUAL },
       `${line}, allow`,
-      /needs a role definition/,
+      /requires a role definition/,
     ],
     "priority by role, and a subject without a role": [
       bySubject,
       `${line}, deny\np, bob, default, produce, allow\ng, alice, writers`,
-      /"bob" has no position in the role hierarchy/,
+      /"bob" is not part of the role hierarchy/,
     ],
     "a priority that is no number": [
       { ...withEffect, fields: "priority, sub, obj, act, eft", effect: PRIORITY },
       "p, high, alice, default, produce, allow",
-      /priority "high", not an integer/,
+      /priority "high", which is not an integer/,
     ],
     "a misspelt deny": [
       withEffect,
@@ -307,12 +307,12 @@ describe("policies and Casbin", () => {
     "a deny for a star that is a name": [
       withEffect,
       `${line}, allow\np, alice, *, produce, deny`,
-      /line 2 .* denies nothing/,
+      /line 2 .* does not deny anything/,
     ],
     "a deny for every subject, where it is a name": [
       withEffect,
       "p, *, default, produce, deny",
-      /line 1 .* denies nothing/,
+      /line 1 .* does not deny anything/,
     ],
     "a deny that is never evaluated": [
       { ...withEffect, more: `p2 = sub, eft\n${G}` },

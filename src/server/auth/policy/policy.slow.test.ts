@@ -56,13 +56,16 @@ describe("policy", () => {
       assert.deepEqual(await fieldsOf(text), expected, text);
     }
     await assert.rejects(fieldsOf('p,"Ann" Smith,*,produce'), /without double quotes/);
-    await assert.rejects(fieldsOf("p;Ann Smith;*;produce"), /save the file with commas/);
+    await assert.rejects(
+      fieldsOf("p;Ann Smith;*;produce"),
+      /save the file as comma-separated values/,
+    );
     await assert.rejects(fieldsOf("p,Ann Smith,*,produce,deny"), /has 4 fields/);
   });
 
   const bad: Readonly<Record<string, readonly [policy: string, says: RegExp]>> = {
-    "an empty file": ["", /no line/],
-    "only comments": ["# p, root, *, produce\n", /no line/],
+    "an empty file": ["", /does not contain any rules/],
+    "only comments": ["# p, root, *, produce\n", /does not contain any rules/],
     garbage: ["\u0000\u0001\u0002garbage", /line 1 .* must begin with one of: p/],
     "not UTF-8": [Buffer.from([0x70, 0xff, 0xfe]).toString(), /not UTF-8/],
     "a line cut short": [

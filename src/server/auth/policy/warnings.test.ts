@@ -21,9 +21,9 @@ const cases: readonly (readonly [string, string, string, readonly [number, RegEx
     DEFAULT_MODEL,
     "# ours\np, root, *, produce\np, root, default, consume\n\np, root, orders, produce\np, root, my orders, produce\np, *, *, consume\np, CN=a, *, consume",
     [
-      [6, /no topic can have the name "my orders"/],
-      [7, /no client can have the name "\*": specify a name, or use keyMatch/],
-      [8, /no client can have the name "CN=a"/],
+      [6, /"my orders" is not a valid topic name/],
+      [7, /"\*" is not a valid client name: specify a name, or use keyMatch/],
+      [8, /"CN=a" is not a valid client name/],
     ],
   ],
   [
@@ -43,7 +43,7 @@ const cases: readonly (readonly [string, string, string, readonly [number, RegEx
     withRoles("g(r.sub, p.sub) && g2(r.obj, p.obj) && r.act == p.act"),
     "p, team:*, all, produce\np, *, all, consume\np, a, some:thing, consume\ng, a, team:*\ng2, default, public\ng2, public, all",
     [
-      [2, /no client can have the name "\*"/],
+      [2, /"\*" is not a valid client name/],
       [3, /the name "some:thing"/],
     ],
   ],

@@ -85,7 +85,10 @@ test("a running stream continues when all slots are taken", async () => {
 test("streams of whole topics take only their share of the slots", async () => {
   const { tails, stream, sink, options } = await slowStream();
   tails.takeShare(limits.wholeTopicWaitersMax - 2 * COUNT - 1);
-  assert.throws(() => new WholeTopicStream(tails, sink, options), /are reading whole topics/);
+  assert.throws(
+    () => new WholeTopicStream(tails, sink, options),
+    /are reading all partitions of a topic/,
+  );
   assert.equal(tails.count, COUNT + 1);
   stream.close();
   stream.close();

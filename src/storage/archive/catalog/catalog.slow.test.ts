@@ -196,7 +196,7 @@ describe("a claim", () => {
     const server = await serverOf(program);
     await server.clean();
     const taken = takeOver({ store, owner: "two", log: server.source() });
-    await assert.rejects(taken, /the log begins at index \d+, and the archive ends at index 8/);
+    await assert.rejects(taken, /the log begins at index \d+, but the archive ends at index 8/);
     await assert.rejects(takeOver({ store: new MemoryStore(), owner: "two" }), /no archive/);
   });
 
@@ -311,7 +311,7 @@ describe("a rebuilt head", () => {
     assert.deepEqual([view.packs, view.tail], [packs, tail]);
     await assertRestores(store, program, 10);
     const shorter = (await serverOf(orders(2))).source();
-    await assert.rejects(Writer.claiming(store, shorter), /does not continue/);
+    await assert.rejects(Writer.claiming(store, shorter), /is not a continuation/);
     assert.equal((await Writer.claiming(store, source)).catalog.head.owner, "one");
   });
 

@@ -9,7 +9,7 @@ import type { StartOptions } from "./claim.ts";
 const RESERVES = { isReserved: true };
 const TIERS = { beginsTiering: () => true };
 const RUNNING = { code: "CONFIGURATION", message: /is running without --archive-restore/ };
-const ONLY_COPY = { code: "CONFIGURATION", message: /has the only copy .* --take-over --force/ };
+const ONLY_COPY = { code: "CONFIGURATION", message: /holds the only copy .* --take-over --force/ };
 
 /** The start of an empty server with `archive-restore`. */
 function start({ store, time }: Rig, options: Partial<StartOptions> = {}): Promise<unknown> {

@@ -236,7 +236,7 @@ describe("an archive that is the only copy", () => {
     await assert.rejects(read(1, 60), { code: "DATA_LOSS", details });
     assert.deepEqual(await read(after.index, 60), range(after.index, 60));
     await settle();
-    assert.match(writer.status.problem ?? "", /reads and restores that need them fail/);
+    assert.match(writer.status.problem ?? "", /reads and restores that need them will fail/);
     assert.equal(writer.status.state, "archiving");
     store.objects.set(keyOf(packs[1]), bytes);
     await settle();
@@ -255,7 +255,7 @@ describe("an archive that is the only copy", () => {
     store.objects.clear();
     await assert.rejects(read(1, 2), { code: "UNAVAILABLE", retryable: true });
     await lead();
-    assert.match(writer.status.problem ?? "", /has no archive/);
+    assert.match(writer.status.problem ?? "", /contains no archive/);
     assert.deepEqual(store.keys(), []);
   });
 
@@ -284,7 +284,9 @@ describe("an archive that is the only copy", () => {
     const [, , late] = packs;
     for (const key of store.objects.keys()) if (key !== keyOf(late)) store.objects.delete(key);
     reliance.coldEnd = late.before.index + 1;
-    const message = new RegExp(`such as ${keyOf(late)}. Delete nothing there, and .*--rebuild`);
+    const message = new RegExp(
+      `such as ${keyOf(late)}, .* Do not delete anything there.*--rebuild`,
+    );
     await assert.rejects(read(2, 5, coldOf()), { message, details: {} });
     reliance.coldEnd = late.before.index;
     const details = { absent: "true", from_index: "2", to_index: "5" };
@@ -310,7 +312,7 @@ describe("an archive that is the only copy", () => {
     const { archiveId, packsEnd } = head();
     store.objects.set("head", older);
     await lead();
-    assert.match(writer.status.problem ?? "", /has evicted later entries/);
+    assert.match(writer.status.problem ?? "", /has already evicted later entries/);
     await assert.rejects(read(1, packsEnd - 1), { code: "UNAVAILABLE" });
     store.objects.delete("head");
     await rebuildHead({ store });

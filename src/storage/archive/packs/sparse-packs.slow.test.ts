@@ -185,7 +185,7 @@ describe("a backup across skips", () => {
       await expire(other, program);
       await assert.rejects(runBackup({ store, source: remote(other) }), {
         code: "CONFIGURATION",
-        message: /does not continue the archive/,
+        message: /is not a continuation of the archive/,
       });
     }
   });
@@ -194,7 +194,7 @@ describe("a backup across skips", () => {
     const { store, server } = await behind();
     store.objects.delete(store.keys("packs/").at(-1) ?? "");
     const run = runBackup({ store, source: remote(server) });
-    await assert.rejects(run, { code: "DATA_LOSS", message: /no readable pack ends there/ });
+    await assert.rejects(run, { code: "DATA_LOSS", message: /no readable pack that ends there/ });
   });
 
   test("continues after a merge between two packs, also into a tar file", async () => {

@@ -105,8 +105,8 @@ describe("the target of a restore", () => {
 
   test("outside the archive is rejected, with the nearest one", async () => {
     const { program, store } = await backedUp();
-    const before = `before its first entry. The nearest exact target is ${point(program, 1)}`;
-    const after = `after its last entry. The nearest exact target is ${point(program, 102)}`;
+    const before = `before the archive's first entry. The nearest restorable point is ${point(program, 1)}`;
+    const after = `after the archive's last entry. The nearest restorable point is ${point(program, 102)}`;
     for (const [target, text] of [
       [{ kind: "time", timeMs: program.timeOf(1) - 1 }, before],
       [{ kind: "time", timeMs: -1 }, before],
@@ -151,8 +151,8 @@ describe("the target of a restore", () => {
     assert.ok(server.log.entries.firstIndex > 150 && server.log.entries.firstIndex < 204);
     const nearest = `are ${point(program, 102)} and ${point(program, 205)}`;
     for (const [target, why] of [
-      [{ kind: "time", timeMs: program.timeOf(102) + 1 }, "it has a gap there"],
-      [{ kind: "index", index: 150 }, "it has a gap there"],
+      [{ kind: "time", timeMs: program.timeOf(102) + 1 }, "the archive has a gap at that point"],
+      [{ kind: "index", index: 150 }, "the archive has a gap at that point"],
       [{ kind: "index", index: 204 }, "at that point, the log contained older records"],
     ] as const) {
       const message = await rejection(store, target);
@@ -515,7 +515,10 @@ describe("a damaged archive", () => {
         message.includes(`last restorable point before the damage is ${point(program, index)}`),
         message,
       );
-      assert.ok(message.replace(/\. The restored server then .*/, "").endsWith(ending), message);
+      assert.ok(
+        message.replace(/\. The restored server must then .*/, "").endsWith(ending),
+        message,
+      );
       return code === "DATA_LOSS";
     };
   }

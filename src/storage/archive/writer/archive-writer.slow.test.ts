@@ -549,7 +549,7 @@ describe("the leader of a damaged archive", () => {
     next.writer.setLeading(true);
     await assert.rejects(
       next.time.answer(next.writer.flush()),
-      /has packs, but no head.*--rebuild/,
+      /contains packs .*, but its catalog object "head" is missing.*--rebuild/,
     );
     assert.deepEqual(rig.store.objects, before);
     await rebuildHead({ store: rig.store });
@@ -572,7 +572,10 @@ describe("the leader of a damaged archive", () => {
     const bytes = store.objects.get(key) ?? assert.fail();
     store.objects.delete(key);
     await time.until(() => writer.status.state === "stopped");
-    assert.match(writer.status.problem ?? "", /^packs.* is missing.* Put the object back/);
+    assert.match(
+      writer.status.problem ?? "",
+      /^packs.* is missing.* Restore the object from a copy/,
+    );
     writer.collect();
     assert.equal(gauges.get("archive_damaged_objects"), 1);
     await rig.append(1);
@@ -703,7 +706,10 @@ describe("the leader of a damaged archive", () => {
     for (const key of ["head", ...store.keys("packs/")]) store.objects.delete(key);
     const other = await standby(t, { peer: rig, program: orders(3) });
     other.writer.setLeading(true);
-    await assert.rejects(time.answer(other.writer.flush()), /tail objects that this log lacks/);
+    await assert.rejects(
+      time.answer(other.writer.flush()),
+      /tail objects .* that are not in this log/,
+    );
     other.writer.setLeading(false);
     await leader(t, { peer: rig });
     await time.pass(2_000);

@@ -213,7 +213,7 @@ describe("a backup", () => {
     const cases = [
       [new MemoryStore(new Map([["notes.txt", Uint8Array.of(1)]])), server.source(), /notes.txt/],
       [store, server.source({ clusterId: () => "other" }), /belongs to the cluster abab/],
-      [store, (await serverOf(orders(4))).source(), /log ends at index 6.*archive at index 7/],
+      [store, (await serverOf(orders(4))).source(), /log ends at index 6.*archive ends at index 7/],
       [store, (await serverOf(other)).source(), /different entries at index 7/],
     ] as const;
     for (const [target, source, message] of cases) {

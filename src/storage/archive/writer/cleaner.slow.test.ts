@@ -101,7 +101,7 @@ for (const harm of ["damaged", "missing"]) {
         const at = intact.length >> 1;
         if (harm === "missing") store.objects.delete(key);
         else store.objects.set(key, intact.with(at, (intact[at] ?? 0) ^ 1));
-        await time.until(() => /restores to the past/.test(writer.status.problem ?? ""), 60_000);
+        await time.until(() => /point-in-time restores/.test(writer.status.problem ?? ""), 60_000);
       };
       const isListed = async () => (await viewOf(store)).packs.map(keyOf).includes(key);
       await harmPack();
@@ -126,7 +126,7 @@ test("a lost pack that was put back stays listed, even if it is frozen and block
   const { program, store, time, writer } = rig;
   const { key, intact } = await packBelowLogStart(rig);
   store.objects.set(key, new Uint8Array(intact.length));
-  await time.until(() => /restores to the past/.test(writer.status.problem ?? ""), 60_000);
+  await time.until(() => /point-in-time restores/.test(writer.status.problem ?? ""), 60_000);
   store.objects.set(key, intact);
   freeze(rig, [key]);
 

@@ -79,7 +79,7 @@ const CASES: Readonly<Record<string, OwnerCase>> = {
     owner: SERVER,
     mode: 0o777,
     user: SERVER,
-    says: /^CONFIGURATION .* all users of this machine may write to it, .* run: chmod o-w \//,
+    says: /^CONFIGURATION .* it is world-writable, .* run: chmod o-w \//,
   },
 };
 

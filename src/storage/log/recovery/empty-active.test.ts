@@ -5,7 +5,7 @@ import { addTraffic, catchUp, newLog, reopen, rigOf } from "../../../../test/log
 import { DIRECTORY, openOn } from "../../../../test/log/workload.ts";
 import { listFiles, readWhole, removeSegmentFiles, segmentPath } from "../segment/segment-files.ts";
 
-const MISSING = { code: "DATA_LOSS", message: /a segment is missing/ };
+const MISSING = { code: "DATA_LOSS", message: /the segment before index \d+ is missing/ };
 
 /** An erasure has sealed the only segment with entries, and has made its file larger. */
 async function erasedLog() {

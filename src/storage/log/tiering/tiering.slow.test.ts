@@ -418,7 +418,7 @@ test("a replica with a part of the lost entries serves them and is named, until 
   clock.advance(limits.tieringRetryMs);
   await settle(log);
   assert.equal(log.tiering.status.fetchedBytes, fetchedBytes, "it repeats a copy that must fail");
-  assert.match(String(reasons.at(-1)), /keep the disk of b/);
+  assert.match(String(reasons.at(-1)), /keep b's disk/);
   assert.equal(log.tiering.awaitsOthers, false);
   assert.deepEqual(await contentOf(log), withLost(content, source, from, firstHeld - 1));
 
@@ -790,6 +790,6 @@ test("a transaction whose marker is in a lost pack counts as lost in the archive
   const records = recordsOf(await open(disk, source), "a");
   await assert.rejects(
     withFetches(() => records.readBatches(0, { maxBytes: 1, limitOffset: 1 })),
-    { message: /result is unknown/, details: { from_offset: "0", to_offset: "1", cold: "true" } },
+    { message: /outcome is unknown/, details: { from_offset: "0", to_offset: "1", cold: "true" } },
   );
 });

@@ -226,7 +226,10 @@ test("the limit of markers warns first, and blames the largest topic if the clie
     await rig.pass(1_000);
     assert.deepEqual([ratio, warnings], [5 / 6, [["dedupe_ids", "orders", "shop"]]]);
     await send(rig, [once("e")], "orders", "shop");
-    await assert.rejects(send(rig, [once("b")], "news", "shop"), /"orders" has the most \(5\)/);
+    await assert.rejects(
+      send(rig, [once("b")], "news", "shop"),
+      /"orders" holds the most dedupeIds \(5\)/,
+    );
     await assert.rejects(send(rig, [once("b")], "news", "press"), {
       message: /^(?!.*orders).*Another topic/,
     });

@@ -110,7 +110,7 @@ class History {
         ? table.redrive(KEY)
         : table.change({ ...KEY, [kind]: [{ from, to }] }));
     } catch (error) {
-      assert.match(String(error), /is handling dead letters/);
+      assert.match(String(error), /is still processing dead letters/);
       return;
     }
     for (const job of this.#letters.slice(from, to)) {

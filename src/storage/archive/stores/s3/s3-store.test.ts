@@ -94,7 +94,11 @@ describe("the address of an S3 store", () => {
       ["s3://bucket", { AWS_ENDPOINT_URL: "host:9000" }, /must be a URL/],
       ["s3://bucket", { AWS_REGION: "a.example/" }, /not a valid region/],
       ["s3://bucket", { AWS_ACCESS_KEY_ID: "" }, /needs credentials/],
-      ["s3://bucket", { AWS_SESSION_TOKEN: "hunter2\nx" }, /AWS_SESSION_TOKEN has a character/],
+      [
+        "s3://bucket",
+        { AWS_SESSION_TOKEN: "hunter2\nx" },
+        /AWS_SESSION_TOKEN contains a character/,
+      ],
       ["https://key:hunter2@host/bucket", {}, /not a valid archive location/],
       ["s3:/bucket", {}, /not a valid archive location/],
       ["", {}, /not a valid archive location/],
@@ -177,7 +181,7 @@ describe("the S3 client", () => {
     );
     const noKms = "<Message>KMS is not configured</Message>";
     for (const [answer, code, message] of [
-      [STORED, "CONFIGURATION", /without confirming the encryption aws:kms/],
+      [STORED, "CONFIGURATION", /without confirming aws:kms encryption/],
       [errorReply(200, "InternalError"), "UNAVAILABLE", /InternalError/],
       [errorReply(501, "NotImplemented", noKms), "CONFIGURATION", /Check --archive-encryption/],
     ] as const) {

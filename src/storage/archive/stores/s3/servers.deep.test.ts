@@ -157,7 +157,7 @@ describe("MinIO as a store", skipUnless(commandExists("minio"), "the program min
     const unknown = await runCli(["backup", `s3://${s3.bucket}/no-key`, ...kms, "other"], { env });
     assert.match(unknown.stderr, /Check --archive-encryption and --archive-kms-key/);
     const local = await runCli(["backup", join(makeFolder(t), "a"), ...kms, "other"], { env });
-    assert.match(local.stderr, /a directory or a tar file is not encrypted/);
+    assert.match(local.stderr, /directories and tar files are not encrypted/);
   });
 });
 
