@@ -119,7 +119,7 @@ test("common variants of PEM files", async (t) => {
       assert.throws(() => readAuthorities(mixed));
       assert.equal(readAuthorities(mixed, { allowsSelfSigned: true }).length, 2);
       const other = await issueCertificate({ authority, kind: "client", name: "x" });
-      assert.throws(() => connect("localhost:1", { tls: { cert: other.cert } }), /without its key/);
+      assert.throws(() => connect("localhost:1", { tls: { cert: other.cert } }), /but no key/);
     },
   );
 });
