@@ -40,7 +40,9 @@ test("limits of a server refuse or drop for one subject, and say so", async (t) 
     const metric = new RegExp(`^proglog_limit_reached_total\\{.*limit="${limit}".*\\} [1-9]`, "m");
     assert.match((await root.http("GET /metrics")).text, metric);
     const { warnings } = JSON.parse((await root.http("GET /v1/status")).text) as ServerStatus;
-    const said = new RegExp(`has ${verb} [^.]+ limit ${limit}, most recently for the client alice`);
+    const said = new RegExp(
+      `has ${verb} [^.]+ because the ${limit} limit was reached, most recently for client alice`,
+    );
     assert.match(warnings.map(({ message }) => message).join("\n"), said);
     assert.match((await root.control("GetStatus")).text, said);
   }

@@ -80,7 +80,7 @@ test("passwords beside certificates and an access list", async (t) => {
     assert.equal(await status(as({ ...ROOT, password: "mistyped" })), 401);
     assert.equal(await status({ authorization: `Basic ${btoa("mistyped")}` }), 401);
     assert.equal(await status(as(ROOT)), 200);
-    assert.match(server.logged(), /the password of root is wrong/);
+    assert.match(server.logged(), /the password for root is wrong/);
     assert.doesNotMatch(server.logged(), /mistyped|cret/);
   });
 
@@ -94,7 +94,7 @@ test("passwords beside certificates and an access list", async (t) => {
     await assert.rejects(reader.produce({ value: "c" }), { code: "PERMISSION_DENIED" });
     await assert.rejects(unknown.offsets(), {
       ...UNAUTHENTICATED,
-      message: /user or the password/,
+      message: /invalid username or password/,
     });
     const args = ["consume", "-a", rpcAddress, "--tls-ca-file", server.settings.serverTlsCaFile];
     const file = join(server.folder, "password");
@@ -116,7 +116,7 @@ test("passwords beside certificates and an access list", async (t) => {
     args.push("--tls-ca-file", server.settings.serverTlsCaFile, "--timeout", "60");
     args.push("--username", READER.username, "--password-file", fileOf(READER, server.folder));
     args.push("--to-username", ROOT.username);
-    assert.match((await runCli(args)).stderr, /needs both/);
+    assert.match((await runCli(args)).stderr, /must be specified together/);
     args.push("--to-password-file", fileOf(ROOT, target.folder));
     const { code, stderr } = await runCli(args);
     assert.equal(code, 0, stderr);
@@ -200,7 +200,7 @@ test("passwords need the setting, and TLS", async (t) => {
     startServer(t, { basicAuth: true, kafkaUsersFile }),
     /without --server-tls-cert-file/,
   );
-  assert.throws(() => connectBrowser(`http://${server.rpcAddress}`, ROOT), /only over TLS/);
+  assert.throws(() => connectBrowser(`http://${server.rpcAddress}`, ROOT), /only be sent over TLS/);
   await using client = connect((await startServer(t)).rpcAddress, ROOT);
   await assert.rejects(client.offsets(), /TLS/);
 });

@@ -203,7 +203,7 @@ describe("a server with certificates and a policy", () => {
     const others = { ...none, startJoinAddrs: ["127.0.0.1:1"] };
     await assert.rejects(secured(t, BOOK_POLICY, others), {
       code: "CONFIGURATION",
-      message: /--acl-policy-file .* is given without --server-tls-cert-file/,
+      message: /--acl-policy-file .* was specified without --server-tls-cert-file/,
     });
   });
 
@@ -212,7 +212,7 @@ describe("a server with certificates and a policy", () => {
     await clientOf(t, agent, made, made.nobody).produce({ value });
     await assert.rejects(clientOf(t, agent, made, made.peer).produce({ value }), {
       code: "PERMISSION_DENIED",
-      message: "node:a is a server of the cluster, not a client",
+      message: "node:a is a server in the cluster, not a client",
     });
   });
 

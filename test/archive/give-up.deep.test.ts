@@ -118,7 +118,7 @@ test("a cluster gives up one lost pack, and is healthy again", async (t) => {
   assert.ok(records > 1 && records < 10 && lost[0] !== 0);
 
   const refused = await giveUp(follower, "--confirm", `${records - 1}`);
-  assert.match(refused.stderr, /more than the confirmed \d+. Nothing was given up/);
+  assert.match(refused.stderr, /you confirmed the loss of only \d+. No changes were made/);
   assert.match((await giveUp(follower, "--confirm", `${records}`)).stdout, /given up: \d+ records/);
   await until(
     () => leader.archiveStatus()?.problem === null,
@@ -139,7 +139,7 @@ test("a cluster gives up one lost pack, and is healthy again", async (t) => {
     const dataDir = servers.path(`from-${name}`);
     const { code, stdout, stderr } = await runCli(["restore", from, "--data-dir", dataDir]);
     assert.equal(code, 0, stderr);
-    assert.equal((stdout + stderr).match(/gave up/g)?.length, 1);
+    assert.equal((stdout + stderr).match(/as permanently lost/g)?.length, 1);
     await using restored = await servers.start(`from-${name}`, { archive: "" });
     assert.deepEqual(await lostAt(restored), lost);
     assert.match(await schemaAt(restored), /string/);
@@ -161,7 +161,7 @@ test("a cluster gives up its emptied archive, and a server that was away follows
   const { offsets, records } = await shownBy(leader);
   assert.match((await giveUp(leader)).stderr, /NOT lost[^]*--archive-is-gone/);
   const flags = ["--confirm", `${records}`];
-  assert.match((await giveUp(leader, ...flags)).stderr, /Nothing was given up.*--archive-is-gone/);
+  assert.match((await giveUp(leader, ...flags)).stderr, /No changes were made.*--archive-is-gone/);
   assert.equal((await giveUp(leader, ...flags, "--archive-is-gone")).code, 0);
   await untilArchived(leader);
   await fill(leader, "new");

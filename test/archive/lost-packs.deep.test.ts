@@ -109,7 +109,7 @@ for (const [name, settings, which] of [
 
     const advised = [...printed.matchAll(/"proglog (topic delete .*)"/g)];
     assert.equal(advised.length, which === "marked" ? 3 : 0, printed);
-    assert.equal(printed.includes("ids then begin at 1 again"), which === "marked");
+    assert.equal(printed.includes("ids will then restart at 1"), which === "marked");
     for (const [, words = ""] of advised) {
       await succeeds(words.split(" "), { PROGLOG_ADDRESS: leader.rpcAddress });
     }
@@ -162,7 +162,7 @@ for (const hasEarlierSchema of [true, false]) {
     const flags = ["--data-dir", servers.path("new"), "--take-over", "--allow-lost-packs"];
     const printed = await succeeds(["restore", servers.archive, ...flags]);
     assert.match(printed, /^topic quiet, partition 0: offsets 0 to \d+ are lost/m);
-    assert.match(printed, /even if you put it back/);
+    assert.match(printed, /even if you recover it later/);
 
     const restored = await servers.start("new", { ...PLAIN, nodeName: "new" });
     const newId = await register(restored, "new");
@@ -175,7 +175,7 @@ for (const hasEarlierSchema of [true, false]) {
     await restored.close();
 
     const { stderr } = await runCli(["archive", "verify", servers.archive]);
-    assert.match(stderr, /the newest state \(index \d+\) cannot be restored whole/);
+    assert.match(stderr, /the newest state \(index \d+\) cannot be fully restored/);
 
     const listed = async () => (await readArchive(servers.store))?.packs;
     const before = await listed();

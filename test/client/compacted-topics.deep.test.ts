@@ -57,7 +57,10 @@ test("--compact sets the policy, keeps retention, and enables a topic of 0.2.0",
   await cli(server, "topic create old --set cleanup.policy=compact --retention 7d");
   await cli(server, "topic set old --set compaction.enabled=");
   assert.match(await cli(server, "topic list"), /\nold .* compaction not enabled\n.*for 1 topic:/s);
-  assert.match(await cli(server, "topic describe old"), /topic set old --compact starts it/);
+  assert.match(
+    await cli(server, "topic describe old"),
+    /enable it with proglog topic set old --compact/,
+  );
   await cli(server, "topic set old --compact");
   assert.equal(await stateOf("old"), "compact enabled");
   assert.doesNotMatch(await cli(server, "topic list"), /not enabled/);

@@ -135,11 +135,11 @@ describe("consumers", () => {
     assert.ok(!stdout.includes("\u001b"));
     await cli("topic cancel later one");
     for (const [flags, reason] of [
-      ["--delay 5", /--delay.*needs a unit/],
+      ["--delay 5", /--delay.*must include a unit/],
       ["--at soon", /--at.*Expected a time/],
       ["--cron often --id x", /cron/],
       ["--id x", /--id needs --delay/],
-      ["--value b --delay 1h --id x", /name one record/],
+      ["--value b --delay 1h --id x", /apply to a single record/],
     ] as const) {
       assert.match((await cli(`produce later --value a ${flags}`)).stderr, reason);
     }
@@ -266,7 +266,7 @@ describe("consumers", () => {
       ["-g g -p 0", /remove --partition/],
       ["-g g --last 1", /remove --last/],
       ["-g g --stale", /remove --stale/],
-      ["-g a.b", /cannot be the name of a group/],
+      ["-g a.b", /is not a valid group name/],
       ["--order key", /needs --group/],
       ["missing -g g", /no topic "missing"/],
     ] as const) {

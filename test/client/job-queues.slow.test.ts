@@ -69,7 +69,7 @@ test("retention stops at a postponed job, and its group is named", async (t) => 
   await cli("topic", "create", "jobs", "--retention-bytes", "1", "--keep-unfinished");
   await produce("jobs", ["good", "bad", "later", "good", "good"]);
   assert.deepEqual(await retain("jobs"), [0]);
-  assert.match(await cli("topic", "describe", "jobs"), /because the topic has no group/);
+  assert.match(await cli("topic", "describe", "jobs"), /because the topic has no consumer group/);
   const jobs = client.topic("jobs");
   await using worker = jobs.consumer("mailer", { ...ONCE, follow: true });
   void worker.run((record) =>
@@ -79,7 +79,7 @@ test("retention stops at a postponed job, and its group is named", async (t) => 
   assert.deepEqual(await retain("jobs"), [2]);
   assert.match(
     await cli("topic", "describe", "jobs"),
-    /the group mailer keeps .* offset 2 .* since 2/,
+    /the group mailer is preventing retention .* offset 2 .* since 2/,
   );
   const metrics = await (await fetch(`http://${agent.rpcAddress}/metrics`)).text();
   assert.match(metrics, /^proglog_retention_held_seconds\{.*group="mailer"/m);
@@ -153,7 +153,7 @@ test("on a full disk, the warning names the group, and its workers can drain the
   freeBytes = (await client.status()).disk.reserveBytes - 1;
   await until(
     async () =>
-      /Appends are rejected.*the group mailer/s.test(
+      /Appends will be rejected until.*the group mailer/s.test(
         JSON.stringify((await client.status()).warnings),
       ),
     "there is no warning",
@@ -289,7 +289,7 @@ test("waits of both clients pass a follower, and outlast a leader change", async
     code: "DEADLINE_EXCEEDED",
   });
   await assert.rejects(web.waitForJob("mailer", { offset: 0 }), /has several partitions/);
-  await assert.rejects(jobs.jobState("mailer", { id: "a" } as never), /return no position/);
+  await assert.rejects(jobs.jobState("mailer", { id: "a" } as never), /do not return a position/);
   await cluster.lead(follower);
   assert.deepEqual(await web.jobState("mailer", first), { state: "waiting" });
   await jobs.consumer("mailer", ONCE).run(rejectBad, { concurrency: 100 });

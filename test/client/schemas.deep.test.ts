@@ -78,7 +78,7 @@ test("the command line registers, checks, shows and decodes", async () => {
   await output(check, avro("double"));
   await assert.rejects(
     output("schema check counts - --type avro", avro("int")),
-    /check counts-value/,
+    /use the subject counts-value/,
   );
   assert.match((await run("schema check a - --type json", avro("int"))).stderr, /looks like Avro/);
   for (const kind of ["int", "unknown"]) assert.equal((await run(check, avro(kind))).code, 1);
@@ -128,7 +128,10 @@ test("an import keeps ids, references, deleted versions and levels, and can be r
   assert.match(await levelAt("/config"), /NONE/);
 
   await output("schema register new - --type avro", '"int"', other);
-  assert.match((await run("schema import", exported, other)).stderr, /has other subjects/);
+  assert.match(
+    (await run("schema import", exported, other)).stderr,
+    /already contains other subjects/,
+  );
   assert.match(await levelAt("/config"), /NONE/, "the subject `new` keeps its rules");
   assert.match(await levelAt("/config/z%2Fmoney"), /BACKWARD/);
   assert.match(await levelAt("/config/bill"), /FULL/);
@@ -220,9 +223,9 @@ test("mirror warns if the source has schemas for the topic", async () => {
     return stderr;
   };
   for (const more of ["typed", "typed -p 0 --json"]) {
-    assert.match(await mirror(more), /copies no schemas.*typed-value/);
+    assert.match(await mirror(more), /does not copy schemas.*typed-value/);
   }
   assert.doesNotMatch(await mirror("plain"), /schema/);
   await output("schema register shop.Order - --type avro", '"int"', from);
-  assert.match(await mirror("plain"), /copies no schemas.*has shop.Order:/);
+  assert.match(await mirror("plain"), /does not copy schemas.*has shop.Order:/);
 });

@@ -61,6 +61,6 @@ test("compact: true creates a compacted topic, and keeps its retention in effect
     ["plain", undefined, undefined],
   ]);
   const settings = { "cleanup.policy": "delete" };
-  await assert.rejects(client.createTopic("both", { compact: true, settings }), /contradicts/);
+  await assert.rejects(client.createTopic("both", { compact: true, settings }), /conflicts with/);
   await assert.rejects(client.createTopic("text", { compact: "no" } as object), /true or false/);
 });

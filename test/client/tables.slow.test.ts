@@ -79,7 +79,10 @@ describe("tables", () => {
     await producer.close();
     await prices.delete("b");
     await raw.produce({ key: "c", value: '{"cents":"many"}' });
-    await assert.rejects(prices.delete(undefined as unknown as string), /needs a key/);
+    await assert.rejects(
+      prices.delete(undefined as unknown as string),
+      /the key passed to delete\(\) must be/,
+    );
 
     const errors: string[] = [];
     const table = await prices.table({ onError: ({ message }) => void errors.push(message) });

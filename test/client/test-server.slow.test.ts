@@ -227,5 +227,8 @@ test("three replicas cannot share one external address for Kafka clients", async
     kafkaExternalPort: "auto",
     advertiseKafkaExternalAddr: "localhost:1",
   } as const;
-  await assert.rejects(startTestServer({ replicas: 3, settings }), /an address for each replica/);
+  await assert.rejects(
+    startTestServer({ replicas: 3, settings }),
+    /each replica would need its own address/,
+  );
 });

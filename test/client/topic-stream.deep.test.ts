@@ -116,7 +116,7 @@ describe("the stream of a topic", () => {
     };
     assert.deepEqual(await read([0, 0], [1, 1]), [0, 1]);
     assert.deepEqual(await read([1, 5], [1, 1]), []);
-    await assert.rejects(read([0, 0], [1]), /as long as offsets/);
+    await assert.rejects(read([0, 0], [1]), /the same length as offsets/);
     await assert.rejects(read([0, 0, 0, 0], []), /no partition 3/);
     await assert.rejects(
       read(

@@ -164,7 +164,7 @@ describe("warnings", () => {
       assert.deepEqual(settings, { "retention.ms": "-1", "retention.bytes": "-1" });
     });
     assert.deepEqual(
-      seen.map((text) => /^(\S+) .* "(.*)" are deleted/.exec(text)?.slice(1).join(" ")),
+      seen.map((text) => /^(\S+) deletes all records in .*"(.*)"/.exec(text)?.slice(1).join(" ")),
       ["retention.ms=0 zero-a", "retention.ms=0 zero-b", "retention.bytes=0 zero-b"],
     );
   });
@@ -178,7 +178,10 @@ describe("warnings", () => {
       assert.deepEqual(log.engine.topics.named("kept")?.settings, { "retention.ms": "-1" });
     });
     assert.equal(seen.length, 2);
-    assert.match(seen.join("\n"), /retentionMs .* no limit.*\n.*bytes=0 .*"emptied" are deleted/);
+    assert.match(
+      seen.join("\n"),
+      /retentionMs .* no limit.*\n.*bytes=0 deletes all records in .*"emptied"/,
+    );
   });
 
   test("openLog takes headers as an object, reads text and JSON, and warns alike", async (t) => {

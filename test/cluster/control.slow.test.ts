@@ -83,7 +83,7 @@ describe("a cluster and its operator", () => {
     assert.deepEqual([transferred.json, transferred.stderr], [{ leader: name }, ""]);
     await until(() => follower.replica.isLeading, "it does not lead");
     const unknown = await cluster(leader, "transfer-leader", "--to", "z");
-    assert.match(unknown.stderr, /no voter or learner is called z/);
+    assert.match(unknown.stderr, /no voter or learner named z/);
   });
 
   test("a removed server shuts down, a removed leader first transfers its leadership, and the last voter cannot be removed", async (t) => {
@@ -103,10 +103,10 @@ describe("a cluster and its operator", () => {
       (await statusOf(leader)).members.map((member) => member.name).includes(name),
       false,
     );
-    assert.match((await cluster(leader, "remove", name)).stderr, /no voter or learner is called/);
+    assert.match((await cluster(leader, "remove", name)).stderr, /no voter or learner named/);
     assert.match(
       (await cluster(leader, "add", "nowhere")).stderr,
-      /gossip has found no running server named nowhere/,
+      /no running server named nowhere was discovered through gossip/,
     );
 
     // A leader transfers its leadership before it leaves.
@@ -197,13 +197,16 @@ describe("a cluster and its operator", () => {
     assert.equal(running.code, 69, running.stderr);
     assert.match(running.stderr, /in use by [^]*stop it first/);
     const address = await runCli(["cluster", "recover", leader.rpcAddress, "--yes"]);
-    assert.match(address.stderr, /is an address: recover works on the directory of a stopped/);
+    assert.match(
+      address.stderr,
+      /is an address: run recover on the stopped server's machine, .* data directory/,
+    );
     assert.equal(leader.replica.status.configuration.voters.length, 3);
     await Promise.all(servers.agents.splice(0).map((agent) => agent.close()));
 
     const asked = await runCli(["cluster", "recover", first]);
     assert.deepEqual([asked.code, asked.stdout], [78, ""]);
-    assert.match(asked.stderr, /are lost\. This cannot be undone\.[^]*add --yes/);
+    assert.match(asked.stderr, /will be lost\. This cannot be undone\.[^]*add --yes/);
     const done = await runCli(["cluster", "recover", first, "--yes", "--json"]);
     const { before, next, damaged_records: damaged } = JSON.parse(done.stdout) as Json;
     assert.deepEqual([done.code, before, next, damaged], [0, ["a", "b", "c"], 5, 0]);

@@ -18,7 +18,8 @@ test("the first use of a feature waits for an absent server, and does not call i
   await assert.rejects(replica.changeTopic({ kind: "create", name: "orders" }), {
     code: "UNAVAILABLE",
     retryable: true,
-    message: /^the first use of topics needs the version of every server, .* no response from c: /,
+    message:
+      /^topics cannot be enabled until every server has reported its version, .* no response from c: /,
   });
   const init = replica.transactions.init({ transactionalId: "t", timeoutMs: 1_000 }, {});
   await assert.rejects(
@@ -42,7 +43,7 @@ test("one server holds the level for all, the status shows it, and a log above t
   await assert.rejects(create(), { code: "UNAVAILABLE", retryable: false, message: held });
   assert.match(cluster.agents[1]?.replica.topicsRefusal?.message ?? "", held);
   const { stdout } = await runCli(["cluster", "status", "--address", rpcAddress]);
-  assert.match(stdout, /^the log has feature level 0$/m);
+  assert.match(stdout, /^the log is at feature level 0$/m);
   assert.match(stdout, new RegExp(`^a .* 9\\.0 +${FEATURE_LEVEL_MAX}$`, "m"));
   assert.match(stdout, new RegExp(`^b .* 9\\.1 +${FEATURE_LEVEL_MAX} \\(holds 0\\)$`, "m"));
 

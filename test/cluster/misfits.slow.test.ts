@@ -61,7 +61,7 @@ test("three servers, and others that conflict with them", async (t) => {
     assert.equal(error.code, "CONFIGURATION");
     assert.match(
       error.message,
-      /another member is called c: only 0 of \d members attribute the name to this server/,
+      /another member is also named c, and only 0 of \d members agree that the name belongs to this server/,
     );
     await isUnharmed();
   });
@@ -76,7 +76,7 @@ test("three servers, and others that conflict with them", async (t) => {
     await isUnharmed();
     const error = await failing(copy, name);
     assert.equal(error.code, "CONFIGURATION");
-    assert.match(error.message, new RegExp(`another member is called ${name}`));
+    assert.match(error.message, new RegExp(`another member is also named ${name}`));
     await isUnharmed();
   });
 
@@ -113,7 +113,7 @@ test("three servers, and others that conflict with them", async (t) => {
       input,
     });
     assert.deepEqual([code, stdout], [78, ""]);
-    assert.match(stderr, /is shared with a, c: import to --address of one of the servers/);
+    assert.match(stderr, /is shared with a, c: use --address to import through one of the servers/);
     assert.equal((await runCli(["log", "dump", dataDir])).stdout, before.stdout);
   });
 });
@@ -140,6 +140,9 @@ for (const count of [2, 3]) {
     cpSync(copy, dataDir, { recursive: true });
     await cluster.start(0);
     await until(() => failures.length > 0, "it continues in spite of the conflict");
-    assert.match(failures.join(), /^a: this server lacks entries that its cluster has committed/);
+    assert.match(
+      failures.join(),
+      /^a: this server has outdated data .* is missing entries committed since then/,
+    );
   });
 }

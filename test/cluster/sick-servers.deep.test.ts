@@ -114,11 +114,11 @@ for (const term of ["a later", "the same"]) {
     assert.equal(Math.sign(a.replica.status.term - formerTerm), term === "a later" ? 1 : 0);
     const b = await cluster.start(1, { startJoinAddrs: [a.gossipAddress] });
 
-    await untilWarned(b, "diverged", /^The committed entry \d+ of b differs/);
+    await untilWarned(b, "diverged", /^Committed entry \d+ on b differs/);
     await untilWarned(
       cluster.leader ?? assert.fail(),
       "member-diverged",
-      /^The committed entry \d+ of b differs/,
+      /^Committed entry \d+ on b differs/,
     );
     for (const path of ["/readyz", "/v1/records?offset=0"]) {
       assert.equal((await fetch(`http://${b.httpAddress}${path}`)).status, 503, path);
@@ -149,6 +149,6 @@ test("a diverged sole voter starts and warns, but does not lead", async (t) => {
   >;
   writeFileSync(join(dataDir, "diverged"), `${meta["clusterId"]} ${meta["replicaId"]} 1\n`);
   const a = await cluster.start(0);
-  await untilWarned(a, "diverged", /^The committed entry 1 of a differs/);
+  await untilWarned(a, "diverged", /^Committed entry 1 on a differs/);
   assert.equal(a.replica.status.role, "follower");
 });

@@ -107,7 +107,10 @@ test("a user's topic with the name of the state stays whole, until the user dele
   await cluster.untilLed();
   await agent.commitLog.append({ value: null }, ORDERS);
   const { status, error } = await postWork(agent.rpcAddress, POLL);
-  assert.match(`${status} ${error?.message ?? ""}`, /^409 .*a user's topic has that name/);
+  assert.match(
+    `${status} ${error?.message ?? ""}`,
+    /^409 .*a user-created topic already has that name/,
+  );
   await using client = connect(agent.rpcAddress);
   await client.topic(CONSUMERS_TOPIC).produce({ value: "also mine" });
   const values: string[] = [];

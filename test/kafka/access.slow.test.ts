@@ -238,7 +238,7 @@ describe("a connection with SASL", () => {
     const { kafka, files } = await secured(t, WITHOUT_TLS);
     const as = (password: string) => kafka({ ssl: false, sasl: sasl("plain", "root", password) });
     assert.deepEqual(await topicsOf(t, as(PASSWORDS.root)), []);
-    await assert.rejects(topicsOf(t, as("wrong")), /the user or the password is wrong/);
+    await assert.rejects(topicsOf(t, as("wrong")), /invalid username or password/);
 
     const local = ["127.0.0.1", "::1", "::ffff:127.0.0.1"];
     const all = [...local, "192.0.2.1", "::ffff:192.0.2.1", "2001:db8::1", undefined];
@@ -415,7 +415,7 @@ describe("a connection with SASL", () => {
       using root = await loggedIn(server, "root");
       writeFileSync(server.files.kafkaUsersFile, content);
       await root.closed;
-      assert.match(await server.logged("kafka.users-emptied"), /no password is accepted/);
+      assert.match(await server.logged("kafka.users-emptied"), /all passwords will be rejected/);
       await assert.rejects(loggedIn(server, "root"), { actual: 58 });
     });
   }

@@ -11,7 +11,7 @@ import { RawProducer, TOPIC } from "./raw-producer.ts";
 const ALL = { partition: "all" } as const;
 const FIRST = { partition: 0 } as const;
 const HELD =
-  /"orders" has an open transaction, so this read is incomplete: .* from offset 1 of partition 0 on/;
+  /"orders" has an open transaction, so this read is incomplete: .* in partition 0 from offset 1 onwards/;
 
 /** Partition 0 has a record, and an open transaction at offset 1. Partition 1 is empty. */
 async function start(t: TestContext) {

@@ -170,7 +170,7 @@ for (const result of ["commit", "abort"] as const) {
     );
     const fromEnd = await fetch(`${url}&partition=0&from=end&follow=true&limit=${later.length}`);
     const singles = [orders.read(STABLE), orders.read(10)];
-    await exporting.says(/waits for an open transaction/);
+    await exporting.says(/is waiting for an open transaction/);
 
     await open[result]();
     for (const [at, stream] of streams.entries()) {

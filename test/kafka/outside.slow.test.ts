@@ -104,7 +104,7 @@ test("a server without the second port is hidden from clients outside, also as t
   assert.deepEqual(await brokersAt(b.kafkaExternalAddress), [outside("b")]);
   const { errorCode, errorMessage } = await coordinatorAt(b.kafkaExternalAddress);
   assert.equal(errorCode, COORDINATOR_NOT_AVAILABLE);
-  assert.match(errorMessage ?? "", /the leader advertises no address/);
+  assert.match(errorMessage ?? "", /the leader does not advertise an address/);
 
   await servers.lead(b);
   assert.equal(textOf(await coordinatorAt(b.kafkaExternalAddress)), outside("b"));

@@ -45,7 +45,7 @@ test("the test server allows short sessions and long transactions, and takes set
 test("limits that cannot work are refused", async () => {
   await assert.rejects(
     startTestServer({ settings: { kafkaSessionTimeoutMin: HOUR_MS } }),
-    /more than the 1800000 ms of --kafka-session-timeout-max/,
+    /exceeds --kafka-session-timeout-max \(1800000 ms\)/,
   );
   await assert.rejects(startTestServer({ settings: { kafkaTransactionTimeoutMax: 2 ** 31 } }), {
     code: "CONFIGURATION",

@@ -29,7 +29,7 @@ test("offline commands name cold segments, and take them neither for damage nor 
   const verified = await runCli(["log", "verify", path]);
   assert.match(verified.stdout, /not checked: \d+ segments .*\nwhole: /);
   const dumped = await runCli(["log", "dump", path]);
-  assert.match(dumped.stderr, /cold segments are left out/);
+  assert.match(dumped.stderr, /\(cold segments\) are not shown/);
   assert.match(dumped.stdout, /"busy"/);
   const exported = await runCli(["log", "export", path]);
   assert.notEqual(exported.code, 0);

@@ -34,7 +34,7 @@ export class Reports {
     },
   };
   readonly onError = (error: unknown): void => {
-    if (!/(lacked the|was missing) offsets 1 to 1 /.test(errorText(error))) throw error;
+    if (!/was missing offsets 1 to 1 /.test(errorText(error))) throw error;
     this.failures.add("error");
   };
 }

@@ -355,7 +355,7 @@ test("the next entry is no conflict while a full disk makes the log compute its 
   disk.inject({ kind: "write" }, { error: "ENOSPC" });
   await assert.rejects(fill(log, [partition], 1), { code: "RESOURCE_EXHAUSTED" });
   assert.deepEqual(conflicts, [undefined]);
-  assert.match(log.entries.conflictWith(next) ?? "", /has the next offset 2, not 3/);
+  assert.match(log.entries.conflictWith(next) ?? "", /expects offset 2, not 3/);
 });
 
 /** Runs `work` at the next read of a segment, which a log does to compute its topics again. */

@@ -173,7 +173,7 @@ test("an erasure by offset appends a tombstone only where a former value would c
   await append(0, batchOf("later=2"));
   await using running = await client.topic(TOPIC).table({ decode });
   const { stderr } = await cli("4", "10", "--topic", TOPIC, "--partition", "0");
-  assert.match(stderr, /appended 3 tombstones, so that no earlier value/);
+  assert.match(stderr, /appended 3 tombstones to prevent earlier values/);
   assert.deepEqual((await read(0)).slice(10), ["later=2", "changed", "deleted"]);
   assert.deepEqual(await read(1), ["moved=1", "moved"]);
   await using fresh = await client.topic(TOPIC).table({ decode });
@@ -249,7 +249,10 @@ test("without a tombstone, the record is erased, and the command says what a tab
   const { agent, client, append, read, cli } = await sceneOf(t);
   await append(0, batchOf("ann=1", "ann=2", "ann=3"));
   const erase = (offset: string) => cli(offset, "--topic", TOPIC, "--partition", "0");
-  assert.match((await erase("2")).stderr, /a table of people now shows the previous value/);
+  assert.match(
+    (await erase("2")).stderr,
+    /tables built from people will now show the key's previous value/,
+  );
   await client.changeTopic(TOPIC, { settings: COMPACT });
   const full = new ProglogError("RESOURCE_EXHAUSTED", "the disk is full");
   t.mock.method(agent.replica.appends, "appendBatch", () => Promise.reject(full));

@@ -107,7 +107,7 @@ test("large records", async (t) => {
     for (const log of [client, client.topic("small"), page.topic("small")]) {
       await assert.rejects(log.produce({ value: TEXT }), {
         code: /_TOO_LARGE$/,
-        message: /max\.message\.bytes of a topic other than "default"/,
+        message: /max\.message\.bytes \(not possible for "default"\)/,
         notAppended: true,
       });
     }

@@ -106,7 +106,7 @@ test("large batches are searched, and an unreadable one is an error", async (t) 
 });
 
 test("a server that cannot search makes the search fail", async () => {
-  const expected = { code: "UNKNOWN_METHOD", message: /cannot search/ };
+  const expected = { code: "UNKNOWN_METHOD", message: /does not support search/ };
   await using old = await FakeLogServer.start();
   await using client = connect(old.address);
   await assert.rejects(client.search({ text: "a" }).next(), expected);

@@ -69,10 +69,7 @@ test("one entry empties all partitions, and the offsets continue", async (t) => 
     [["2:d"], [], ["0:kept"]],
   );
 
-  assert.equal(
-    (await cli("default")).stdout,
-    "all records of default were deleted, in 1 partition\n",
-  );
+  assert.equal((await cli("default")).stdout, "deleted all records in default (1 partition)\n");
   assert.deepEqual([await read(0), await read(0, "default")], [["2:d"], []]);
 });
 

@@ -533,7 +533,7 @@ describe("members (A14, D14)", () => {
       },
       {
         code: "CONFIGURATION",
-        message: /the list of \d+ members takes more than .* shorter names/,
+        message: /the list of \d+ members exceeds .* shorter names/,
       },
     );
     await cluster.restart(leader);

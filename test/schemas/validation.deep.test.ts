@@ -160,7 +160,7 @@ test("schemas in a cluster", async (t) => {
     const { refusals } = await distant.refusals("people");
     assert.deepEqual(
       refusals.map(({ reason, count }) => [reason, count]),
-      [['the value does not fit the schema: field "*.age": is required', 2]],
+      [['the value does not match the schema: field "*.age": is required', 2]],
     );
     await client.deleteTopic("people");
     await assert.rejects(distant.refusals("people"), { code: "UNKNOWN_LOG" });
@@ -210,9 +210,9 @@ test("schemas in a cluster", async (t) => {
     await send(id);
     await topic.produce({ value: Uint8Array.of(2), headers });
     await topic.produce({ key: "a", value: null });
-    await assert.rejects(send(other.id), /not a version of the subject named-value/);
+    await assert.rejects(send(other.id), /not registered under the subject named-value/);
     await api.ask("DELETE /subjects/named-value");
-    await assert.rejects(send(id), /not a version/);
+    await assert.rejects(send(id), /not registered under/);
   });
 
   await t.test(

@@ -25,7 +25,7 @@ export function signInTests(): void {
     await page.getByLabel("User").fill("root");
     await password.fill("mistyped");
     await password.press("Enter");
-    await page.getByText("The user or the password is wrong.").waitFor();
+    await page.getByText("Invalid username or password.").waitFor();
     await password.fill("sécret");
     await password.press("Enter");
     await page.getByRole("link", { name: "news" }).waitFor();

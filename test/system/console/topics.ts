@@ -116,7 +116,7 @@ export function topicTests(): void {
     await dialog.getByLabel("Retention time").fill("0");
     await page.keyboard.press("Enter");
     const question = page.getByRole("dialog", { name: "Keep no records?" });
-    await question.getByText("deletes all records").waitFor();
+    await question.getByText("will delete all records").waitFor();
     await expectAccessible(page);
     await page.keyboard.press("Escape");
     await question.waitFor({ state: "detached" });

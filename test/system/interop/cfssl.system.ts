@@ -45,7 +45,7 @@ describe("cfssl's files", skipUnless(missing.length === 0, missing.join(", ")), 
       ],
     });
     const address = await agent.ready;
-    assert.match(agent.stderr, /says what clients may do/);
+    assert.match(agent.stderr, /client permissions are defined in/);
     const pair = (name: string) => ({
       ca: readFileSync(file("ca.pem")),
       cert: readFileSync(file(`${name}-client.pem`)),

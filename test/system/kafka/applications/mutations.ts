@@ -14,8 +14,10 @@ const TIMEOUT_MS = { expected: 5_000, unexpected: 60_000 };
 const crashAt = (offset: number, cause = "(left the group|stopped fetching|keeps refetching)") =>
   new RegExp(`group "billing(-server)?" ${cause}.* offset ${offset} of partition 0 of "orders"`);
 const stuckAt = (offset: number) =>
-  new RegExp(`has waited.*"billing(-server)?".* partition 0 of "orders", from offset ${offset}`);
-const STUCK_WORKER = /has waited.*"billing" is processing offset 0 of partition 0 of "orders"/;
+  new RegExp(
+    `timed out after.*"billing(-server)?".* partition 0 of "orders", from offset ${offset}`,
+  );
+const STUCK_WORKER = /timed out after.*"billing" is processing offset 0 of partition 0 of "orders"/;
 const TYPE_ERROR = /^TypeError: Cannot read.*mutant\.mjs/s;
 
 export const MUTATIONS: Readonly<Record<string, Expectation>> = {
@@ -25,13 +27,13 @@ export const MUTATIONS: Readonly<Record<string, Expectation>> = {
   rejects: { kafka: crashAt(0), worker: /the database is down.*mutant\.mjs/s },
   "fails an assertion": { kafka: crashAt(0), worker: /the order is not paid.*mutant\.mjs/s },
   hangs: { kafka: stuckAt(0), worker: STUCK_WORKER },
-  pauses: { kafka: stuckAt(1), worker: /"billing".*"orders", because its group is paused/ },
+  pauses: { kafka: stuckAt(1), worker: /"billing".*"orders" because its group is paused/ },
   "crashes on its second record": { kafka: crashAt(1), worker: TYPE_ERROR },
   "dies in a child process": { kafka: crashAt(0, "died"), worker: STUCK_WORKER },
   "misspells its topic": {
     // Platformatic rejects the subscription itself.
     kafka: /"billing(-server)?" subscribes to "ordres".*"orders"|Unknown topic ordres/,
-    worker: /"billing" waits for "ordres".*"orders"/,
+    worker: /"billing" is waiting for the topic "ordres".*"orders"/,
   },
   // To a broker, this is a healthy consumer of a topic that the test does not use.
   "subscribes to another topic": {},
@@ -41,7 +43,7 @@ export const MUTATIONS: Readonly<Record<string, Expectation>> = {
 export async function runMutant(application: Application, mutation: string): Promise<boolean> {
   const expected = MUTATIONS[mutation]?.[application.client === "worker" ? "worker" : "kafka"];
   const timeoutMs =
-    TIMEOUT_MS[expected?.source.startsWith("has waited") ? "expected" : "unexpected"];
+    TIMEOUT_MS[expected?.source.startsWith("timed out after") ? "expected" : "unexpected"];
   const { result, output } = await runProgram("mutant.mjs", application, { mutation, timeoutMs });
   const { failure, calls } = result as { readonly failure?: string; readonly calls: number };
   const context = `${nameOf(application)} ${mutation}:\n${output}`;
