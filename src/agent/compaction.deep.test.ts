@@ -119,11 +119,14 @@ test("small changes do not copy a large topic again, and the topic is shown as b
   await heard.told("compaction.deferred", (fields) => fields["topic"] === TO.topic);
   await replica.compaction.look();
   assert.equal(replica.recordsAt(TO)?.ownLowestOffset, 5);
-  assert.match((await cli("topic", "describe", TO.topic)).stdout, /behind max.compaction.lag.ms/);
-  assert.match((await cli("cluster", "status")).stderr, /A topic is behind/);
+  assert.match(
+    (await cli("topic", "describe", TO.topic)).stdout,
+    /overdue \(max.compaction.lag.ms\)/,
+  );
+  assert.match((await cli("cluster", "status")).stderr, /A topic is not being compacted/);
 
   await append("b", "c");
   await compactedTo(8);
   await replica.compaction.look();
-  assert.doesNotMatch((await cli("cluster", "status")).stderr, /behind/);
+  assert.doesNotMatch((await cli("cluster", "status")).stderr, /not being compacted/);
 });

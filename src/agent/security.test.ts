@@ -56,7 +56,7 @@ describe("certificates and an access list", async () => {
     await assert.rejects(
       Security.open(config, OPTIONS),
       refusal(
-        `--server-tls-key-file ${config.serverTlsKeyFile} is UTF-16 text: save it as UTF-8; it needs a private key in PEM`,
+        `--server-tls-key-file ${config.serverTlsKeyFile} is UTF-16 text: save it as UTF-8; it must contain a private key in PEM format`,
       ),
     );
   });

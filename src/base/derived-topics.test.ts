@@ -71,7 +71,7 @@ test("a client cannot part a topic from its source", () => {
   const present = settingsForCopies("derived", "shop", topicsOf({}));
   const given = { "proglog.sources": "", "proglog.derived.foreign": "true", "retention.ms": "1" };
   assert.deepEqual(settingsOfClient(name, given, present), { "retention.ms": "1" });
-  assert.throws(() => settingsOfClient(name, { "proglog.sources": "x" }, present), /must stay/);
+  assert.throws(() => settingsOfClient(name, { "proglog.sources": "x" }, present), /must remain/);
 });
 
 test("a client that names the sources of its topic cannot leave one out", () => {

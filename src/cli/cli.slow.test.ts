@@ -50,18 +50,18 @@ describe("the command line", () => {
       [["log", "export", "x", "--from", "2026-01-31T25:00"], /--from.*a time like/i],
       [["consume", "--format", "xml"], /value, json, base64/],
       [["produce", "--header", "novalue"], /name=value/],
-      [["produce", "hello world"], /name of a topic.* use --value/],
-      [["produce", "hello", "-t", "orders"], /two topics are given.* use --value/],
+      [["produce", "hello world"], /not a valid topic name.* use --value/],
+      [["produce", "hello", "-t", "orders"], /two topics were specified.* use --value/],
       [["consume", "-p", "al"], /at least 0, or all/],
       [["consume", "--last", "1", "--from", "0"], /cannot be used with/],
       [["consume", "--json", "-K", ":"], /remove --key-separator/],
       [["consume", "orders", "-o", "-3"], /--last N/],
       [["log", "export"], /'data-directory', or --address/],
       [["bench", "--records", "0"], /at least 1/],
-      [["servers", "--address", "a b"], /"a b" is not a server's host:port/],
-      [["cluster", "status", "--address", "a:0"], /"a:0" is not a server's host:port/],
-      [["mirror", "--from", "a", "--to", "b:x"], /"b:x" is not a server's host:port/],
-      [["log", "import", "--address", "a,,b"], /"" is not a server's host:port/],
+      [["servers", "--address", "a b"], /"a b" is not a valid host:port/],
+      [["cluster", "status", "--address", "a:0"], /"a:0" is not a valid host:port/],
+      [["mirror", "--from", "a", "--to", "b:x"], /"b:x" is not a valid host:port/],
+      [["log", "import", "--address", "a,,b"], /"" is not a valid host:port/],
       [["servers", "--address", "http://a:8080"], /host:port: remove http:\/\/ .* 8400/],
       [["servers", "--address", "8500"], /host:port: use localhost:8500/],
     ] as const) {
@@ -81,7 +81,7 @@ describe("the command line", () => {
     const address = await runCli(["servers", "--address", "a b\nproglog: done\n"]);
     assert.match(
       address.stderr,
-      /^proglog: .*"a b\\nproglog: done" is not a server's host:port.*\n\(--help/,
+      /^proglog: .*"a b\\nproglog: done" is not a valid host:port.*\n\(--help/,
     );
     const command = await runCli(["\u001b[2J"]);
     assert.match(command.stderr, /^proglog: unknown command '\\u001b\[2J'/);
@@ -140,7 +140,7 @@ describe("produce and consume", () => {
     assert.deepEqual([produced.code, produced.stdout], [0, ""]);
     assert.match(
       produced.stderr,
-      /^proglog: line 3 is not text in UTF-8; .*\nproglog: 4 records appended, offsets 0 to 3\n$/,
+      /^proglog: line 3 is not UTF-8 text; .*\nproglog: 4 records appended, offsets 0 to 3\n$/,
     );
     const all = await runCli(["consume", "--json"], { env });
     const lines = all.stdout.trimEnd().split("\n");
@@ -360,7 +360,7 @@ test("an empty --address is an error and does not stand for the default", async 
   const env = { PROGLOG_ADDRESS: rpcAddress };
   const { code, stderr } = await runCli(["produce", "--address", "", "--value", "x"], { env });
   assert.equal(code, 2);
-  assert.match(stderr, /"" is not a server's host:port/);
+  assert.match(stderr, /"" is not a valid host:port/);
   assert.equal(commitLog.highWatermark, 0);
 });
 

@@ -80,15 +80,15 @@ test("wrong commands about groups say what to change", async () => {
     [
       [...reset, "--to", "9"],
       1,
-      /partition 0 of orders has no offset 9: use an offset from 0 to 3 \(the end of the partition\)\n/,
+      /partition 0 of orders does not contain offset 9: use an offset from 0 to 3 \(the end of the partition\)\n/,
     ],
-    [[...reset, "--to", "soon"], 2, /Give start, end, an offset, or a time like/],
+    [[...reset, "--to", "soon"], 2, /Expected start, end, an offset, or a time like/],
     [[...reset, "--to", "end", "--partition", "4294967296"], 2, /number of at most 4294967295/],
     [reset, 2, /required option '--to <position>' not specified/],
-    [["reset", "readers", "--to", "end"], 1, /is a Kafka group, so name its topic with --topic/],
-    [[...reset, "--order", "key"], 1, /is a Kafka group, so it has no order/],
+    [["reset", "readers", "--to", "end"], 1, /is a Kafka group, so specify its topic with --topic/],
+    [[...reset, "--order", "key"], 1, /is a Kafka group, so it does not support ordering modes/],
     [[...reset, "--order", "keys"], 2, /Allowed choices are key, partition, none/],
-    [["redrive", "readers"], 1, /is a Kafka group, so it has no dead letters/],
+    [["redrive", "readers"], 1, /is a Kafka group, so it does not support dead letters/],
     [["pause", "readers"], 1, /is a Kafka group/],
     [["retry", "readers"], 2, /specify either --offset or --all/],
     [["discard", "readers"], 2, /specify either --offset or --all/],
@@ -129,7 +129,7 @@ test("the deletion of a group says how long its dead letters are kept", async ()
   const consumer = client.topic("orders").consumer("job", { follow: false, onError: () => {} });
   await consumer.run((record) => record.reject("no"));
   const { stdout, stderr } = await group(server, "delete", "job");
-  assert.match(stdout, /dead letters in orders\.job\.dead are kept for 14 days/, stderr);
+  assert.match(stdout, /dead letters in orders\.job\.dead will be kept for 14 days/, stderr);
 });
 
 test("an operator sees three states, pauses, retries, and chooses dead letters", async () => {
@@ -178,7 +178,7 @@ test("an operator sees three states, pauses, retries, and chooses dead letters",
   }
 
   isRepaired = true;
-  assert.match(await run("retry", "--offset", "2"), /1 record of jobs when it is resumed/);
+  assert.match(await run("retry", "--offset", "2"), /1 record from jobs when it is resumed/);
   assert.match(await run("redrive", "--offset", "0,1", "--offset", "4"), /2 dead letters/);
   assert.equal(
     await run("discard", "--all", "--json"),

@@ -18,7 +18,7 @@ describe("kafka-user", () => {
       ["a,b", "secret", /^proglog: "a,b" is not a valid user name/],
       ["alice", "", /the password is empty/],
       ["alice", "\n", /the password is empty/],
-      ["alice", "se\u001b[Dcret\n", /the password has a control character/],
+      ["alice", "se\u001b[Dcret\n", /the password contains a control character/],
       ["alice", "one\ntwo\n", /standard input has more than one line/],
     ];
     for (const [name, input, message] of cases) {

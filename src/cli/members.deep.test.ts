@@ -66,7 +66,7 @@ test("a second server with the same name exits with 78, and the first one contin
   const args = ["agent", "--data-dir", join(makeFolder(t), "data"), "--node-name", "one"];
   const second = await startCli(t, [...args, "--start-join-addrs", witness.address]);
   assert.equal(await second.ended, 78);
-  assert.match(second.stderr(), /another member is called one: only 0 of 1 members attribute/);
+  assert.match(second.stderr(), /another member is also named one, and only 0 of 1 members agree/);
   const [one] = witness.membership.members();
   assert.deepEqual([one?.name, one?.status], ["one", "alive"]);
   assert.equal(`127.0.0.1:${one?.address.port ?? 0}`, first.gossipAddress);

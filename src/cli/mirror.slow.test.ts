@@ -142,7 +142,7 @@ test("a target with other records is rejected, whether it is longer or shorter",
   await to.commitLog.append({ value: Buffer.from("mine") }, {});
   const longer = await runCli(args);
   assert.equal(longer.code, 1);
-  assert.match(longer.stderr, /the target is not a mirror of this log/);
+  assert.match(longer.stderr, /the target is not a mirror of the source/);
   for (const value of ["a", "b", "c"]) {
     await from.commitLog.append({ value: Buffer.from(value) }, {});
   }
@@ -151,7 +151,7 @@ test("a target with other records is rejected, whether it is longer or shorter",
     assert.equal(refused.code, 1);
     assert.match(
       refused.stderr,
-      /differs from that in the log: the target is not a mirror of this log/,
+      /differs from the source record: the target is not a mirror of the source/,
     );
   }
   assert.deepEqual(await valuesAt(to.rpcAddress), ["mine"]);
@@ -202,7 +202,7 @@ test("two processes with different producer names copy no record twice", async (
   const ended = runs.map(async (run) => ({ run, ...(await run.ended) }));
   const loser = await Promise.race(ended);
   assert.equal(loser.code, 1);
-  assert.match(loser.stderr, /another client appends to the mirror/);
+  assert.match(loser.stderr, /another client is appending to the mirror/);
   await arrived;
   for (const run of runs) if (run !== loser.run) run.signal("SIGINT");
   assert.deepEqual((await Promise.all(ended)).map(({ code }) => code).sort(), [0, 1]);
@@ -223,7 +223,7 @@ test(
     assert.equal(code, 1);
     assert.match(
       stderr,
-      /another client appends to the mirror, .*the next offset is 1, but the append expected 0/,
+      /another client is appending to the mirror, .*the next offset is 1, but the append expected 0/,
     );
   },
 );
@@ -235,7 +235,7 @@ test("the same log as source and target is an error", { timeout: 30_000 }, async
   await commitLog.append({ value: Buffer.from("a") }, {});
   const { code, stderr } = await run.ended;
   assert.equal(code, 1);
-  assert.match(stderr, /--from and --to are the same log/);
+  assert.match(stderr, /--from and --to refer to the same log/);
   assert.equal(commitLog.highWatermark, 1);
 });
 

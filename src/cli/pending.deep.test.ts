@@ -47,10 +47,13 @@ test("the commands find, move, release and cancel pending records, and say what 
     assert.deepEqual([code, stderr.includes("jobs has no pending record r7")], [1, true]);
   }
   assert.match(await run("topic cancel jobs r7 --json"), /"was_pending":false/);
-  assert.match(await run("topic cancel jobs r8"), /no pending record r8: it was removed/);
+  assert.match(
+    await run("topic cancel jobs r8"),
+    /r8 is no longer pending in jobs: it was removed/,
+  );
 
   const left = "520 delayed records \\(1 schedule among them\\)";
-  assert.match(await run("log export --topic jobs"), new RegExp(`the export leaves out ${left}`));
+  assert.match(await run("log export --topic jobs"), new RegExp(`the export omits ${left}`));
   assert.match(await run("topic truncate jobs"), new RegExp(`jobs keeps ${left}`));
   assert.match(await run("topic delete jobs"), new RegExp(`deleted with it: ${left}`));
 });

@@ -39,7 +39,11 @@ test("without a partition, commands say once that they use partition 0", async (
   for (const line of ["produce orders -k a", "consume orders", "consume orders --json"]) {
     const { code, stderr } = await cli(line, "1\n2\n");
     assert.equal(code, 0);
-    assert.equal(stderr.match(/only partition 0 of 4 of orders: .*--partition all/g)?.length, 1);
+    assert.equal(
+      stderr.match(/only partition 0 of orders, which has 4 partitions: .*--partition all/g)
+        ?.length,
+      1,
+    );
   }
   assert.deepEqual(await cli("consume orders -p 0"), { code: 0, stdout: "1\n2\n", stderr: "" });
 });
@@ -64,13 +68,13 @@ test("a misspelt PROGLOG_PARTITION gets a warning", async (t) => {
 
 test("produce warns of CR as the only line end, and of an empty last line with -K", async (t) => {
   const cli = await withOrders(t);
-  assert.match((await cli("produce", "a\rb\r")).stderr, /only CR.*\nproglog: 1 record appended/);
+  assert.match((await cli("produce", "a\rb\r")).stderr, /CR-only.*\nproglog: 1 record appended/);
   assert.equal((await cli("consume")).stdout, "a\rb\n");
-  assert.match((await cli("produce", "a\r".repeat(600_000))).stderr, /only CR[^]*is longer than/);
+  assert.match((await cli("produce", "a\r".repeat(600_000))).stderr, /CR-only[^]*is longer than/);
   const { stderr } = await cli("produce -K :", "a:1\n\n");
-  assert.match(stderr, /line 2, the last one, is empty.*\nproglog: 2 records appended/);
+  assert.match(stderr, /the last line \(line 2\) is empty.*\nproglog: 2 records appended/);
   for (const input of ["a:1\r\nb:2\r\n", "a:1\rb\n", "a:1", "a:1\n\nb:2\n"]) {
-    assert.doesNotMatch((await cli("produce -K :", input)).stderr, /only CR|the last one/);
+    assert.doesNotMatch((await cli("produce -K :", input)).stderr, /CR-only|the last line/);
   }
   assert.match((await cli("produce", "a\n\n")).stderr, /^proglog: 2 records appended/);
 });

@@ -117,8 +117,11 @@ describe("agent", () => {
     await serverOf(run);
     run.signal("SIGTERM");
     const { stderr } = await run.ended;
-    assert.match(stderr, /says what Kafka clients with a password may do; without TLS/);
-    assert.doesNotMatch(stderr, /all calls are denied|by a certificate/);
+    assert.match(
+      stderr,
+      /defines the permissions of password-authenticated Kafka clients; without TLS/,
+    );
+    assert.doesNotMatch(stderr, /all calls are denied|with a certificate/);
   });
 
   test("a signal during the start also exits with 0, and leaves no log", async (t) => {
@@ -300,7 +303,8 @@ describe("dev", () => {
     const taken = String((port.address() as AddressInfo).port);
     const failed = await runCli(["dev", "--rpc-port", taken], { env: FREE_PORTS });
     assert.equal(failed.code, 69);
-    const [, thrownAway = ""] = /the data in (\/.*proglog-dev-\w+) is/.exec(failed.stderr) ?? [];
+    const [, thrownAway = ""] =
+      /the data in (\/.*proglog-dev-\w+) will be/.exec(failed.stderr) ?? [];
     assert.notEqual(thrownAway, "");
     assert.equal(existsSync(thrownAway), false);
     await new Promise((resolve) => port.close(resolve));

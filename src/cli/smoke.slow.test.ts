@@ -26,7 +26,7 @@ describe("proglog smoke", () => {
     const args = ["smoke", "--address", rpcAddress, "--servers", "3", "--timeout", "1.5"];
     const { code, stdout, stderr } = await runCli(args);
     assert.deepEqual({ code, stdout }, { code: 1, stdout: "" });
-    assert.match(stderr, /servers of the cluster: 1 \(alone\), but 3 are expected/);
+    assert.match(stderr, /the cluster has 1 server \(alone\), but 3 are expected/);
     const json = await runCli(["smoke", "--address", rpcAddress, "--json"]);
     assert.equal((JSON.parse(json.stdout) as { records: number }).records, 10);
   });

@@ -18,7 +18,7 @@ test("the commands about topics, from the creation to the deletion", async () =>
   assert.equal(await run("consume --topic orders --partition 1"), "a\nb\nc\n");
   const partial = await runCli(["consume", "--topic", "orders", "--address", server.address]);
   assert.equal(partial.stdout, "");
-  assert.match(partial.stderr, /partition 0 of 2 of orders: --partition all/);
+  assert.match(partial.stderr, /partition 0 of orders, which has 2 partitions: --partition all/);
   assert.equal(
     await run("cluster delete-before 2 --topic orders --partition 1 --json"),
     '{"topic":"orders","partition":1,"from":0,"to":2,"lowest":2}\n',
@@ -73,7 +73,7 @@ test("commands that destroy say where, and refuse an offset for several partitio
   assert.deepEqual([JSON.parse(named.stdout), named.stderr], [deleted, ""]);
   assert.match(
     (await run("cluster delete-before 2 -t orders -p 0")).stderr,
-    /was no record below 2/,
+    /were no records below 2/,
   );
   for (const command of ["delete-before 4", "erase 3"]) {
     const all = await run(`cluster ${command} -t orders -p all`);
@@ -82,7 +82,10 @@ test("commands that destroy say where, and refuse an offset for several partitio
   }
   await run("produce");
   assert.match((await run("cluster erase 1 -p all")).stdout, /^default, partition 0: .* offset 1 /);
-  assert.match((await run("cluster set --retention 1d")).stdout, /86400000 ms .*topic default/);
+  assert.match(
+    (await run("cluster set --retention 1d")).stdout,
+    /86400000 ms .*default topic only/,
+  );
 });
 
 test("topic set rejects a call without a change, and the topic default", async () => {
@@ -93,16 +96,16 @@ test("topic set rejects a call without a change, and the topic default", async (
   assert.equal(nothing.code, 1);
   assert.match(nothing.stderr, /nothing to change: specify --partitions, --retention/);
   const ofDefault = await runCli(["topic", "set", "default", "--retention", "1d", ...address]);
-  assert.match(ofDefault.stderr, /`proglog cluster set` changes its retention/);
+  assert.match(ofDefault.stderr, /`proglog cluster set` to change its retention/);
   const unit = await runCli(["topic", "set", "orders", "--retention", "1x", ...address]);
-  assert.match(unit.stderr, /'1x' is invalid\. It is not a duration: /);
+  assert.match(unit.stderr, /'1x' is invalid\. Expected a duration: /);
   const bare = await runCli(["topic", "set", "orders", "--retention", "30", ...address]);
-  assert.match(bare.stderr, /'30' is invalid\. It needs a unit/);
+  assert.match(bare.stderr, /'30' is invalid\. The duration must include a unit/);
 });
 
 test("the error for a duration offers only what its flag accepts", async () => {
   const errorOf = async (line: string): Promise<string> => (await runCli(line.split(" "))).stderr;
-  const expected = "It is not a duration: one number with ms, s, m, h, d or w, like 90m";
+  const expected = "Expected a duration: a number followed by ms, s, m, h, d or w, like 90m";
   for (const flag of ["--delay 1h30m", "--delay unlimited", "--dedupe-window unlimited"]) {
     assert.match(await errorOf(`produce jobs ${flag}`), new RegExp(`${expected}\\.`));
   }
@@ -130,7 +133,7 @@ test("a retention of 0 is explained, and unlimited removes a limit without a war
     "--set retention.ms=unlimited --set retention.bytes=unlimited",
   ]) {
     const zero = await warned("topic set orders --set retention.ms=0 --retention-bytes 5");
-    assert.match(zero, /^[^\n]*retention\.ms=0 means that all records .* are deleted[^\n]*\n$/);
+    assert.match(zero, /^[^\n]*retention\.ms=0 deletes all records in [^\n]*\n$/);
     assert.deepEqual(
       [await warned(`topic set orders ${unlimited}`), await limits()],
       ["", "-1,-1"],

@@ -34,9 +34,9 @@ test("an operator finds the transaction that holds readers back, and aborts it",
   const index = oldest?.firstIndex ?? 0;
   const missed = await run("abort", "transfer", "--first-index", String(index + 1));
   assert.notEqual(missed.code, 0);
-  assert.match(missed.stderr, /transfer has no open transaction with the first index/);
+  assert.match(missed.stderr, /transfer has no open transaction with first index/);
   const done = await run("abort", "transfer", "--first-index", String(index));
-  assert.equal(done.stdout, "the transaction of transfer was aborted\n");
+  assert.equal(done.stdout, "aborted the open transaction for transfer\n");
   const body = JSON.stringify({ transactional_id: ODD_NAME });
   for (const aborted of [true, false]) {
     const answer = await fetch(`${server.httpUrl}/v1/transactions/abort`, { method: "POST", body });

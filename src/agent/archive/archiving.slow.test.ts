@@ -93,7 +93,7 @@ test("an unusable store stops no append, but a start from it and a clean stop th
   await append(agent, "one");
   await heard.told("archive.failed");
   await append(agent, "two");
-  await assert.rejects(agent.close(), /up to index 1 of 3; keep the data directory/);
+  await assert.rejects(agent.close(), /up to index 1 of 3 \(.*\): keep the data directory/);
 
   await assert.rejects(servers.start("b", RESTORES), { code: "CONFIGURATION" });
   await assert.rejects(servers.start("b"), /the restore into .* did not finish/);
@@ -110,7 +110,10 @@ test("a restored directory has a new cluster id, and gets its names at its first
   await untilArchived(original);
   const options = { store: servers.store, dataDir: servers.path("b") };
   const target = { kind: "index", index: 2 } as const;
-  await assert.rejects(restoreDataDirectory({ ...options, target, takeOver: true }), /at its end/);
+  await assert.rejects(
+    restoreDataDirectory({ ...options, target, takeOver: true }),
+    /point-in-time restore cannot take over/,
+  );
   const used = { ...options, dataDir: servers.path("a"), takeOver: true };
   await assert.rejects(restoreDataDirectory(used), { code: "LOCKED" });
 
@@ -140,7 +143,7 @@ test("a recovered server continues the archive after a take-over, unless its log
   await append(agent, "one");
   await agent.close();
   const behind = takeOverArchive({ store, dataDir: servers.path("behind") });
-  await assert.rejects(behind, /does not continue the archive/);
+  await assert.rejects(behind, /is not a continuation of the archive/);
 
   const dataDir = servers.path("a");
   const { clusterId } = await recoverDataLog(dataDir);
@@ -154,7 +157,8 @@ test("a replaced server with archive-restore does not start, also while the stor
   await append(first, "one");
   await first.close();
   await (await servers.start("b", RESTORES)).close();
-  const advice = /another server has taken over .* Keep .* another --archive.* a new --data-dir/;
+  const advice =
+    /another server has taken over .* Keep .* a different --archive.* a new --data-dir/;
   await assert.rejects(servers.start("a", RESTORES), { code: "CONFIGURATION", message: advice });
 
   const unusable = { ...RESTORES, archive: servers.path("file") };
@@ -181,7 +185,7 @@ test("a server whose copy has written to the archive is told to keep its directo
   const copy = await servers.start("copy", RESTORES, { onFailure });
   await append(copy, "trial");
   await untilArchived(copy);
-  await assert.rejects(servers.start("a", RESTORES), /perhaps from a copy of .* Keep /);
+  await assert.rejects(servers.start("a", RESTORES), /perhaps using a copy of .* Keep /);
 
   const heard = hearing();
   const original = await servers.start("a", {}, heard);
@@ -194,8 +198,8 @@ test("a server whose copy has written to the archive is told to keep its directo
   rmSync(servers.archive, { recursive: true });
   await untilArchived(await servers.start("a"));
   await append(copy, "lost");
-  assert.match((await failure).message, /perhaps from a copy of/);
-  assert.match(readFileSync(servers.path("copy/archive-lost"), "utf8"), /perhaps from a copy of/);
+  assert.match((await failure).message, /perhaps using a copy of/);
+  assert.match(readFileSync(servers.path("copy/archive-lost"), "utf8"), /perhaps using a copy of/);
 });
 
 test("a clean stop with archive-restore repairs the archive first", async (t) => {

@@ -246,7 +246,7 @@ describe("the jobs of an archive", () => {
     objects.set(key, flip(Buffer.from(object), to + 5));
     assert.equal(await checkInThread({ store }, row, Infinity), undefined);
     objects.set(key, flip(Buffer.from(object), from + 500_000));
-    await assert.rejects(read(), { code: "DATA_LOSS", message: /wrong checksum/ });
+    await assert.rejects(read(), { code: "DATA_LOSS", message: /invalid checksum/ });
     assert.ok(areSame(found, program.entries.slice(1, 1 + found.length)));
   });
 

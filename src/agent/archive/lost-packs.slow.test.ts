@@ -173,7 +173,7 @@ test("a restore that meets a lost pack names the flag, and changes no owner", as
       for (const options of [{}, { takeOver: true }, ...(isRisky ? [PASSING] : [])]) {
         await assert.rejects(restored(t, store, options), { message: new RegExp(flags) });
       }
-      await assert.rejects(restored(t, store, { allowLostPacks: true }), /needs --take-over/);
+      await assert.rejects(restored(t, store, { allowLostPacks: true }), /requires --take-over/);
       assert.equal(store.objects.get("head"), head);
       await using result = await restored(t, store, { ...PASSING, allowLostErasures: isRisky });
       const { values, lost } = await contentOf(result.log, "orders");

@@ -28,7 +28,7 @@ test("a start from an archive with a lost tail object names a command that resto
   const command = /"proglog (restore .* --allow-lost-erasures)"/.exec(message)?.[1];
   const args = (command ?? assert.fail(message)).replace("DIRECTORY", servers.path("b")).split(" ");
   const refused = await runCli(args.slice(0, -1));
-  assert.match(refused.stderr, /may have erased records.*add --allow-lost-erasures/);
+  assert.match(refused.stderr, /could bring back erased records.*add --allow-lost-erasures/);
   assert.equal(refused.code, 1);
   const { code, stderr } = await runCli(args);
   assert.match(stderr, /the restore needs about .* of disk space/);

@@ -58,7 +58,7 @@ test("a server with cold segments", async (t) => {
     const refusal = (message: RegExp) => ({ code: "CONFIGURATION", message });
     await assert.rejects(servers.start("first", { archive: "" }), refusal(/original --archive/));
     const archive = servers.path("other-archive");
-    await assert.rejects(servers.start("first", { archive }), refusal(/has the archive \d+/));
+    await assert.rejects(servers.start("first", { archive }), refusal(/contains the archive \d+/));
   });
 
   await t.test("is not told to empty an archive that has lost its head", async () => {
@@ -71,7 +71,7 @@ test("a server with cold segments", async (t) => {
     await until(() => server.archiveStatus()?.state === "stopped");
     assert.match(
       server.archiveStatus()?.problem ?? "",
-      /delete nothing there, and run .*--rebuild"$/,
+      /do not delete anything there\. To rebuild the catalog, run .*--rebuild"$/,
     );
   });
 
@@ -129,7 +129,7 @@ test("a server with cold segments", async (t) => {
       () => agent.archiveStatus()?.state === "stopped",
       () => "the archive continues",
     );
-    assert.match(agent.archiveStatus()?.problem ?? "", /has no archive/);
+    assert.match(agent.archiveStatus()?.problem ?? "", /contains no archive/);
   });
 
   await t.test("is restored by a forced take-over without its history", async () => {

@@ -129,7 +129,7 @@ test("a diverged server refuses reads, even without a leader", async () => {
   const server = await follower();
   server.set({ divergedIndex: 7, leader: 0 });
   server.pass(limits.leaderlessWaitMsMax);
-  assert.match(server.state().join(), /differ from those of the leader.*,refuses$/);
+  assert.match(server.state().join(), /differ from the leader's,refuses$/);
 });
 
 test("a server that is alone answers at once", () => {

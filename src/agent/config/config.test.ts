@@ -150,7 +150,7 @@ describe("typed values", () => {
   test("are rejected if they are paths with a shell variable or the text of a PEM file", async () => {
     const flags = { dataDir: "$HOME/log", serverTlsCertFile: "-----BEGIN CERTIFICATE-----\nMII" };
     const message = await refusal(loadConfig({ flags }));
-    assert.match(message, /^--data-dir: "\$HOME\/log" has \$HOME, which only a shell expands/);
+    assert.match(message, /^--data-dir: "\$HOME\/log" contains \$HOME, which only a shell expands/);
     assert.match(
       message,
       /\n--server-tls-cert-file: this is the text of a PEM file: pass its path instead$/,
@@ -278,7 +278,7 @@ test("--bootstrap-expect needs --start-join-addrs and excludes --bootstrap", asy
   const env = { PROGLOG_BOOTSTRAP_EXPECT: "3" };
   assert.match(await refusal(loadConfig({ env })), /needs --start-join-addrs/);
   const flags = { startJoinAddrs: "127.0.0.1:1", bootstrap: true };
-  assert.match(await refusal(loadConfig({ env, flags })), /set only one of them/);
+  assert.match(await refusal(loadConfig({ env, flags })), /set only one of these flags/);
   const config = await loadConfig({ env, flags: { startJoinAddrs: "127.0.0.1:1" } });
   assert.equal(config.bootstrapExpect, 3);
   await refusal(loadConfig({ flags: { bootstrapExpect: "three" } }));
@@ -301,13 +301,13 @@ test("an incomplete set of TLS or access list files is an error; a complete one 
   const server = { serverTlsCertFile: "c.pem", serverTlsKeyFile: "k.pem" };
   const peer = { peerTlsCertFile: "c.pem", peerTlsKeyFile: "k.pem" };
   const halves: readonly [Record<string, string>, RegExp][] = [
-    [{ serverTlsCertFile: "c.pem" }, /cert-file is given without --server-tls-key-file/],
-    [{ serverTlsKeyFile: "k.pem" }, /key-file is given without --server-tls-cert-file/],
-    [{ serverTlsCaFile: "ca.pem" }, /ca-file is given without --server-tls-cert-file/],
+    [{ serverTlsCertFile: "c.pem" }, /cert-file was specified without --server-tls-key-file/],
+    [{ serverTlsKeyFile: "k.pem" }, /key-file was specified without --server-tls-cert-file/],
+    [{ serverTlsCaFile: "ca.pem" }, /ca-file was specified without --server-tls-cert-file/],
     [{ ...peer, peerTlsKeyFile: "" }, /without --peer-tls-key-file/],
-    [{ ...server, ...peer }, /peer-tls-cert-file is given without --server-tls-ca-file/],
-    [{ ...server, peerTlsShared: "true" }, /shared is given without --server-tls-ca-file/],
-    [{ aclModelFile: "model.conf" }, /model-file is given without --acl-policy-file/],
+    [{ ...server, ...peer }, /peer-tls-cert-file was specified without --server-tls-ca-file/],
+    [{ ...server, peerTlsShared: "true" }, /shared was specified without --server-tls-ca-file/],
+    [{ aclModelFile: "model.conf" }, /model-file was specified without --acl-policy-file/],
     [{ aclAudit: "some" }, /is not denied or all/],
   ];
   for (const [flags, says] of halves) assert.match(await refusal(loadConfig({ flags })), says);
@@ -321,7 +321,7 @@ describe("certificates, an access list and --insecure together", () => {
   const peer = { peerTlsCertFile: "c.pem", peerTlsKeyFile: "k.pem" };
   const list = { aclPolicyFile: "policy.csv" };
   const listWithoutTls =
-    /--acl-policy-file policy\.csv is given without --server-tls-cert-file: .* or remove --acl-policy-file/;
+    /--acl-policy-file policy\.csv was specified without --server-tls-cert-file: .* or remove --acl-policy-file/;
   const combinations: readonly (readonly [Partial<AgentConfig>, RegExp | "starts"])[] = [
     [{}, "starts"],
     [{ insecure: true }, "starts"],
@@ -337,12 +337,18 @@ describe("certificates, an access list and --insecure together", () => {
     [{ ...list, aclModelFile: "model.conf" }, "starts"],
     [{ ...list, startJoinAddrs: ["127.0.0.1:8411"] }, listWithoutTls],
     [{ ...list, bindAddr: "0.0.0.0:8401", insecure: true }, listWithoutTls],
-    [{ ...list, ...peer }, /--peer-tls-cert-file is given without --server-tls-ca-file/],
-    [{ serverTlsCaFile: "ca.pem" }, /--server-tls-ca-file is given without --server-tls-cert-file/],
-    [peer, /--peer-tls-cert-file is given without --server-tls-ca-file/],
-    [{ ...certificate, ...peer }, /--peer-tls-cert-file is given without --server-tls-ca-file/],
-    [{ peerTlsCaFile: "ca.pem" }, /--peer-tls-ca-file is given without --peer-tls-cert-file/],
-    [{ peerTlsShared: true }, /--peer-tls-shared is given without --server-tls-ca-file/],
+    [{ ...list, ...peer }, /--peer-tls-cert-file was specified without --server-tls-ca-file/],
+    [
+      { serverTlsCaFile: "ca.pem" },
+      /--server-tls-ca-file was specified without --server-tls-cert-file/,
+    ],
+    [peer, /--peer-tls-cert-file was specified without --server-tls-ca-file/],
+    [
+      { ...certificate, ...peer },
+      /--peer-tls-cert-file was specified without --server-tls-ca-file/,
+    ],
+    [{ peerTlsCaFile: "ca.pem" }, /--peer-tls-ca-file was specified without --peer-tls-cert-file/],
+    [{ peerTlsShared: true }, /--peer-tls-shared was specified without --server-tls-ca-file/],
   ];
   for (const [settings, expected] of combinations) {
     const names = Object.keys(settings).map(keyOf).join(" ") || "none";
@@ -372,13 +378,13 @@ test("an advertised address is an error if others cannot use it or if two protoc
   const wrong: readonly [Record<string, unknown>, RegExp][] = [
     [
       { advertiseRpcAddr: "0.0.0.0:8400" },
-      /--advertise-rpc-addr 0\.0\.0\.0:8400 is not an address to connect to/,
+      /--advertise-rpc-addr 0\.0\.0\.0:8400 is a wildcard address/,
     ],
     [
       { advertiseGossipAddr: "[::]:8401" },
-      /--advertise-gossip-addr \[::\]:8401 is not an address to connect to/,
+      /--advertise-gossip-addr \[::\]:8401 is a wildcard address/,
     ],
-    [{ advertiseKafkaAddr: "0.0.0.0:9092" }, /-kafka-addr 0\.0\.0\.0:9092 is not an address to/],
+    [{ advertiseKafkaAddr: "0.0.0.0:9092" }, /-kafka-addr 0\.0\.0\.0:9092 is a wildcard address/],
     [{ advertiseKafkaAddr: "a.example:0" }, /--advertise-kafka-addr a\.example:0 has port 0/],
     [{ advertiseKafkaAddr: "127.0.0.1:8401" }, /-kafka-addr and --bind-addr are both/],
     [{ advertiseHttpAddr: "a.example:0" }, /--advertise-http-addr a\.example:0 has port 0/],
@@ -398,14 +404,14 @@ test("an advertised address is an error if others cannot use it or if two protoc
     [{ externalPort: 8403 }, /--external-port needs --advertise-external-addr/],
     [
       { externalPort: 8400, advertiseExternalAddr: "a.example:443" },
-      /--external-port and --rpc-port are both 8400: .* use another one/,
+      /--external-port and --rpc-port are both 8400: .* the two ports must differ/,
     ],
-    [{ ...kafka, kafkaPort: 0 }, /--kafka-external-port is given without --kafka-port/],
-    [{ ...kafka, kafkaExternalPort: 0 }, /-addr is given without --kafka-external-port/],
+    [{ ...kafka, kafkaPort: 0 }, /--kafka-external-port was specified without --kafka-port/],
+    [{ ...kafka, kafkaExternalPort: 0 }, /-addr was specified without --kafka-external-port/],
     [{ kafkaPort: 9092, kafkaExternalPort: 9094 }, /needs --advertise-kafka-external-addr/],
     [{ ...kafka, kafkaPort: 9094 }, /--kafka-external-port and --kafka-port are both 9094/],
     [{ ...kafka, healthPort: 9094 }, /--health-port and --kafka-external-port are both 9094/],
-    [{ ...kafka, advertiseKafkaExternalAddr: "0.0.0.0:9094" }, /is not an address to connect to/],
+    [{ ...kafka, advertiseKafkaExternalAddr: "0.0.0.0:9094" }, /is a wildcard address/],
   ];
   for (const [flags, says] of wrong) assert.match(await refusal(loadConfig({ flags })), says);
   const right: readonly Record<string, unknown>[] = [
@@ -472,16 +478,19 @@ test("--autopilot-remove-after is at least a minute, and --autopilot-voters-min 
 test("settings of the archive that cannot take effect are refused", async () => {
   const archive = "s3://bucket/shop";
   const cases: readonly (readonly [Record<string, unknown>, RegExp])[] = [
-    [{ archiveRestore: true }, /--archive-restore is given without --archive/],
-    [{ archiveEndpoint: "http://127.0.0.1:1" }, /--archive-endpoint is given without --archive/],
-    [{ archiveCredentials: "aws" }, /--archive-credentials is given without --archive/],
-    [{ archiveEncryption: "AES256" }, /--archive-encryption is given without --archive/],
+    [{ archiveRestore: true }, /--archive-restore was specified without --archive/],
+    [
+      { archiveEndpoint: "http://127.0.0.1:1" },
+      /--archive-endpoint was specified without --archive/,
+    ],
+    [{ archiveCredentials: "aws" }, /--archive-credentials was specified without --archive/],
+    [{ archiveEncryption: "AES256" }, /--archive-encryption was specified without --archive/],
     [{ archive: "/srv/archive", archiveEncryption: "AES256" }, /is a directory, but/],
     [{ archive, archiveRestore: true, startJoinAddrs: "b:1" }, /is for a single server/],
     [{ archive, archiveInterval: "0" }, /--archive-interval: "0" is not a duration from 10ms/],
     [{ archive: "/srv/log.TAR" }, /is a tar file/],
     [{ archive: "/srv/log/archive", dataDir: "/srv/log" }, /is in the data directory/],
-    [{ archive: "bucket/shop", archiveRegion: "eu-west-1" }, /is a directory, but an endpoint/],
+    [{ archive: "bucket/shop", archiveRegion: "eu-west-1" }, /is a directory, but S3 options/],
   ];
   for (const [flags, said] of cases) assert.match(await refusal(loadConfig({ flags })), said);
   const beside = { archive: "/srv/log-archive", dataDir: "/srv/log", archiveRestore: "true" };

@@ -119,7 +119,7 @@ describe(
       makeData(durable);
       {
         using _failing = makeUnreadable(durable, "EACCES");
-        assert.throws(() => choose(), { code: "CONFIGURATION", message: /may not write/ });
+        assert.throws(() => choose(), { code: "CONFIGURATION", message: /cannot write to/ });
       }
       using _failing = makeUnreadable(path.join(durable, "..", ".."), "EACCES");
       assert.equal(choose().chosen, former);

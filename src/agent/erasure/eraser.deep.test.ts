@@ -169,7 +169,7 @@ test("records that only a follower still has are erased, and a server that is do
   );
   const { removedRecords, incomplete } = await eraseKey(follower);
   assert.equal(removedRecords, 1);
-  assert.match(incomplete.join("\n"), /^The disk of c was not searched[^\n]*$/);
+  assert.match(incomplete.join("\n"), /^The disk on c was not searched[^\n]*$/);
   await follower.replica.readBarrier();
   await reclaim(follower);
   assert.deepEqual(filesWith(follower.dataDir, MARKER), []);

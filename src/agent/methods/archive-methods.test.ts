@@ -35,7 +35,7 @@ async function givesUp(
 test("records are given up only with a confirmation that covers them all", async () => {
   assert.equal(await givesUp({}), false);
   assert.equal(await givesUp({ recordsMax: 0, archiveIsGone: true }), false);
-  await assert.rejects(givesUp({ recordsMax: 9 }), /more than the confirmed 9/);
+  await assert.rejects(givesUp({ recordsMax: 9 }), /confirmed the loss of only 9/);
   assert.equal(await givesUp({ recordsMax: 10 }), true);
 });
 

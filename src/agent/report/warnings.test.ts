@@ -149,9 +149,9 @@ describe("a limit that is reached", () => {
     reportLimit(observer, "transactional_ids", "ann", "nightly");
     for (const subject of ["ann", "bob"]) reportLimit(observer, "searches", subject);
     const dropped =
-      "warning limit-reached: a has dropped 1 item in the last hours at the limit transactional_ids, most recently for the client ann.";
+      "warning limit-reached: a has dropped 1 item in the last hours because the transactional_ids limit was reached, most recently for client ann.";
     const rejected =
-      "warning limit-reached: a has rejected 2 requests in the last minutes at the limit searches, most recently for the client bob.";
+      "warning limit-reached: a has rejected 2 requests in the last few minutes because the searches limit was reached, most recently for client bob.";
     assert.equal(said(), `${dropped}\n${rejected}`);
     clock.advance(limits.statusWindowMs + 1);
     assert.equal(said(), dropped);
@@ -173,7 +173,10 @@ describe("warnings", () => {
       said({ archive: ARCHIVE, members: [member("b", 10_000, 1_999)] }, space(2 * GiB)),
       "",
     );
-    assert.match(said({ leader: "" }, { readiness }), /^critical no-leader: a knows no leader.*$/);
+    assert.match(
+      said({ leader: "" }, { readiness }),
+      /^critical no-leader: a is not in contact with a leader.*$/,
+    );
     assert.match(said({ leader: "b" }, { readiness }), /^warning not-ready: a .*catching up\.$/);
     assert.match(
       said({ members: [member("b", 0, 180_000)] }),
@@ -181,7 +184,10 @@ describe("warnings", () => {
     );
     assert.match(said({ members: [member("b", 9_999)] }), /member-behind: b is 10,001 entries/);
     assert.match(said({ damaged: true }), /^warning repairing: a /);
-    assert.match(said({}, space(GiB)), /^warning disk-low: .* 1\.0 GiB free\. Below 128 MiB/);
+    assert.match(
+      said({}, space(GiB)),
+      /^warning disk-low: .* 1\.0 GiB free\. Appends will be rejected .* below 128 MiB/,
+    );
     assert.match(said({}, space(0)), /^critical disk-full: .*$/);
     assert.match(said({}, space(512 * 1024)), / 512 KiB free/);
     assert.match(
@@ -208,7 +214,7 @@ describe("warnings", () => {
     const cases: readonly (readonly [ServerFacts["reclaim"], RegExp, boolean])[] = [
       [{ bytes: 0 }, /no deleted records/, true],
       [undefined, /is searching/, false],
-      [{ bytes }, /reclaims 82 MiB/, false],
+      [{ bytes }, /will reclaim 82 MiB/, false],
       [{ bytes, obstacle: "no-room", missingBytes: 2.1 * MiB }, /82 MiB.* needs 3 MiB more/, false],
       [{ bytes, obstacle: "held" }, /82 MiB.* not copied/, false],
       [{ bytes, obstacle: "postponed" }, /82 MiB.* last attempt failed/, false],
@@ -220,7 +226,7 @@ describe("warnings", () => {
         const space = { freeBytes, reserveBytes: 128 * MiB };
         return warningsOf(HEALTHY, { ...server().facts, space, reclaim });
       });
-      assert.match(full.message, /has 8 MiB free.* needs 120 MiB more/);
+      assert.match(full.message, /has 8 MiB free.* \(120 MiB more\)/);
       assert.match(full.message, reason);
       for (const { advice } of [full, low]) {
         assert.equal(/retention|fewer records/.test(advice), advisesDeletion, full.message);
@@ -248,13 +254,13 @@ describe("warnings", () => {
           undefined,
           /restore access to the object store/,
         ],
-        [tiered(7), undefined, /too small for its local-bytes/],
-        [tiered(7, { coldBytes: 0 }), undefined, /too small for its local-bytes/],
+        [tiered(7), undefined, /too small for the local-bytes/],
+        [tiered(7, { coldBytes: 0 }), undefined, /too small for the local-bytes/],
         [tiered(20, { limitBytes: 0 }), undefined, /downloads all its cold records/],
         [{ ...tiered(9), ...FOLLOWS }, tiered(9, {}, DOWN), /restore access to the object store/],
         [{ ...tiered(20), ...FOLLOWS }, undefined, /the leader's status/],
         [{ ...tiered(20), ...FOLLOWS }, HEALTHY, /the leader has no archive/],
-        [{ ...HEALTHY, ...FOLLOWS }, tiered(7), /--local-bytes as on the leader/],
+        [{ ...HEALTHY, ...FOLLOWS }, tiered(7), /--local-bytes to match the leader/],
         [{ ...HEALTHY, archive: ARCHIVE }, undefined, /only in the archive with --local-bytes/],
       ];
       for (const [code, freeBytes] of [
@@ -277,13 +283,16 @@ describe("warnings", () => {
       observer.gauge("consumer_state_damaged", 1);
       const damaged = tiered(7, { lostSegments: 1 }, { ...ARCHIVE, problem: "a pack is missing" });
       for (const code of ["damage", "cold-records-lost", "archive-damaged"]) {
-        assert.match(adviceOf(code, damaged, facts), /may have the last copy/, code);
+        assert.match(adviceOf(code, damaged, facts), /may (hold|be) the last copy/, code);
       }
       assert.match(adviceOf("consumer-state-damaged", damaged, facts), /transfer-leader.*--force/);
       const stopped = tiered(7, {}, { ...DOWN, state: "stopped" });
-      assert.match(adviceOf("archive-stopped", stopped, facts), /keep the location/);
+      assert.match(adviceOf("archive-stopped", stopped, facts), /keep the archive location/);
       const limited = { ...HEALTHY, storage: { ...STORAGE, retentionTotalBytes: GiB } };
-      assert.match([...differencesOf(tiered(7), limited)][0]?.advice ?? "", /counts cold records/);
+      assert.match(
+        [...differencesOf(tiered(7), limited)][0]?.advice ?? "",
+        /includes cold \(archive-only\) records/,
+      );
       assert.doesNotMatch(adviceOf("damage", HEALTHY, facts), /archive/);
     });
   });
@@ -315,20 +324,20 @@ describe("warnings", () => {
       { server: "z" },
       0,
       1,
-      /^critical .*rejects the certificate of z/,
+      /^critical .*does not trust the certificate of z/,
     ],
     ["server_tls_reload_failed", {}, 0, 1, /^critical reload-failed/],
     ["policy_reload_failed", {}, 0, 1, /reload-failed: .*ACL/],
     ["log_scrub_damaged_ranges_total", {}, 0, 2, /^critical damage: .* 2 damaged ranges/],
-    ["compaction_oldest_due_seconds", {}, 3_600, 7_200, /compaction-behind: .*waited 2 hours/],
+    ["compaction_oldest_due_seconds", {}, 3_600, 7_200, /compaction-behind: .*waiting 2 hours/],
     ["transaction_oldest_age_seconds", {}, 120, 185, /transaction-open: .*open for 3 minutes/],
-    ["table_used_ratio", { table: "partitions" }, 0.79, 0.85, /85 % of the table partitions/],
+    ["table_used_ratio", { table: "partitions" }, 0.79, 0.85, /partitions table is 85% full/],
     [
       "consumer_group_dead_records",
       { group: "g", topic: "t" },
       0,
       1,
-      /g has 1 dead letter of t\.$/,
+      /g has 1 dead letter from t\.$/,
     ],
     [
       "consumer_group_oldest_age_seconds",

@@ -82,8 +82,8 @@ test("a value that is not text is named with its type", () => {
     ["12.5", "not 12.5"],
     ["12345678901234567890", "not a number beyond 2^53−1"],
     ["true", "not true"],
-    ['{"price":1.5}', "not an object; write JSON as a string"],
-    ["[1,2]", "not an array; write JSON as a string"],
+    ['{"price":1.5}', "not an object; serialize JSON values to a string first"],
+    ["[1,2]", "not an array; serialize JSON values to a string first"],
   ] as const) {
     const message = `line 3: "value" must be a string or null, ${found}`;
     assert.throws(() => read(`{"value":${value}}`), { message });

@@ -68,7 +68,7 @@ test("input that is not text is refused with its name, line and reason", () => {
       Buffer.from([0xe6, 0xbc, 0xa2, 0x0a, 0xe6, 0xbc, 0x0a]),
       "f is not UTF-8 (line 2): save it as UTF-8",
     ],
-    [Buffer.from("a\nb\n\0"), "f is not a text file: line 3 has a NUL byte"],
+    [Buffer.from("a\nb\n\0"), "f is not a text file: line 3 contains a NUL byte"],
     [utf16("Zoë"), "f is UTF-16 without a byte-order mark: save it as UTF-8"],
     [utf16("Zoë", "big"), "f is UTF-16 without a byte-order mark: save it as UTF-8"],
     [Buffer.from([0xff, 0xfe, 0, 0, 0x41, 0, 0, 0]), "f is UTF-32: save it as UTF-8"],

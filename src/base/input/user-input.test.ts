@@ -52,7 +52,10 @@ describe("a path", () => {
     ]) {
       assert.throws(() => pathAsMeant(typed, lookups), refusal(/only a shell expands/), typed);
     }
-    assert.throws(() => pathAsMeant("a\nb", lookups), refusal(/^"a\\nb" has a control character$/));
+    assert.throws(
+      () => pathAsMeant("a\nb", lookups),
+      refusal(/^"a\\nb" contains a control character$/),
+    );
     const secret = "-----BEGIN PRIVATE KEY-----\nMIGHAgEA";
     assert.throws(() => pathAsMeant(secret, lookups), refusal(/^this is the text of a PEM file/));
     for (const home of [() => "", () => assert.fail("none")]) {

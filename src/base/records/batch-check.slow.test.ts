@@ -144,17 +144,17 @@ test("each rule of the header has its own error message", () => {
 test("each rule of a record has its own error message", () => {
   // Length, attributes, time delta, offset delta, key, value, headers. Lengths are zigzag-encoded.
   const rules: [ErrorCode, RegExp, number[]][] = [
-    ["CORRUPT_BATCH", /wrong length/, [14, 0, 0, 0, 1, 1, 0, 0]],
-    ["CORRUPT_BATCH", /wrong length/, [11]],
-    ["CORRUPT_BATCH", /wrong length/, [200]],
-    ["CORRUPT_BATCH", /wrong offset delta/, [12, 0, 0, 2, 1, 1, 0]],
-    ["CORRUPT_BATCH", /wrong key/, [12, 0, 0, 0, 3, 1, 0]],
-    ["CORRUPT_BATCH", /wrong value/, [12, 0, 0, 0, 1, 3, 0]],
-    ["CORRUPT_BATCH", /wrong header count/, [12, 0, 0, 0, 1, 2, 0]],
-    ["CORRUPT_BATCH", /wrong header count/, [12, 0, 0, 0, 1, 1, 1]],
-    ["CORRUPT_BATCH", /wrong header count/, [14, 0, 0, 0, 1, 1, 2, 0]],
-    ["CORRUPT_BATCH", /wrong header$/, [16, 0, 0, 0, 1, 1, 2, 1, 1]],
-    ["CORRUPT_BATCH", /wrong header$/, [16, 0, 0, 0, 1, 1, 2, 0, 2]],
+    ["CORRUPT_BATCH", /invalid length/, [14, 0, 0, 0, 1, 1, 0, 0]],
+    ["CORRUPT_BATCH", /invalid length/, [11]],
+    ["CORRUPT_BATCH", /invalid length/, [200]],
+    ["CORRUPT_BATCH", /invalid offset delta/, [12, 0, 0, 2, 1, 1, 0]],
+    ["CORRUPT_BATCH", /invalid key/, [12, 0, 0, 0, 3, 1, 0]],
+    ["CORRUPT_BATCH", /invalid value/, [12, 0, 0, 0, 1, 3, 0]],
+    ["CORRUPT_BATCH", /invalid header count/, [12, 0, 0, 0, 1, 2, 0]],
+    ["CORRUPT_BATCH", /invalid header count/, [12, 0, 0, 0, 1, 1, 1]],
+    ["CORRUPT_BATCH", /invalid header count/, [14, 0, 0, 0, 1, 1, 2, 0]],
+    ["CORRUPT_BATCH", /invalid header$/, [16, 0, 0, 0, 1, 1, 2, 1, 1]],
+    ["CORRUPT_BATCH", /invalid header$/, [16, 0, 0, 0, 1, 1, 2, 0, 2]],
     ["INVALID_ARGUMENT", /not UTF-8/, [18, 0, 0, 0, 1, 1, 2, 2, 0xff, 1]],
   ];
   for (const [code, sentence, record] of rules) {

@@ -38,7 +38,7 @@ test("the warning names the largest subject, which is not looked for earlier", (
     () => "alice",
     () => 2 / 3,
   );
-  const remedy = "Delete topics that are not used.";
+  const remedy = "Delete unused topics.";
   assert.deepEqual(warnings, [
     { table: "partitions", usedRatio: 0.8, subject: "alice", subjectRatio: 0.67, remedy },
   ]);

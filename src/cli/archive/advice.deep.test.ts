@@ -83,7 +83,10 @@ describe("the commands that messages suggest", () => {
     ]) {
       for (const head of heads()) fs.truncateSync(head, 10);
       const damaged = await failureOf(command, env);
-      assert.match(damaged, /move head and each head.NUMBER out of the archive/);
+      assert.match(
+        damaged,
+        /move the "head" object and any "head.NUMBER" files out of the archive/,
+      );
       for (const head of heads()) fs.rmSync(head);
       assert.deepEqual(advisedIn(await failureOf(command, env)), advisedIn(damaged));
       await succeeds(advisedIn(damaged));
@@ -103,7 +106,7 @@ describe("the commands that messages suggest", () => {
     }
     const [, middle = ""] = fs.readdirSync(join(old, "packs")).sort();
     fs.rmSync(join(old, "packs", middle));
-    assert.match(await failureOf(["backup", old], env), /back up into a new directory/);
+    assert.match(await failureOf(["backup", old], env), /back up to a new directory/);
     await succeeds(["backup", next], env);
     await succeeds(["restore", next, "--data-dir", dataDir]);
     assert.deepEqual(await restoredValues(), ["one", "two", "three", "four", "five"]);
@@ -118,7 +121,7 @@ describe("the commands that messages suggest", () => {
     const at = bytes.lastIndexOf("PLAH");
     fs.writeFileSync(tar, bytes.fill(0, at, at + 4));
     const damaged = await failureOf(["restore", tar, "--data-dir", dataDir]);
-    assert.match(damaged, /unpack the tar file into a directory, then move head /);
+    assert.match(damaged, /unpack the tar file into a directory, then move the "head" object /);
     fs.mkdirSync(unpacked);
     execFileSync("tar", ["-x", "-f", tar, "-C", unpacked]);
     fs.rmSync(join(unpacked, "head"));
@@ -143,13 +146,16 @@ describe("the commands that messages suggest", () => {
     const page = damage("pages", 0);
     const pack = damage("packs", -2);
     const failure = await failureOf(["archive", "status", backup]);
-    assert.match(failure, new RegExp(`${page} .* is damaged.* move head and each head.NUMBER out`));
+    assert.match(
+      failure,
+      new RegExp(`${page} .* is damaged.* move the "head" object and any "head.NUMBER" files out`),
+    );
     for (const name of fs.readdirSync(backup)) {
       if (name.startsWith("head")) fs.renameSync(join(backup, name), join(folder, name));
     }
     const { code, stdout, stderr } = await runCli(advisedIn(failure));
     assert.equal(code, 0, stderr);
-    assert.ok(stderr.includes(`${pack} is damaged, so the new head leaves it out`), stderr);
+    assert.ok(stderr.includes(`${pack} is damaged, so the rebuilt catalog omits it`), stderr);
     assert.match(stdout, /^all other objects are intact/m);
     const [, last = ""] = /^restorable: .* \(index (\d+)\)$/m.exec(stdout) ?? assert.fail(stdout);
     await succeeds(["restore", backup, "--data-dir", join(folder, "new"), "--to-index", last]);

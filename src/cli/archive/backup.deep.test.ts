@@ -77,7 +77,7 @@ describe("backups of a cluster", () => {
     await succeeds(["cluster", "recover", first, "--yes"]);
     assert.match(
       await succeeds(["archive", "take-over", archive, "--data-dir", first]),
-      /belongs to the cluster/,
+      /now belongs to cluster/,
     );
     await append(first);
     assert.match(

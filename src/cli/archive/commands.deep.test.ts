@@ -81,7 +81,7 @@ describe("backup and restore", () => {
     await orders.consumer("billing", { follow: false }).run(() => undefined);
     assert.match(
       await run("backup", at("backup")),
-      /^the backup has everything up to 20.*\ncopied .*\nto check it: /,
+      /^the backup contains everything up to 20.*\ncopied .*\nto check it: /,
     );
     await orders.produce({ value: "5" });
     assert.equal(
@@ -147,16 +147,16 @@ describe("backup and restore", () => {
     const restore = ["restore", at("backup"), "--data-dir", at("before")];
     await fails(
       1,
-      /before its first entry. The nearest exact target is 20/,
+      /before the archive's first entry. The nearest restorable point is 20/,
       ...restore,
       "--to",
       "2001-01-01",
     );
-    await fails(1, /after its last entry/, ...restore, "--to", "2999-01-01");
-    await fails(1, /after its last entry/, ...restore, "--to-index", "9999");
+    await fails(1, /after the archive's last entry/, ...restore, "--to", "2999-01-01");
+    await fails(1, /after the archive's last entry/, ...restore, "--to-index", "9999");
     await fails(2, /Expected a time like/, ...restore, "--to", "yesterday");
     await fails(2, /cannot be used with/, ...restore, "--to-index", "1", "--take-over");
-    await fails(1, /has backups/, ...restore, "--take-over");
+    await fails(1, /contains backups, but only/, ...restore, "--take-over");
     assert.equal((await json(...restore, "--to", String(time)))["index"], index);
     const input = await run(
       "log",
@@ -249,7 +249,7 @@ describe("backup and restore", () => {
     assert.match(zero.stderr, /--retention: 0 means no limit/);
     assert.deepEqual([await isKeptBy("3d"), await isKeptBy("1d")], [true, false]);
     const restore = ["restore", at("backup"), "--data-dir", at("data")];
-    await fails(1, /nearest exact target/, ...restore, "--to-index", String(index));
+    await fails(1, /nearest restorable point/, ...restore, "--to-index", String(index));
     await run(...restore);
     assert.match(await run("log", "export", at("data"), "-t", "orders"), /^(.+\n){6}$/);
   });
@@ -333,7 +333,7 @@ describe("backup and restore", () => {
       "--retention",
       "1d",
     );
-    await fails(2, /needs a unit/, "backup", at("backup"), "--retention", "30");
+    await fails(2, /must include a unit/, "backup", at("backup"), "--retention", "30");
     await fails(1, /127\.0\.0\.1:1/, "backup", at("a.tar"), "--address", "127.0.0.1:1");
     assert.deepEqual(fs.readdirSync(at(".")).sort(), ["backup", "used"]);
   });
@@ -360,7 +360,7 @@ describe("backup and restore", () => {
     const stdout = collector();
     const stderr = collector();
     assert.equal(await runWith(["backup", "-"], { stdout, stderr, env }), 0);
-    assert.match(stderr.chunks.join(""), /^the backup has everything/);
+    assert.match(stderr.chunks.join(""), /^the backup contains everything/);
     const tar = Buffer.concat(stdout.chunks);
     fs.writeFileSync(at("a.tar"), tar);
     await run("archive", "verify", at("a.tar"));
@@ -371,10 +371,7 @@ describe("backup and restore", () => {
     const closed = new Writable({ write: (_chunk, _encoding, done) => done(gone) });
     assert.equal(await runWith(["backup", "-"], { stdout: closed, stderr, env }), 74);
     assert.equal(await runWith(["backup", "-"], { stdout: collector(true), stderr, env }), 1);
-    assert.match(
-      stderr.chunks.join(""),
-      /closed before the end.*\n.*cannot write a tar file to a terminal/,
-    );
+    assert.match(stderr.chunks.join(""), /closed early.*\n.*cannot write a tar file to a terminal/);
   });
 
   test("only a terminal gets a progress bar, which is removed at the end", async (t) => {

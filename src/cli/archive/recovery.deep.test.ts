@@ -44,7 +44,7 @@ test("a recovered server that was behind its archive", async (t) => {
   const warned = await runCli(["cluster", "recover", dataDir]);
   assert.match(warned.stderr, /do not recover: run proglog restore LOCATION/);
   const { stdout, stderr } = await runCli(["cluster", "recover", dataDir, "--yes"]);
-  assert.match(stdout, /^the topic default has /m);
+  assert.match(stdout, /^the default topic has /m);
   assert.doesNotMatch(stdout, /DATA_LOSS/);
   const takeOver = /proglog (archive take-over .*)/.exec(stderr)?.[1] ?? assert.fail(stderr);
   const refusal = (await runCli(takeOver.replace("LOCATION", servers.archive).split(" "))).stderr;
@@ -55,7 +55,7 @@ test("a recovered server that was behind its archive", async (t) => {
   const status = (await runCli(["cluster", "status", "--address", recovered.rpcAddress])).stderr;
   await recovered.close();
   const [restore = "", ...others] = [refusal, status].map((text) => {
-    assert.match(text, /--local-bytes 0 until it has no cold bytes.* another --archive/);
+    assert.match(text, /--local-bytes 0 until no cold bytes remain.* a different --archive/);
     return /"proglog (restore [^"]+)"/.exec(text)?.[1] ?? assert.fail(text);
   });
   assert.deepEqual(others, [restore]);

@@ -18,7 +18,7 @@ describe("certs", () => {
     assert.deepEqual(init.stdout, `${join(dir, "ca.pem")}\n${join(dir, "ca-key.pem")}\n`);
     const again = await runCli(["certs", "init"], { env });
     assert.equal(again.code, 78);
-    assert.match(again.stderr, /ca\.pem: the file exists: choose another --dir, or /);
+    assert.match(again.stderr, /ca\.pem: the file already exists: choose another --dir, or /);
 
     const issue = (...args: readonly string[]) => runCli(["certs", "issue", ...args], { env });
     assert.equal((await issue("--kind", "client", "--name", "root", "--days", "1")).code, 0);
@@ -65,7 +65,7 @@ describe("certs", () => {
       await certs("issue", "--kind", "server", "--name", "localhost");
       for (const end of [".pem", "-key.pem"]) writeFileSync(join(dir, `x${end}`), read(`ca${end}`));
       for (const name of ["localhost", "x"]) {
-        assert.match((await certs("browser", "--name", name)).stderr, /not a client's certificate/);
+        assert.match((await certs("browser", "--name", name)).stderr, /not a client certificate/);
       }
       // As with an intermediate certificate.
       writeFileSync(join(dir, "a_b.pem"), read("a_b.pem") + read("ca.pem"));
@@ -191,13 +191,13 @@ describe("certs", () => {
     assert.equal((await issue("--name", "x", "--kind", "king")).code, 2);
     for (const name of ["https://a.example", "a.example:8400", "ann@a.example"]) {
       const server = await issue("--name", name, "--kind", "server");
-      assert.match(server.stderr, /the name of a server must be a host name without port/);
+      assert.match(server.stderr, /a server name must be a host name without a port/);
     }
     assert.match((await issue("--name", "a", "--host", "a b")).stderr, /"a b" is not a host name/);
     const peer = await issue("--name", "a.example", "--kind", "peer");
-    assert.match(peer.stderr, /the name of a peer must be a DNS label/);
+    assert.match(peer.stderr, /a peer name must be a DNS label/);
     const capitals = await issue("--name", "a", "--kind", "peer", "--cluster-name", "Prod");
-    assert.match(capitals.stderr, /--cluster-name "Prod" may have only lower-case letters/);
+    assert.match(capitals.stderr, /--cluster-name "Prod" may contain only lower-case letters/);
     writeFileSync(join(dir, "ca-key.pem"), "no key");
     assert.match(
       (await issue("--name", "late")).stderr,
@@ -212,7 +212,9 @@ describe("dev --secure", () => {
     const env = await rootEnvironmentOf(run);
     const [, address = ""] = await run.says(/grpc (\S+),/);
     await run.says(/try: curl -X POST --cacert .+ --cert .+ --key .+ https:/);
-    await run.says(/to be root in a browser: import .+root\.p12 with the password \w{24},/);
+    await run.says(
+      /to connect as root from a browser: import .+root\.p12 with the password \w{24},/,
+    );
     await run.says(new RegExp(`console: https://${address}/console/$`, "m"));
     const client = ["--address", address, "--timeout", "20"];
     assert.equal(env["PROGLOG_ADDRESS"], address);

@@ -79,7 +79,7 @@ test("without the permission administer, mirror copies one partition, and reject
   await cli("topic set one -p 2");
   const grown = await cli(`${mirror} one`);
   assert.equal(grown.code, 1);
-  assert.match(grown.stderr, /cannot add them \(run proglog topic set one --partitions 2/);
+  assert.match(grown.stderr, /cannot add more \(run proglog topic set one --partitions 2/);
 
   await cli("produce --value a");
   await cli("cluster erase 0");

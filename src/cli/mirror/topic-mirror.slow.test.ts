@@ -67,8 +67,8 @@ test("mirror creates the topic with its partitions and settings, and resumes eac
   await put(from, 1, "d");
   await put(from, 2, "e");
   const second = await runCli([...args, "--until-end", "--json"]);
-  assert.match(first.stderr, /records get the time of the copy/);
-  assert.match(second.stderr, /^\{"warning":".*records get the time of the copy.*\n$/);
+  assert.match(first.stderr, /records will get new timestamps/);
+  assert.match(second.stderr, /^\{"warning":".*records will get new timestamps.*\n$/);
   assert.deepEqual(JSON.parse(second.stdout), {
     from: 1,
     next: 1,
@@ -98,12 +98,12 @@ test("a target with fewer partitions that is no mirror is rejected, and not chan
   await to.createTopic("orders", { partitions: 2 });
   const empty = await runCli([...args, "--until-end"]);
   assert.equal(empty.code, 1);
-  assert.match(empty.stderr, /has 2 partitions, but the original has 3: run proglog topic set/);
+  assert.match(empty.stderr, /has 2 partitions, but the source has 3: run proglog topic set/);
   // Only the time differs, and the target does not replace times.
   await to.topic("orders", { partition: 1 }).produce({ value: "a", timestampMs: 2_000 });
   const other = await runCli([...args, "--until-end"]);
   assert.equal(other.code, 1);
-  assert.match(other.stderr, /partition 1: .*the target is not a mirror of this log/);
+  assert.match(other.stderr, /partition 1: .*the target is not a mirror of the source/);
   assert.deepEqual(await contentOf(to), ["", "a"]);
 });
 
@@ -138,7 +138,7 @@ test("mirror follows added partitions, also those that it only visits", async (t
   await put(from, 1, "b");
   const { code, stderr } = await run.ended;
   assert.equal(code, 1);
-  assert.match(stderr, /partition 1: another client appends to the mirror/);
+  assert.match(stderr, /partition 1: another client is appending to the mirror/);
 });
 
 test("the longest name of a topic gives valid and different names of producers", () => {

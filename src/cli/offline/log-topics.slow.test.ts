@@ -113,7 +113,7 @@ test("verify names the topics with lost records, and export continues after them
 
   const partly = await runCli(["log", "export", dataDir, "--topic", "orders"]);
   assert.equal(partly.code, 1);
-  assert.match(partly.stderr, /offsets 5 to 6 of the topic orders are damaged/);
+  assert.match(partly.stderr, /offsets 5 to 6 in partition 0 of the topic orders are damaged/);
   const offsets = linesOf(partly.stdout).map(({ offset }) => offset);
   assert.deepEqual(offsets.slice(0, 4), [2, 3, 4, 7]);
   assert.equal(offsets.length, RECORDS - 4);
@@ -122,7 +122,7 @@ test("verify names the topics with lost records, and export continues after them
   assert.deepEqual(linesOf(whole.stdout).at(-1), { export: "end", damaged: true });
   const into = ["log", "import", "--data-dir", `${dataDir}-copy`];
   const { stderr } = await runCli(into, { input: whole.stdout });
-  assert.match(stderr, /no record at offset 5 for orders[^]*the export lacks records/);
+  assert.match(stderr, /no record at offset 5 for orders[^]*the export is missing records/);
 });
 
 test("import creates a missing topic, and appends to an existing one", async (t) => {

@@ -76,7 +76,7 @@ test("verify counts the entries and records of all topics", async (t) => {
   assert.match(verdict, /^whole: .* 1 offsets \(0 to 0\)$/);
   assert.deepEqual(rest, [
     `entries: ${entries}, last term ${term}, last index ${index}`,
-    "topics: 3 including default, with 6 partitions, 5 records; the offsets below are those of default",
+    "topics: 3 including default, with 6 partitions, 5 records; the offsets below refer to the default topic",
     "",
   ]);
 });
@@ -91,7 +91,7 @@ test("an export says what it has, and what it leaves out", async (t) => {
   assert.throws(() => readRecordLine(Buffer.from(first), "line 1"), /unknown field "export"/);
   for (const json of [[], ["--json"]]) {
     const { stderr } = await runCli(["log", "export", dataDir, ...json]);
-    assert.match(stderr, /only the topic default, not orders, stock: use --topic or --all-topics/);
+    assert.match(stderr, /only the default topic, not orders, stock: use --topic or --all-topics/);
   }
   for (const one of [[], ["-t", "stock"], ["-t", "orders", "-p", "2"]]) {
     assert.match(await exported(dataDir, ...one), /^(\{"offset":\d,"timestamp_ms":\d+,"key.*\n)+$/);
@@ -147,7 +147,7 @@ test("a whole topic is imported wholly or not at all", async (t) => {
     assert.match(stderr, reason);
   };
   await refused(/orders has 2 partitions, but its export has 4: run proglog topic set/);
-  await refused(/cannot go into one partition/, "-t", "orders", "-p", "1");
+  await refused(/cannot be imported into one partition/, "-t", "orders", "-p", "1");
   await runCli(["topic", "set", "orders", "-p", "5", ...at]);
   await refused(/orders has 5 partitions, but its export has 4: import into a new topic/);
   assert.doesNotMatch((await runCli(["topic", "list", ...at])).stdout, /stock/);
@@ -164,7 +164,7 @@ test("an incomplete export is an error, and --skip continues the import", async 
   assert.equal(await exported(copy, "-t", "orders"), one);
   for (const [input, reason] of [
     [lines.slice(1).join(""), /unexpected partition 0 of orders/],
-    [lines.toSpliced(3, 1).join(""), /lacks 1 partition/],
+    [lines.toSpliced(3, 1).join(""), /is missing 1 partition/],
     [lines.toSpliced(1, 1).join(""), /a record outside of a partition/],
     [one + one, /several exports/],
     [
@@ -190,12 +190,12 @@ test("an import says that offsets, settings or partitions are not kept", async (
   const at = ["-a", rpcAddress];
   await runCli(["topic", "create", "orders", "-p", "4", "--retention", "7d", ...at]);
   const { stderr } = await imported(one, ...at);
-  assert.match(stderr, /differ from the original in x\.teamName\n/);
-  assert.match(stderr, /offsets are not kept in orders/);
+  assert.match(stderr, /differ from the source's in x\.teamName\n/);
+  assert.match(stderr, /offsets are not preserved in orders/);
   const read = await runCli(["consume", "orders", "-p", "all", "--json", ...at]);
   const plain = await imported(read.stdout, ...at, "-t", "orders");
-  assert.equal(plain.stderr.match(/"partition" of records are ignored/g)?.length, 1);
-  assert.match(plain.stderr, /using only partition 0 of 4/);
+  assert.equal(plain.stderr.match(/"partition" fields are ignored/g)?.length, 1);
+  assert.match(plain.stderr, /using only partition 0 of orders, which has 4 partitions/);
 });
 
 test("a misspelt setting that release 0.2.0 has stored does not prevent the import", async (t) => {
@@ -204,7 +204,7 @@ test("a misspelt setting that release 0.2.0 has stored does not prevent the impo
   const input = one.replace('"retention.ms"', '"retention_ms"');
   const { code, stderr } = await imported(input, "--data-dir", copy);
   assert.equal(code, 0, stderr);
-  assert.match(stderr, /the copy of orders lacks a setting: .*"retention_ms"/);
+  assert.match(stderr, /one of the settings of orders cannot be copied: .*"retention_ms"/);
   assert.equal(await exported(copy, "-t", "orders"), one.replace(/"retention.ms":"\d+",/, ""));
 });
 
@@ -215,7 +215,7 @@ test("a topic with LogAppendTime keeps the times of its records, also with --ski
   const at = ["-a", (await startServer(t)).rpcAddress];
   assert.equal((await imported(one, ...at)).code, 0);
   assert.equal(await exported(...at, "-t", "orders"), one);
-  assert.match((await imported(one, ...at)).stderr, /records get the time of the copy/);
+  assert.match((await imported(one, ...at)).stderr, /records will get new timestamps/);
   const copy = newDirectory(t);
   await imported(one.split("\n").slice(0, 6).join("\n"), "--data-dir", copy);
   assert.doesNotMatch((await imported(one, "--data-dir", copy, "--skip", "2")).stderr, /target/);
@@ -261,6 +261,9 @@ test("a live export fails without an end if a topic is created again", async (t)
   assert.notEqual(await main(["log", "export", "--all-topics", "-a", rpcAddress], host), 0);
   stderr.end();
   const said = (await buffer(stderr)).toString();
-  assert.match(said, /topics that this client may use[^]*"orders" was deleted during the export/);
+  assert.match(
+    said,
+    /topics that this client can access[^]*"orders" was deleted during the export/,
+  );
   assert.ok(!written.includes('"export":"end"'));
 });

@@ -60,7 +60,7 @@ const writesUntilAborted: Work = async ({ out, signal }) => {
   }
 };
 
-describe("when standard output cannot be written", () => {
+describe("when cannot write to standard output", () => {
   test("a closed pipe ends a command with exit code 0 and no message", async () => {
     for (const run of [working(writesOnce), working(writesUntilAborted), helps]) {
       assert.deepEqual(await runInto("EPIPE", run), { exit: 0, stderr: "" });
@@ -85,7 +85,7 @@ describe("when standard output cannot be written", () => {
     for (const run of [working(writesOnce), working(writesUntilAborted), helps]) {
       const { exit, stderr } = await runInto("ENOSPC", run);
       assert.equal(exit, 74);
-      assert.equal(stderr, "proglog: standard output cannot be written: ENOSPC: it is so\n");
+      assert.equal(stderr, "proglog: cannot write to standard output: ENOSPC: it is so\n");
     }
   });
 });

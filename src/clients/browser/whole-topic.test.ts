@@ -102,7 +102,10 @@ describe("topics in a web page", () => {
       '{"settings":{"retention.bytes":"-1","retention.ms":"-1"}}',
     );
     assert.equal(warn.mock.callCount(), 1);
-    assert.match(String(warn.mock.calls[0]?.arguments[0]), /retention\.ms=0 .* "zero" are deleted/);
+    assert.match(
+      String(warn.mock.calls[0]?.arguments[0]),
+      /retention\.ms=0 deletes all records .* "zero"/,
+    );
   });
 
   test("partition 0 of several and ignored fields are reported once", async (t) => {

@@ -128,7 +128,7 @@ test("invalid arguments are rejected before anything is sent, and named", () =>
       [{ value, headers: new Map() }, /headers must be an array of { key, value }/],
       [{ value, headers: null }, /headers must be an array/],
       [{ value, headers: [null] }, /headers must be an array/],
-      [{ value, headers: [{ value }] }, /each key a string/],
+      [{ value, headers: [{ value }] }, /with string keys/],
     ] as const) {
       const record = bad as unknown as RecordInput;
       for (const produce of [client.produce(record), producer.send(record)]) {

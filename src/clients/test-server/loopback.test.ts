@@ -54,5 +54,5 @@ test("a test server warns if another program has its port on ::1", needsIpv6, as
   await using server = await startTestServer({ kafkaPort });
   assert.equal(server.kafka, `127.0.0.1:${kafkaPort}`);
   assert.equal(mock.callCount(), 1);
-  assert.match(String(mock.calls[0]?.arguments[0]), /^another program uses \[::1\]:/);
+  assert.match(String(mock.calls[0]?.arguments[0]), /^another program is using \[::1\]:/);
 });

@@ -17,7 +17,7 @@ describe("strict mode", () => {
     await started.promise;
     const beforeMs = server.now();
     const moved = server.advance(DAY_MS, { timeoutMs: 200 }).finally(() => gate.resolve());
-    await assert.rejects(moved, /a handler of the group "g" runs/);
+    await assert.rejects(moved, /a handler of the group "g" is processing/);
     assert.ok(server.now() < beforeMs + DAY_MS);
   });
 
@@ -44,7 +44,7 @@ describe("strict mode", () => {
     await using table = await jobs.table({ decode: () => gate.promise });
     await jobs.produce({ key: "k", value: "a" });
     const idle = server.idle({ timeoutMs: 50 }).finally(() => gate.resolve("decoded"));
-    await assert.rejects(idle, /a table of "jobs"/);
+    await assert.rejects(idle, /a table is still catching up with the topic "jobs"/);
     await server.idle();
     assert.equal(table.get("k"), "decoded");
   });

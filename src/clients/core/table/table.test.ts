@@ -224,7 +224,7 @@ test("a table above its limit ends, and answers nothing", async (t) => {
   const { table, errors } = await open(t, topic, { bytesMax });
   topic.put("d", "1");
   await nextTurn();
-  const tooLarge = { code: "RESOURCE_EXHAUSTED", message: /at 2 keys: raise bytesMax/ };
+  const tooLarge = { code: "RESOURCE_EXHAUSTED", message: /after loading 2 keys: raise bytesMax/ };
   assert.throws(() => table.get("b"), tooLarge);
   await assert.rejects(table.sync(), tooLarge);
   assert.deepEqual([errors, topic.timer], [["RESOURCE_EXHAUSTED"], undefined]);

@@ -179,7 +179,7 @@ test("a handler can throw anything, postpone and reject; only a finished record 
   assert.match(script.warnings[0] ?? "", /TypeError: x+ \(at .*worker\.test\.ts/);
   assert.match(
     script.warnings[1] ?? "",
-    /offset 1 .* attempt 1 .*"orders.billing.dead" after failure 10\): undefined/,
+    /offset 1 .* attempt 1 .*"orders.billing.dead" after 10 failures\): undefined/,
   );
   assert.throws(() => last.produce("out", { value: "" }), /after the handler .* had returned/);
 });
@@ -200,7 +200,7 @@ test("outputs are checked at once, and calls stay within their limits", async ()
   void script.consumer.run(
     (record) => {
       assert.throws(() => record.produce("default", { value }), /cannot receive outputs/);
-      assert.throws(() => record.produce("a b", { value }), /cannot be the name/);
+      assert.throws(() => record.produce("a b", { value }), /not a valid topic name/);
       assert.throws(() => record.produce("out", { value }, { partition: -1 }), /partition must/);
       record.produce("out", { value });
       assert.throws(() => record.produce("out", { value }), { code: "BATCH_TOO_LARGE" });
@@ -229,7 +229,7 @@ test("a failed call is repeated as it was, with one warning for a long outage", 
   assert.ok(call.signal.aborted);
   assert.deepEqual((await script.call(1_000)).request, first.request);
   assert.equal(script.warnings.length, 1);
-  assert.match(script.warnings[0] ?? "", /keeps trying: the server said RESOURCE_EXHAUSTED/);
+  assert.match(script.warnings[0] ?? "", /still retrying: the server said RESOURCE_EXHAUSTED/);
 });
 
 test("a slow handler keeps its lease; a refusal aborts its signal, and its late done is sent", async () => {
@@ -459,7 +459,7 @@ test("the time limit fails the attempt and frees the slot, and the handler's lat
     records.map(({ signal }) => signal.aborted),
     [false, true],
   );
-  assert.match(script.warnings.join(), /offset 1 .* failed .* within timeoutMs, 50 ms/);
+  assert.match(script.warnings.join(), /offset 1 .* failed .* within timeoutMs \(50 ms\)/);
   records[1]?.produce("out", { value: "late" });
   ends[1]?.resolve();
   await call.answer();
@@ -602,7 +602,10 @@ test("a batch that times out is halved and reported, and its late outputs are dr
   await (await script.call()).answer([lease("a", 0, 1)]);
   const { request } = await script.call(50);
   assert.deepEqual(request.results, [{ lease: "a", offset: 1, outcome: "done" }]);
-  assert.match(script.warnings.join(), /aborted.*none of its records failed alone.*timeoutMs/);
+  assert.match(
+    script.warnings.join(),
+    /aborted.*none of its records failed when retried individually.*timeoutMs/,
+  );
 });
 
 test("a batch that closes its consumer is finished, up to a postponed record of each key", async () => {
@@ -620,7 +623,7 @@ test("wrong options for batches and limits are refused by name", async () => {
   assert.throws(() => new Script({ groupConcurrency: 1.5 }), /groupConcurrency must be/);
   const { consumer } = new Script({ order: "none" });
   await assert.rejects(consumer.runBatch(String, { size: 1_001 }), /size must be/);
-  await assert.rejects(consumer.run(String, { perKey: 2 }), /perKey needs the order "key"/);
+  await assert.rejects(consumer.run(String, { perKey: 2 }), /perKey requires order: "key"/);
 });
 
 test("a batch that returns after one lease is lost finishes none of its records", async () => {

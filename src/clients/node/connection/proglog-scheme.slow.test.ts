@@ -184,7 +184,7 @@ describe("a plain grpc-js channel to proglog://", () => {
       "proglog://a:0",
       "proglog://a:1,,b:2",
     ]) {
-      assert.throws(() => new PlainChannel(address), /is not a server's host:port/);
+      assert.throws(() => new PlainChannel(address), /is not a valid host:port/);
     }
   });
 });

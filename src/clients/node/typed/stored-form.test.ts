@@ -65,7 +65,7 @@ describe("what JSON cannot represent", () => {
     assert.deepEqual(warnings(), []);
     await assert.rejects(roundTrip(schema, value, { lossy: "refuse" }), /meta\.seen/);
     for (const _ of [1, 2]) assert.deepEqual(await storedOf(schema, value), { meta: { seen: {} } });
-    assert.match(warnings().join("\n"), /^JSON changes the field meta\.seen[^\n]*$/);
+    assert.match(warnings().join("\n"), /^JSON serialization changes the field meta\.seen[^\n]*$/);
   });
 });
 
