@@ -149,7 +149,7 @@ describe("a limit that is reached", () => {
     reportLimit(observer, "transactional_ids", "ann", "nightly");
     for (const subject of ["ann", "bob"]) reportLimit(observer, "searches", subject);
     const dropped =
-      "warning limit-reached: a has dropped 1 item in the last hours because the transactional_ids limit was reached, most recently for client ann.";
+      "warning limit-reached: a has dropped 1 item in recent hours because the transactional_ids limit was reached, most recently for client ann.";
     const rejected =
       "warning limit-reached: a has rejected 2 requests in the last few minutes because the searches limit was reached, most recently for client bob.";
     assert.equal(said(), `${dropped}\n${rejected}`);
