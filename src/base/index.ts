@@ -34,6 +34,7 @@ export * from "./derived-topics.ts";
 export * from "./element-budget.ts";
 export * from "./entry.ts";
 export * from "./errors.ts";
+export * from "./is-date.ts";
 export * from "./shutdown-error.ts";
 export { FieldReader, FieldWriter, textFieldBytes } from "./fields.ts";
 export type * from "./field-types.ts";

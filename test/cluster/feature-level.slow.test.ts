@@ -43,7 +43,7 @@ test("one server holds the level for all, the status shows it, and a log above t
   await assert.rejects(create(), { code: "UNAVAILABLE", retryable: false, message: held });
   assert.match(cluster.agents[1]?.replica.topicsRefusal?.message ?? "", held);
   const { stdout } = await runCli(["cluster", "status", "--address", rpcAddress]);
-  assert.match(stdout, /^the log is at feature level 0$/m);
+  assert.match(stdout, /^the log has feature level 0$/m);
   assert.match(stdout, new RegExp(`^a .* 9\\.0 +${FEATURE_LEVEL_MAX}$`, "m"));
   assert.match(stdout, new RegExp(`^b .* 9\\.1 +${FEATURE_LEVEL_MAX} \\(holds 0\\)$`, "m"));
 

@@ -1,5 +1,5 @@
 /** The codecs of `log.v1.Search`. */
-import { ALL_PARTITIONS, invalid, searchQueryOf, withFields } from "#base";
+import {ALL_PARTITIONS, invalid, isDate, searchQueryOf, withFields} from "#base";
 import type { SearchLimit, SearchRequest } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import { codecOf } from "./messages/codec.ts";
@@ -19,7 +19,7 @@ const BOUND: ConversionOf<"SearchRequest.from"> = {
   toWire(bound) {
     if (typeof bound === "string") return { at: { case: "edge", value: EDGES.indexOf(bound) } };
     if (typeof bound === "number") return { at: { case: "offset", value: bound } };
-    if (bound instanceof Date) return { at: { case: "timestampMs", value: bound.getTime() } };
+    if (isDate(bound)) return { at: { case: "timestampMs", value: bound.getTime() } };
     return { at: { case: "offsets", value: bound } };
   },
 };

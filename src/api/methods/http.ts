@@ -1,5 +1,5 @@
 /** The HTTP mapping of the methods, which the server and the browser client share. */
-import { assert, checkTopicName, DEFAULT_TOPIC } from "#base";
+import {assert, checkTopicName, DEFAULT_TOPIC, isDate} from "#base";
 import { fromBase64, toBase64 } from "./base64.ts";
 import { membersToJson, unreadable } from "./json.ts";
 import { fieldsOf, SIGNATURES } from "./messages.ts";
@@ -61,7 +61,7 @@ function entryOf({ json }: Field, value: unknown): [string, unknown] {
   // JSON would turn `NaN` and an invalid date into null, which means a missing field. Sending them as strings makes the
   // server reject them.
   const isInvalid =
-    (typeof value === "number" || value instanceof Date) && !Number.isFinite(Number(value));
+    (typeof value === "number" || isDate(value)) && !Number.isFinite(Number(value));
   return [json, isInvalid ? String(value) : value];
 }
 

@@ -2,6 +2,7 @@
  * Unknown options and fields are ignored with a warning. A delay is the exception: if it were ignored, work that is
  * meant for next month would run now, and that cannot be undone. A delay of 0 changes nothing, so it passes.
  */
+import { isDate } from "../is-date.ts";
 import { rejected } from "../errors.ts";
 import { nearest } from "./nearest.ts";
 
@@ -25,7 +26,7 @@ function isMistyped(name: string): boolean {
 /** Whether a record field looks like a misplaced delay. An `at` in the past is an event time, not a delay. */
 export function isDelayField(name: string, value: unknown): boolean {
   if (name !== "at") return Boolean(value) && FIELD.test(name);
-  return (typeof value === "number" || value instanceof Date) && Number(value) > Date.now();
+  return (typeof value === "number" || isDate(value)) && Number(value) > Date.now();
 }
 
 /** Throws `INVALID_ARGUMENT` if a record field looks like a misplaced delay. */

@@ -1,4 +1,5 @@
 /** The requests and responses of record searches. */
+import { isDate } from "../is-date.ts";
 import { invalid } from "../errors.ts";
 import type { HeldRange } from "../gen/messages.ts";
 import type { IncompleteOptions } from "../held-back.ts";
@@ -143,7 +144,7 @@ export function searchQueryOf(given: Optional<SearchQuery>): SearchQuery {
     throw invalid("the options for ignoring case and for newest-first order must be true or false");
   }
   if (!isListOf(fields, (one) => SEARCH_FIELDS.includes(one as SearchField), 3)) {
-    throw invalid(`"fields" must be a list of one or more of ${SEARCH_FIELDS.join(", ")}`);
+    throw invalid(`"fields" must be an array of one or more of ${SEARCH_FIELDS.join(", ")}`);
   }
   if (limit !== Infinity && !(isOffset(limit) && limit > 0)) {
     throw invalid('"limit" must be a positive integer');
@@ -160,7 +161,7 @@ export function searchQueryOf(given: Optional<SearchQuery>): SearchQuery {
 
 function checkBound(bound: unknown, name: string): void {
   if (bound === "start" || bound === "end" || isOffset(bound)) return;
-  if (bound instanceof Date && !Number.isNaN(bound.getTime())) return;
+  if (isDate(bound) && !Number.isNaN(bound.getTime())) return;
   if (isListOf(bound, isOffset, limits.topicPartitionsMax)) return;
   throw invalid(
     `"${name}" must be start, end, an offset, a time, or a list with an offset for each partition`,

@@ -155,7 +155,7 @@ function showStatus({ out, terminal }: Context, status: ClusterStatus): void {
     `default has ${offsetsInWords(lowest, next)}, committed index ${commitIndex} of ${lastIndex}`,
   );
   if (status.featureLevel !== undefined) {
-    out.line(`the log is at feature level ${status.featureLevel}`);
+    out.line(`the log has feature level ${status.featureLevel}`);
   }
   out.line(retentionLine(status.retention));
   if (status.storage !== undefined) out.line(storageLine(status.storage));

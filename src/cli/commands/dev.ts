@@ -64,7 +64,7 @@ export function define(command: Command, run: Run): void {
         const isThrownAway = config.dataDir === throwAway;
         if (isThrownAway) {
           context.terminal.say(
-            `the data in ${throwAway} will be deleted on exit; to keep it, set --data-dir`,
+            `the data in ${throwAway} is deleted on exit; to keep it, set --data-dir`,
           );
         }
         try {

@@ -48,7 +48,7 @@ export function define(command: Command, run: Run): void {
   addTlsOptions(command);
   addTopicArgument(command);
   command
-    .addOption(partitionsOption("copy only this partition (default: all)"))
+    .addOption(partitionsOption("copy only this partition, counted from 0 (default: all)"))
     .requiredOption(
       "--from <host:port,…>",
       "RPC addresses of one or more servers in the source cluster",

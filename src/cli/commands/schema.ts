@@ -169,7 +169,7 @@ async function register(
   );
   context.print(
     { subject, version, id },
-    printable(`${nameOf({ subject, version })} has id ${id}`),
+    printable(`${nameOf({ subject, version })} has the id ${id}`),
   );
 }
 

@@ -1,18 +1,4 @@
-import {
-  ALL_PARTITIONS,
-  checkArray,
-  type ClosableStream,
-  DEFAULT_TOPIC,
-  heldRange,
-  type JobPosition,
-  limits,
-  type PartitionEnds,
-  ProglogError,
-  rejected,
-  reportIncomplete,
-  type SearchOptions,
-  systemClock,
-} from "#base";
+import {ALL_PARTITIONS, checkArray, type ClosableStream, DEFAULT_TOPIC, heldRange, isDate, type JobPosition, limits, type PartitionEnds, ProglogError, rejected, reportIncomplete, type SearchOptions, systemClock} from "#base";
 import {
   type Consumer,
   type ConsumerOptions,
@@ -305,11 +291,11 @@ export class HttpWholeTopic {
   ): Promise<{ readonly epoch: string; readonly ends: readonly PartitionEnds[] }> {
     const isList =
       Array.isArray(from) && from.every((one) => Number.isSafeInteger(one) && one >= 0);
-    if (!isList && from !== "start" && from !== "end" && !(from instanceof Date)) {
+    if (!isList && from !== "start" && from !== "end" && !(isDate(from))) {
       const message = `when reading a whole topic, "from" must be "start", "end", a Date, or a list with an offset for each partition`;
       throw new ProglogError("INVALID_ARGUMENT", message);
     }
-    const timestampMs = from instanceof Date ? from.getTime() : undefined;
+    const timestampMs = isDate(from) ? from.getTime() : undefined;
     const { partitions, topicEpoch } = await this.#offsets({ timestampMs, signal }, demands);
     if (isList) position.push(...(from as readonly number[]));
     const start = isList ? "start" : (from as Position);

@@ -1,7 +1,7 @@
 /**
  * Computes where a partition read starts and ends, and which records it omits. Each client fetches the offsets itself.
  */
-import { describeValue, heldRange, invalid, offsetOutOfRange } from "#base";
+import {describeValue, heldRange, invalid, isDate, offsetOutOfRange} from "#base";
 import type { HeldRange, Offsets, PartitionEnds, ProglogError } from "#base";
 import type { OwnEnd, Position } from "./reads.ts";
 
@@ -34,9 +34,8 @@ export interface ReadPlan {
  */
 export function startTimeMs(from: unknown): number | undefined {
   if (typeof from !== "object" || from === null) return undefined;
-  // `instanceof` fails for a `Date` of another realm, as in Jest.
-  if (typeof (from as Partial<Date>).getTime !== "function") throw invalidPosition(from);
-  const timeMs = (from as Date).getTime();
+  if (!isDate(from)) throw invalidPosition(from);
+  const timeMs = from.getTime();
   if (Number.isNaN(timeMs)) throw invalid('"from" is an invalid Date');
   return timeMs;
 }

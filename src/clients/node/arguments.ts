@@ -1,12 +1,5 @@
 import type { RequestedTarget } from "#api/codecs";
-import {
-  checkRecord,
-  describeValue,
-  encodeTexts,
-  invalid,
-  type ProducerRecord,
-  type RecordInput,
-} from "#base";
+import {checkRecord, describeValue, encodeTexts, invalid, isDate, type ProducerRecord, type RecordInput} from "#base";
 import { checkName, invalidPosition } from "#clients/core";
 import { notSent } from "./not-sent.ts";
 import type { ConnectOptions, RecordsOptions } from "./options.ts";
@@ -72,7 +65,7 @@ export function checkRecords({ from, limit, minOffset, onIncomplete }: RecordsOp
   }
   if (typeof from === "number") {
     checkOffset(from, "from");
-  } else if (from instanceof Date && Number.isNaN(from.getTime())) {
+  } else if (isDate(from) && Number.isNaN(from.getTime())) {
     throw invalid('"from" is an invalid Date');
   } else if (typeof from === "string" && !WORDS.includes(from)) {
     throw invalidPosition(from);

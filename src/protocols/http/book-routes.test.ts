@@ -156,7 +156,7 @@ describe("the requests of the book", () => {
     for (const [fields, sentence] of [
       [{ key: "no base64" }, /"key" is not base64/],
       [{ key: 7 }, /"key" must be a base64 string, not 7/],
-      [{ headers: {} }, /"headers" must be a list, not an object/],
+      [{ headers: {} }, /"headers" must be an array, not an object/],
       [{ headers: [{ value: "" }] }, /headers\[0\]: "key" must be a string, not absent/],
       [{ headers: [{ key: "\ud83d" }] }, /an unpaired surrogate/],
       [{ headers: [{ key: "a", value: "!" }] }, /headers\[0\]: "value" is not base64/],

@@ -109,7 +109,7 @@ function readBytes(object: JsonObject, name: string, path: string): Uint8Array |
 
 function readHeaders(value: unknown, warnings: string[]): RecordHeader[] | undefined {
   if (value === undefined || value === null) return undefined;
-  if (!Array.isArray(value)) throw invalid(`"headers" must be a list, not ${describe(value)}`);
+  if (!Array.isArray(value)) throw invalid(`"headers" must be an array, not ${describe(value)}`);
   return value.map((entry: unknown, index) => {
     const path = `headers[${index}]`;
     const header = asObject(entry, path);

@@ -301,7 +301,7 @@ function readJson(object: JsonObject): ProduceRequest {
     };
   }
   rejectUnknownFields(object, SEVERAL, "the body");
-  if (!(records instanceof JsonList)) throw invalid('"records" must be a list');
+  if (!(records instanceof JsonList)) throw invalid('"records" must be an array');
   return {
     expectedOffset,
     stamp,

@@ -193,7 +193,7 @@ describe("POST /v1/records", () => {
     ['{"value":"a","producer":{"id":1,"epoch":0,"sequence":2147483648}}', /producer sequence/],
     ['{"value":"a","producer":null}', /"producer" must be an object/],
     ['{"records":[]}', /no records/],
-    ['{"records":{}}', /"records" must be a list/],
+    ['{"records":{}}', /"records" must be an array/],
     ['{"records":[{"value":"a","expected_offset":1}]}', /unknown field "expected_offset"/],
     ['{"records":[{"value":"a"}],"value":"b"}', /unknown field "value"/],
     ['{"records":["a"]}', /records\[0\] must be an object/],

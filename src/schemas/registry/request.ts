@@ -139,7 +139,7 @@ export function givenSchema(fields: Fields): GivenSchema {
 function referencesOf(list: unknown): Reference[] {
   if (!Array.isArray(list) || list.length > limits.referencesMax) {
     throw invalidSchema(
-      `"references" must be a list of at most ${limits.referencesMax} references`,
+      `"references" must be an array of at most ${limits.referencesMax} references`,
     );
   }
   return list.map((each: unknown) => {

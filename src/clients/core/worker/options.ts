@@ -1,16 +1,5 @@
 /** Checks the arguments of a consumer, which JavaScript programs can pass in any shape. */
-import {
-  checkConsumerName,
-  CONSUMER_ORDERS,
-  type ConsumerOrder,
-  describeValue,
-  didYouMean,
-  limits,
-  type ProglogError,
-  rejected,
-  unknownOptions,
-  type WorkSettings,
-} from "#base";
+import {checkConsumerName, CONSUMER_ORDERS, type ConsumerOrder, describeValue, didYouMean, isDate, limits, type ProglogError, rejected, unknownOptions, type WorkSettings} from "#base";
 import { fieldsOf, type Plain, unmetRuleOf } from "#api/methods";
 import type {
   ConsumerCloseOptions,
@@ -190,8 +179,7 @@ function isStart(from: unknown): boolean {
     return fits && offsets.every((offset) => isWhole(offset, 0, Infinity));
   }
   // `instanceof` fails under fake timers, which replace `Date`.
-  const isDate = Object.prototype.toString.call(from) === "[object Date]";
-  return isDate && !Number.isNaN((from as Date).getTime());
+  return isDate(from) && !Number.isNaN(from.getTime());
 }
 
 export function mustBe(name: string, expected: string, given: unknown): ProglogError {

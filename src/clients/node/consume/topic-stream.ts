@@ -1,16 +1,6 @@
 import { decodeConsumeTopicResponse, encodeConsumeTopicRequest } from "#api/codecs";
 import type { RequestedTopic, TopicOffsets } from "#api/codecs";
-import {
-  DEFAULT_TOPIC,
-  type HeldRange,
-  invalid,
-  pause,
-  ProglogError,
-  reportIncomplete,
-  type TopicInfo,
-  unknownPartition,
-  withFields,
-} from "#base";
+import {DEFAULT_TOPIC, type HeldRange, invalid, isDate, pause, ProglogError, reportIncomplete, type TopicInfo, unknownPartition, withFields} from "#base";
 import { checkStart, isBeyondEnd, type KnownOffsets, neededEnd, planRead } from "#clients/core";
 import { checkOffset, checkRecords } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
@@ -117,7 +107,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
   /** Finds the ranges of the partitions that are not read yet. */
   async #addPartitions(from: Start, countMin?: number): Promise<void> {
     const { log } = this.#target;
-    const timestampMs = from instanceof Date ? from.getTime() : undefined;
+    const timestampMs = isDate(from) ? from.getTime() : undefined;
     const ask = (consistency = this.#options.consistency): Promise<TopicOffsets[]> =>
       topicOffsets(
         this.#calls,
@@ -305,7 +295,7 @@ function isList(from: unknown): from is readonly number[] {
 function checkFrom(from: Start): void {
   if (isList(from)) {
     for (const offset of from) checkOffset(offset, 'each offset in "from"');
-  } else if (from !== "start" && from !== "end" && !(from instanceof Date)) {
+  } else if (from !== "start" && from !== "end" && !(isDate(from))) {
     throw invalid(
       `when reading a whole topic, "from" must be "start", "end", a Date or a list with one offset for each partition, not ${JSON.stringify(from)}`,
     );

@@ -492,7 +492,7 @@ export class Appends {
     if (freeBytes >= this.#log.space.reserveBytes) return undefined;
     return new ProglogError(
       "RESOURCE_EXHAUSTED",
-      `the disk of server "${name}" is nearly full (${freeBytes} bytes free); free disk space there, or run "proglog status" against that server to find the cause`,
+      `the disk of server "${name}" is nearly full (${freeBytes} bytes free); free disk space there. GET /v1/status on that server shows the cause`,
       { notAppended: true, details: { free_bytes: String(freeBytes) } },
     );
   }
