@@ -39,16 +39,18 @@ export class FeatureLevels {
   }
 
   /**
-   * Raises the log to a level for background work. That prevents a downgrade to older releases, so call this only when
-   * there is such work, and again in each pass. Resolves with true when the level is committed, and with false if this
-   * replica does not lead or the level is rejected. Rejects like an append.
+   * Raises the log to a feature level that a background task needs. This prevents a downgrade to older releases, so
+   * call it only when the task has work to do, and then on each of the task's passes.
+   *
+   * Resolves with true once the level is committed, and with false if this replica is not the leader or the level is
+   * not allowed. Rejects with the same errors as an append.
    */
   async raise(level: number): Promise<boolean> {
     const { log, appends } = this.#deps;
     this.#wanted = Math.max(this.#wanted, level);
     if (this.current >= level && log.commitIndex >= log.lastIndex) return true;
     if (!appends.isLeading || this.rejection(level) !== undefined) return false;
-    // If the log has the level, this appends nothing, and waits for the commit of its entry.
+    // If an entry has already raised the log to this level, this appends nothing and waits until that entry commits.
     await appends.propose({ kind: "level", level }, {});
     return true;
   }
@@ -69,7 +71,10 @@ export class FeatureLevels {
     return this.isPlacementChecked && this.#withoutPlacement.length === 0;
   }
 
-  /** The placement check stores nothing, so a server that is held back by `feature-level-max` performs it too. */
+  /**
+   * The servers that do not check the `partitionCount` of appends. Servers that are only held back by
+   * `feature-level-max` are excluded: the check does not affect stored data, so they still perform it.
+   */
   get #withoutPlacement(): readonly OlderServer[] {
     return this.#deps.olderServers(PLACEMENT_LEVEL).filter(({ isHolding }) => isHolding !== true);
   }

@@ -8,7 +8,9 @@ import type { FeatureLevels } from "./feature-levels.ts";
 
 /** The archive operations that the forgetter needs. */
 export interface ErasingArchive {
-  /** Returns a predicate that is true for an erasure once no pack contains its content. */
+  /**
+   * Returns a predicate that tests whether an erasure is finished: no archive pack contains the erased data any more.
+   */
   finishedErasures(): (erasure: KnownErasure) => boolean;
   /** Starts work on all pending erasures immediately. */
   hurryErasures(): void;
@@ -31,16 +33,17 @@ interface Outcome {
 }
 
 /**
- * On the leader, appends the entries that drop ("forget") ranges from the table of erased ranges. See
+ * On the leader, appends the entries that drop ("forget") ranges from the erasure table. See
  * `storage/log/topics/forgetting.ts`.
  *
- * Ranges are dropped late, because a backup can apply only those that are still in the table. They are dropped in bulk,
- * because each server then rewrites the segments that contain removed batches in those ranges.
+ * Ranges are kept until the table fills up, because a backup can apply an erasure only while its range is in the table.
+ * Many ranges are dropped together, because dropping makes every server rewrite the segments that contain removed
+ * batches in those ranges.
  */
 export class Forgetter {
   /** Set this if the log has a continuous archive. */
   archive: ErasingArchive | undefined;
-  /** The erasure table counts as crowded once it has this many ranges. */
+  /** The erasure table is "crowded" once it has this many ranges. Only then does the background loop drop ranges. */
   crowdedRanges: number = logLimits.erasedRangesMax / 2;
   readonly #deps: ForgetterDeps;
   readonly #loop: BackgroundLoop;
@@ -110,7 +113,10 @@ export class Forgetter {
     return forgettingPauseMs;
   }
 
-  /** Forgets the ranges whose records have left the log and the archive, if there are at least `countMin`. */
+  /**
+   * Drops the erasure ranges whose records are no longer in the log or the archive, provided that there are at least
+   * `countMin` such ranges.
+   */
   async #pass(countMin: number): Promise<Outcome> {
     const { log, partitions, appends, levels } = this.#deps;
     const { committedTopics } = log;

@@ -22,12 +22,16 @@ export const raftInflightBytesMax: number = 8 * MiB;
 /** The maximum number of cached chunks of entries that were read from disk for lagging followers. */
 export const raftChunksMax = 8;
 /**
- * Large entries are evicted from memory once none has been added for this long, because clients wait for that memory.
+ * Large entries are evicted from the Raft caches once none has been added for this long. They count against the memory
+ * budget for clients, so keeping them could make requests wait.
  */
 export const raftLargeKeptMs = 5_000;
 /** The read rate per lagging follower while no commit depends on it; protects append latency. */
 export const catchUpBytesPerSecond: number = 32 * MiB;
-/** If the commit index stalls for this long with entries pending, the quorum may need a lagging follower. */
+/**
+ * If the commit index stalls for this long while entries are pending, the catch-up rate limit is lifted, because the
+ * quorum may need a lagging follower.
+ */
 export const catchUpStuckMs = 100;
 /** The maximum delay that the catch-up rate limit adds to a sparse snapshot response: half of `repairTimeoutMs`. */
 export const sparseSnapshotPauseMsMax = 1_000;
@@ -49,7 +53,10 @@ export const readIndexTimeoutMs = 5_000;
 export const freeBytesSilentMs = 5_000;
 /** After a replica has been silent for this long, another replica with the same name may replace it. */
 export const replacedSilentMs = 10_000;
-/** A leader that is elected again within this time continues to count the absence of a replica. */
+/**
+ * A leader tracks how long each replica has been unresponsive. If it loses leadership and is re-elected within this
+ * time, it keeps those durations instead of starting from zero.
+ */
 export const absenceKeptMs = 30_000;
 /** A re-elected leader counts a replica's earlier absence only if the replica stays silent for this long. */
 export const absenceConfirmedMs = 1_000;
@@ -102,7 +109,10 @@ export const comparisonMsMax = 2_000;
  * second of work. A single connection can use half of it.
  */
 export const inflationBacklogBytesMax: number = 1024 * MiB;
-/** An append that waits for decompression is charged at least this multiple of its size, so at most 32 MiB wait. */
+/**
+ * An append that awaits decompression counts toward `inflationBacklogBytesMax` with at least this multiple of its
+ * compressed size. This limits the compressed data in the queue to 32 MiB (1,024 MiB / 32).
+ */
 export const inflationChargePerHeldByte = 32;
 
 /** The maximum number of concurrent appends whose fsync, replication and application get trace spans. */
@@ -111,22 +121,25 @@ export const tracedAppendsMax = 64;
 /** The maximum number of idempotent producers in the table. The least recently used is evicted first. */
 export const producersMax = 10_000;
 /**
- * The number of producers that one subject keeps if others create new ones. When the table is full,
- * a subject with more loses its own least recently used producer first. This is a tenth of
- * `producersMax`, so at most nine subjects can exceed it, and finding the largest one has a
- * constant cost.
+ * When the producer table is full, it first evicts the least recently used producer of a subject that has more than
+ * this many. The value is a tenth of `producersMax`, so at most nine subjects can exceed it, and finding the largest
+ * takes constant time.
  */
 export const producersShare = 1_000;
 /** The fraction of the producer table that transient producers may use, and the fraction they keep when it is full. */
 export const transientProducersRatioMax: number = 1 / 2;
 export const transientProducersRatioMin: number = 1 / 20;
-/** Beyond this fraction of `producerPartitionBytesMax`, new transient producers reuse the ids and rows of idle ones. */
+/**
+ * Once `ProducerPartitions` fills this fraction of `producerPartitionBytesMax`, a new transient producer takes over the
+ * id and rows of an idle one.
+ */
 export const transientReuseRatio: number = 1 / 8;
 /** The fraction of `producerPartitionBytesMax` at which the rows of transient producers stop growing. */
 export const transientRowsRatioMax: number = 1 / 2;
 /**
- * Until the next expiry, a table that has evicted rows stays above this fraction of `producerPartitionBytesMax`: a new
- * epoch shrinks a row to no less than 2/7. The stored state depends on this value.
+ * If `ProducerPartitions` is below this fraction of `producerPartitionBytesMax`, it cannot have evicted a row since the
+ * last expiry entry. It evicts only when full, and between expiries it shrinks only when a new epoch resets a row,
+ * which leaves at least 2/7 of the row's size. Changing this value changes the stored eviction bound.
  */
 export const onceFullRowsRatioMin: number = 1 / 4;
 /**
@@ -134,21 +147,28 @@ export const onceFullRowsRatioMin: number = 1 / 4;
  */
 export const transientShareOfFree = 7;
 /**
- * An unused row counts toward `transientRowsRatioMax` for this long. Below `PRODUCER_EXPIRY_LEVEL`, only eviction
- * removes rows, so the rows of deleted topics would otherwise block idempotent plain appends forever.
+ * An unused row of a transient producer stops counting toward `transientRowsRatioMax` after this time. Below
+ * `PRODUCER_EXPIRY_LEVEL`, rows are removed only by eviction. Without this timeout, the rows of deleted topics could
+ * use up the quota forever, and `produce()` calls would no longer be idempotent.
  */
 export const transientRowCountedMs: number = 24 * 3_600_000;
-/** An idle transient producer expires after this time: above a client's `produceIdleMsMax` plus `produceRememberedMs`. */
+/**
+ * An idle transient producer expires after this time. It exceeds the time for which a client keeps using an idle
+ * producer (`produceIdleMsMax`) plus the time for which it retries a batch (`produceRememberedMs`).
+ */
 export const transientIdleMs = 180_000;
 export const transientExpiryIntervalMs = 10_000;
 /** Once transient rows use this fraction of their capacity, expiry runs without waiting for its interval. */
 export const transientCrowdedRatio: number = 1 / 2;
 /**
- * From this fraction of the transient capacity on, a sole subject's new rows are rejected, so expiry does not wait for
- * pending retries either.
+ * The fraction of the capacity for transient rows at which it counts as full: even if there is only one subject, its
+ * new rows are rejected. Expiry then skips its grace period for pending retries.
  */
 export const transientFullRatio: number = transientShareOfFree / (transientShareOfFree + 1);
-/** Fewer transient producers and rows than this do not justify a feature level that prevents rollback. */
+/**
+ * Expiring transient producers needs `PRODUCER_EXPIRY_LEVEL`, which prevents a downgrade. So expiry raises the log to
+ * that level only once the number of transient producers plus their rows reaches this value.
+ */
 export const transientLevelSizeMin = 1_000;
 
 /**
@@ -156,8 +176,8 @@ export const transientLevelSizeMin = 1_000;
  */
 export const producerPartitionKeptMs = 120_000;
 /**
- * The number of rows evicted from `ProducerPartitions` that each replica still keeps in memory. The subject with the
- * most such rows loses its own first.
+ * How many rows each replica still caches in memory after `ProducerPartitions` has evicted them. When this cache is
+ * full, it first drops rows of the subject that has the most.
  */
 export const producerPartitionsDroppedMax = 10_000;
 
@@ -167,14 +187,21 @@ export const totalRemovalsMax = 2_500;
 export const deletedRangesLoggedMax = 12;
 /** Group state is rewritten to free old segments only if it is at most this fraction of the total retention limit. */
 export const rewrittenGroupsFractionMax = 0.5;
-/** Compacted topics are relocated only if together they are at most this fraction of the total retention limit. */
+/**
+ * Compacted topics are rewritten to free old segments only if their combined size is at most this fraction of the total
+ * retention limit.
+ */
 export const relocatedFractionMax = 0.25;
 
-/** Eviction does not single out a prefix that has at most this fraction of a subject's transactional ids. */
+/**
+ * Transactional ids with the most common prefix are evicted first, but only if they make up more than this fraction of
+ * the subject's ids. See `EvictionOrder`.
+ */
 export const transactionalIdsSparedRatio: number = 1 / 100;
 /**
- * Eviction does not single out the single-use ids of all prefixes while they are at most this fraction of a subject's
- * ids. This ratio is the higher one, so that a flood of ids is recognized by its prefix first.
+ * Transactional ids that were used only once are evicted first, regardless of prefix, if they make up more than this
+ * fraction of a subject's ids. This is higher than `transactionalIdsSparedRatio`, so that an application that floods
+ * the table is identified by its prefix before this rule applies.
  */
 export const singleUseIdsSparedRatio: number = 1 / 10;
 /** The maximum number of subjects for which the leader caches which transactional ids to evict next. */
@@ -213,35 +240,47 @@ export const compaction: Readonly<Record<CompactionLimit, number>> = {
   intervalMs: 10_000,
   /** Records younger than this are not compacted, so that consumers near the end of the log see every update. */
   recentMs: 60_000,
-  /** The delay after a round was stopped. It doubles up to `compactionRetryMsMax`. */
+  /** The delay before a stopped compaction round is retried. It doubles each time, up to `compactionRetryMsMax`. */
   retryMs: 60_000,
-  /** About 1.5 million keys of 16 bytes. More keys take more passes. */
+  /** The maximum size of the key table, enough for about 1.5 million 16-byte keys. More keys take several passes. */
   keyTableBytesMax: 48 * MiB,
   /** The maximum number of records in one round. A bitmap for this many takes 32 MiB. */
   recordsMax: 2 ** 28,
   /**
-   * The bytes processed per event loop turn. They take about 0.25 ms, so the shortest timer is a long enough pause for
-   * `loopShare`.
+   * The bytes that compaction processes per event loop turn. This takes about 0.25 ms, so pausing for the shortest
+   * possible timer afterwards is enough to stay within `loopShare`.
    */
   stepBytes: 64 * KiB,
-  /** The minimum records per span. Copying skips spans without survivors. A round's spans need at most 4 MiB. */
+  /**
+   * Compaction divides a partition's records into spans of at least this many, and the copy phase skips any span in
+   * which no record survives. The spans of one compaction round use at most 4 MiB of memory.
+   */
   spanRecordsMin: 1_024,
   /**
-   * The maximum uncompressed size of a batch in the compacted copy. It is small because client appends wait for its
-   * fsync. A single record may exceed it.
+   * The maximum uncompressed size of a batch that compaction writes. It is small because client appends have to wait
+   * while such a batch is fsynced. A single record may exceed it.
    */
   batchBytesMax: 64 * KiB,
-  /** The write rate of a copy, which competes with client appends forevery server's disk and network. 0: no limit. */
+  /**
+   * The maximum write rate of compaction, which competes with client appends for every server's disk and network. 0
+   * means no limit.
+   */
   bytesPerSecond: 8 * MiB,
   uncommittedBytesMax: 1 * MiB,
   /** The fraction of event loop time that compaction may use while clients append. */
   loopShare: 0.2,
-  /** Above its reserve, each voter needs this multiple of the copy's size in free space, because clients append too. */
+  /**
+   * To compact a partition, each voter needs this multiple of the compacted copy's size in free disk space, on top of
+   * its disk reserve. The margin is for client appends during the compaction.
+   */
   spaceFactor: 2,
   /** A copy of up to this size is rewritten after `segment.ms`, even if only a few records await compaction. */
   smallCopyBytes: 16 * MiB,
 };
-/** A new leader reads the age of at most this many small partitions per search, so 100,000 take eight minutes. */
+/**
+ * The maximum number of small partitions whose age a new leader reads in one scan for compaction work. At the default
+ * scan interval, it gets through 100,000 partitions in about eight minutes.
+ */
 export const compactionFirstReadsMax = 2_000;
 export const compactionRetryMsMax: number = 60 * 60_000;
 /**
@@ -252,26 +291,38 @@ export const compactionWaitMsMax: number = 7 * 24 * 60 * 60_000;
 /** The size of the key table for a trial pass, which estimates a round's gain from about 25,000 keys. */
 export const compactionSampleBytes: number = 1 * MiB;
 /**
- * Due partitions share one pass over the log, as long as they fit into this fraction of the log's window cache. Tiny
- * batches take twice their size in that cache.
+ * Partitions that are due for compaction are read together in one pass over the log, as long as their combined size
+ * fits in this fraction of the log's window cache. The margin is for tiny batches, which take twice their size there.
  */
 export const compactionSharedFraction = 0.5;
 export const compactionSharedPartitionsMax = 256;
-/** Fixed costs for ordering rounds, in equivalent copied bytes: a round's commits, and one request to the archive. */
+/**
+ * Compaction rounds are ranked by their cost in bytes copied. These constants express two fixed overheads in that unit:
+ * committing a round's entries, and one request to the archive.
+ */
 export const compactionRoundCostBytes: number = 64 * KiB;
 export const compactionFetchCostBytes: number = 1 * MiB;
-/** A round that is overdue by this time ranks at half its cost, by twice this time at a third, and so on. */
+/**
+ * Compaction rounds run cheapest first, but waiting improves their rank: a round's cost is divided by
+ * `1 + overdueMs / compactionAgeingMs`.
+ */
 export const compactionAgeingMs: number = 60 * 60_000;
-/** Ageing divides the cost by at most this, so that a round that never ends cannot block much cheaper ones. */
+/**
+ * The maximum factor by which waiting reduces a compaction round's cost for ranking (see `compactionAgeingMs`). Without
+ * a cap, an expensive round that never completes would eventually block much cheaper ones.
+ */
 export const compactionAgeingFactorMax = 16;
-/** Clients count as active for this time after an append. */
+/** For this long after a client append, compaction considers the server busy and throttles itself. */
 export const compactionBusyMs = 1_000;
 /** A record above this size fits into a batch only with compression. */
 export const copiedRecordBytesMax: number = batchBytesMax - 64 * KiB;
 /** Replaces `copiedRecordBytesMax` if the log or the topic allows large records. */
 export const largeCopiedRecordBytesMax: number = largeBatchBytesMax - 1 * KiB;
 
-/** One retention pass reads the append time of at most this many held records. Later passes read the rest. */
+/**
+ * The maximum number of partitions for which one retention pass reads the append time of the oldest unfinished record
+ * (see `Holds`). Later passes read the rest.
+ */
 export const holdReadsMax = 1_000;
 /** The deletion of a group's unfinished records is logged once per interval, for at most `lossesLoggedMax` groups. */
 export const lossLogIntervalMs: number = 10 * 60_000;

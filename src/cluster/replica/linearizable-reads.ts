@@ -31,9 +31,9 @@ interface ReadRound {
 }
 
 /**
- * Linearizable reads (thesis 6.4). All reads that arrive before a turn share a round. If a round gets no response,
- * another round starts. A late response still counts, because on a slow network every response is late. A round never
- * confirms a read that arrived after it began.
+ * Linearizable reads (Raft thesis 6.4). A round is one ReadIndex request, shared by all reads that arrived before the
+ * turn that starts it. It never confirms a read that arrived later. If a round times out, another one starts. A late
+ * response to the earlier round is still accepted, because on a slow network every response is late.
  */
 export class ReadRounds {
   readonly #deps: ReadRoundsDeps;

@@ -26,7 +26,10 @@ export class Members {
   readonly #clock: Clock;
   readonly #learners: Learners;
   #changes: Change[] = [];
-  /** The commit index a short time ago, with the configuration of that time. */
+  /**
+   * The index that a learner must reach to be promoted: the commit index as sampled at `atMs`, under the configuration
+   * `of`. See `keepsPace`.
+   */
   #goal: { readonly of?: Configuration; readonly atMs: number; readonly index: number } = {
     atMs: 0,
     index: 0,

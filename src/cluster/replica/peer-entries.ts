@@ -15,10 +15,10 @@
  *
  * Releases without tiering treat a reversed range as empty, and respond with no entries.
  *
- * A response without entries means "I do not have them", and silence means "ask again". For a repair (`repair.ts`),
- * both only lead to the next source. For entries that the archive has lost, the difference matters: if all voters lack
- * them, readers skip them permanently. So a replica that is not sure stays silent, and a silent voter is given up only
- * after `silentVoterWaitMs`.
+ * An empty response means "I do not have these entries", and no response means "ask again". A repair (`repair.ts`)
+ * tries its next source in both cases. For entries that the archive has lost, the difference matters: if no voter has
+ * them, readers skip them permanently. So a replica that is unsure does not respond, and the requester waits
+ * `silentVoterWaitMs` before it gives up on an unresponsive voter.
  *
  * Nothing here is durable. After a restart, requests are repeated, and that wait begins again.
  */
@@ -60,11 +60,17 @@ export class PeerEntries {
   readonly #openRequests = new Map<number, (response: FetchResult) => void>();
   #requests = 0;
   #isClosed = false;
-  /** The voters that have responded to a ping, and whether the others have been silent for long enough. */
+  /**
+   * The cached ping results: the voters that responded, and whether all the others have been unresponsive for at least
+   * `silentVoterWaitMs`.
+   */
   #responsive = { voters: [] as ConfigurationMember[], hasWaitedForSilent: false, atMs: -Infinity };
   /** The time at which each unresponsive voter first missed a ping. */
   #silentSinceMs = new Map<ReplicaId, number>();
-  /** Sets the timeout for lost entries. Their size is unknown, so this doubles with each timeout. */
+  /**
+   * The assumed response size when fetching entries that the archive has lost, from which the request timeout is
+   * computed. The real size is unknown, so the estimate doubles after each timeout.
+   */
   #expectedBytes = 0;
   /** The commit index at which a read barrier has last failed. */
   #barrierFailedAtIndex: number | undefined;
@@ -74,9 +80,10 @@ export class PeerEntries {
   }
 
   /**
-   * Whether this is a new replica that still has to ask the others for entries that the archive has lost. Until then it
-   * ignores pings, so the leader does not promote it (`Members.promote`). The promotion removes the replica that it
-   * replaces, and Raft would count those entries as stored here.
+   * Whether this is a new replica that has yet to copy, from other replicas, the entries that the archive has lost. An
+   * incomplete replica ignores pings, which keeps the leader from promoting it (`Members.promote`). An early promotion
+   * could lose a copy of those entries: it removes the old replica of the same name, and Raft assumes that this replica
+   * has them.
    */
   get isIncomplete(): boolean {
     const { log, replicaId, consensus } = this.#deps;
@@ -85,7 +92,7 @@ export class PeerEntries {
     return !votes && log.tiering.awaitsOthers;
   }
 
-  /** Whether `isIncomplete` can be true for another replica of this cluster. */
+  /** Whether a new replica of this cluster can be incomplete (see `isIncomplete`), which requires an archive. */
   get mayBeIncomplete(): boolean {
     return this.#deps.log.tiering.hasArchive;
   }
@@ -125,10 +132,10 @@ export class PeerEntries {
   }
 
   /**
-   * The first entries of a range that any voter has on its disk; undefined if none has any. Throws `UNAVAILABLE` while
-   * a voter that has not responded may have earlier ones.
+   * Fetches the earliest entries of the range that another voter still has on disk. Resolves with undefined if no voter
+   * has any. Throws `UNAVAILABLE` while a voter that has not responded may have earlier entries than those found.
    *
-   * A response can begin after `from`. The next voter is then asked only for the entries before it.
+   * If a voter's response begins after `from`, the next voter is asked only for the entries missing before it.
    */
   async fromAny({ from, to }: IndexRange): Promise<ReplicaEntries | undefined> {
     const { log, consensus } = this.#deps;
@@ -145,8 +152,8 @@ export class PeerEntries {
     let found: ReplicaEntries | undefined;
     let end = to;
     let hasAllResponses = true;
-    // The leader is asked first, because the loop can end early, and the request makes the archive's writer on the
-    // leader check the pack (`doubt`).
+    // Ask the leader first, because the loop can end early and the leader must see the request. The request prompts its
+    // archive writer to check the pack that should contain these entries (see `doubt`).
     const rankOf = ({ replicaId }: ConfigurationMember): number =>
       Number(replicaId !== consensus.leader);
     for (const { replicaId, name: server } of voters.toSorted((a, b) => rankOf(a) - rankOf(b))) {
@@ -168,12 +175,13 @@ export class PeerEntries {
   }
 
   /**
-   * The fallback for a leader whose read barrier has failed, and which has committed nothing since. A new leader passes
-   * no barrier before it commits an entry, and its majority may need a follower that first needs these entries. Waiting
-   * for a barrier would then never end.
+   * Like `fromAny`, for a leader whose read barrier has failed and which has committed nothing since. This avoids a
+   * deadlock: a new leader must commit an entry before any barrier succeeds, the commit may need a lagging follower,
+   * and that follower may need the requested entries to catch up.
    *
-   * Without a barrier, this leader may be deposed and not know the current voters or removals. So it never concludes
-   * that the entries are lost, and they may be sent to followers but not read as records (`needs: Infinity`).
+   * Without a barrier, this leader may have been deposed, and may have missed membership changes or record removals. So
+   * it never concludes that the entries are lost. The entries that it finds may be sent to followers, but not served to
+   * readers (`needs: Infinity`).
    */
   async #fromAnyWithoutBarrier({ from, to }: IndexRange): Promise<ReplicaEntries> {
     let hasAllResponses = true;

@@ -60,7 +60,7 @@ export class RangeEraser {
     await this.#propose(erasures);
   }
 
-  /** Throws `RESOURCE_EXHAUSTED` unless the log can remember `count` more ranges of erased records. */
+  /** Throws `RESOURCE_EXHAUSTED` unless the erasure table has room for `count` more ranges of erased records. */
   checkCapacity(count: number): void {
     checkErasureCapacity(this.#deps.log.topics.erasures, count);
   }

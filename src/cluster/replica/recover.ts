@@ -5,13 +5,14 @@ import type { Log } from "#storage/log";
 import { encodeConfigurationEntry } from "#cluster/raft";
 
 /**
- * Makes a replica the only voter of its log, at the operator's request, after the other replicas were lost and no
- * majority is left. Everything on its disk becomes committed. Damaged records remain damaged and return `DATA_LOSS`. So
- * do records that it never received, because the other replicas had merged them away after a removal that it did not
- * receive either.
+ * Makes a replica the only voter of its log, at the operator's request, after a majority was permanently lost.
+ * Everything on its disk becomes committed.
  *
- * The configuration entry has a new term. It must not reach replicas of the old cluster, so the caller first assigns a
- * new cluster id. An interrupted recovery is repeated from the start.
+ * Reads of damaged records still fail with `DATA_LOSS`. The same happens if the other replicas had removed records and
+ * merged their segments, and this replica received neither those records nor the entry that removed them.
+ *
+ * The new configuration entry has a new term and must not reach replicas of the old cluster, so the caller first
+ * assigns a new cluster id. An interrupted recovery is repeated from the start.
  */
 export async function recoverAlone(
   log: Log,

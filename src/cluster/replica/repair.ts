@@ -36,20 +36,20 @@
  *
  * ## Entries that the others no longer have
  *
- * A source may have merged the entries, and respond with skips, or it may have deleted them. What follows depends on
- * the damaged segment:
+ * A source may have deleted the entries, or merged their segment, in which case it responds with skip entries. What the
+ * replica does then depends on the damaged segment:
  *
- * | segment                          | what the replica does                                                    |
- * | -------------------------------- | ------------------------------------------------------------------------ |
- * | sealed and applied               | It takes the skips. Deleted entries go with the next log start.          |
- * | active, and the state is whole   | It ends the segment, which lets appends continue. Then it does the same. |
- * | any other: the lost entries are  | It _gives up_ its log from the damage on, and is `damaged`. It catches   |
- * | not applied, or the state lacks  | up like any follower, with sparse snapshots or a prefix marker.          |
- * | them                             |                                                                          |
+ * - The segment is sealed and applied: the replica stores the skip entries in place of the damaged ones. Entries that
+ *   the source has deleted are deleted here too when the log start next advances.
+ * - The segment is active, and the log's state includes the damaged entries: the replica seals the segment, which lets
+ *   appends continue, and then proceeds as above.
+ * - The damaged entries are not applied, or the log's state was built without them: the replica _gives up_, which means
+ *   that it truncates its log at the damage and marks itself `damaged`. It then catches up like any follower, with
+ *   sparse snapshots or a prefix marker.
  *
- * It gives up only if the leader has given such a response twice for the same range, nothing was applied in between,
- * and no earlier damage explains that. So each other source was asked, and waiting would not help. The leader has all
- * committed entries that the replica drops.
+ * The replica gives up only if the leader has responded twice that it no longer has the range, no entry was applied in
+ * between, and no earlier damaged range explains the stall. By then every other source has been asked, so waiting would
+ * not help. Truncating is safe, because the leader has all committed entries that the replica drops.
  *
  * ## Invariants
  *
@@ -57,10 +57,10 @@
  *   gives all replicas the same committed entry at an index. So any voter will do, without a leader or
  *   a comparison of terms. Damage that begins above this replica's commit index starts no attempt
  *   (`isNeeded`): those entries may never be committed, and a damaged replica gets the leader's instead.
- * - **A damaged replica has no influence until it is both repaired and cured.** The repair restores
- *   what it knows to be committed. Only the cure covers a lost vote, and entries that it had
- *   acknowledged without learning of their commit. A repair removes the traces of the damage, so the
- *   flag is stored before the first attempt.
+ * - **A damaged replica's votes and acknowledgements do not count until it is both repaired and cured.** The repair
+ *   restores only the entries that the replica knows to be committed. The replica may also have lost its vote, or
+ *   entries that it acknowledged without learning of their commit; only the cure makes up for those. The `damaged` flag
+ *   is stored before the first attempt, because a restart after the repair would find no sign of the damage.
  * - **A follower appends nothing after committed damage in its active segment** (`holdsAppends`). Startup has computed
  *   the producers and topics without the damaged entries. A new segment would store that state in its side file, and
  *   later starts would begin there. `Consensus` drops the leader's appends meanwhile, and the leader sends them again.
@@ -132,7 +132,7 @@ export interface RepairDeps {
   readonly keepIndex: () => number;
   /** Runs work on the log's files while nothing is appended. */
   readonly exclusively: Exclusively;
-  /** Called in each attempt after which no committed entry is damaged, even if none was before. */
+  /** Called after a repair leaves no committed entry damaged, and by each attempt that finds none damaged. */
   readonly onRepaired: () => void;
   /** Called if this disk has failed, so that further attempts cannot succeed. */
   readonly onFailed: (error: ProglogError) => void;
@@ -142,9 +142,12 @@ export interface RepairDeps {
 
 /** The history of failed repair attempts for one range. */
 interface Failures {
-  /** The number of failed attempts, which also selects the next source. */
+  /** The number of failed attempts. Modulo the number of sources, it selects the source for the next attempt. */
   count: number;
-  /** The applied index when the leader last lacked entries of the range. */
+  /**
+   * This replica's applied index when the leader last responded that it no longer has the entries. If the index is
+   * unchanged at the next such response, the replica is stuck, and truncates its log at the damage.
+   */
   stuckAtIndex?: number | undefined;
 }
 
@@ -156,11 +159,12 @@ export class Repair {
   #endFetch: ((entries: readonly Entry[]) => void) | undefined;
   /** Keyed by the first index of the damaged range, least recently tried first. */
   readonly #failures = new Map<number, Failures>();
-  /** The source of the running attempt, if it has merged or deleted entries that it was asked for. */
+  /** Set to the current attempt's source if its response shows that it has merged or deleted the requested entries. */
   #lacking: ReplicaId | EntrySource | undefined;
   /**
-   * True if startup skipped committed entries of the active segment, and a source may still have them. It never becomes
-   * true after startup, because damage found later affects only entries that the topic table already includes.
+   * True if startup built the topic table without some damaged, committed entries of the active segment, and a repair
+   * source may still have them. It never becomes true after startup, because damage found later affects only entries
+   * that were already applied to the topic table.
    */
   #awaitsSkippedEntries: boolean;
 
@@ -192,7 +196,10 @@ export class Repair {
     return first !== undefined && first.fromIndex <= this.#deps.commitIndex();
   }
 
-  /** Whether a source may still have damaged entries that readers need: not all have failed twice for each range. */
+  /**
+   * Whether a repair may still succeed: for some damaged range that readers need, not every source has failed twice
+   * yet.
+   */
   get hasUntriedSources(): boolean {
     const visible = new Set(this.#deps.log.repairs.damage);
     const ranges = this.#targets().filter((range) => visible.has(range));
@@ -262,7 +269,8 @@ export class Repair {
       await this.#checkSourceHas(next, source);
       if (!(await log.repairs.run(source, keepIndex(), exclusively, fromIndex))) return;
       this.#failures.delete(fromIndex);
-      // Reloads the terms, which the repair of a sealed segment does not do.
+      // Run an empty exclusive task, because a follower reloads the entries' terms after each such task. Repairing a
+      // a sealed segment does not trigger that reload.
       await exclusively(() => Promise.resolve());
       observer.count("log_segments_mended_total");
       observer.log("info", "replica.segment-mended");
@@ -282,7 +290,10 @@ export class Repair {
     }
   }
 
-  /** Handles a failed attempt. See "Entries that the others no longer have" at the top of this file. */
+  /**
+   * Handles an attempt that failed because the source has merged or deleted the entries. See "Entries that the others
+   * no longer have" at the top of this file.
+   */
   async #doWithout(range: DamagedRange, failures: Failures): Promise<void> {
     const { log, leader, giveUpFrom, observer } = this.#deps;
     const { fromIndex } = range;
@@ -300,13 +311,14 @@ export class Repair {
     failures.stuckAtIndex = isStuck ? undefined : appliedIndex;
     if (!isStuck) return;
     observer.log("warn", "replica.log-given-up", { fromIndex, toIndex: log.lastIndex });
-    // A full disk leaves the log unchanged, and a new core reports any other failure.
+    // The error can be ignored. If the disk is full, the log is unchanged. Any other failure is reported when the Raft
+    // core restarts.
     await giveUpFrom(fromIndex).catch(problemOf);
   }
 
   /**
-   * Requests the first damaged entry. A repair copies the intact bytes before it asks for any entry, so
-   * without this, each attempt with a source that lacks the entry could copy most of a segment.
+   * Throws `DATA_LOSS` unless the source can supply the first damaged entry. A repair copies the segment's intact bytes
+   * before it fetches anything, so without this check, each attempt could copy most of a segment only to fail.
    */
   async #checkSourceHas(range: DamagedRange, source: EntrySource): Promise<void> {
     const { fromIndex } = range;

@@ -143,8 +143,8 @@ export class ReplicaPartition {
     const records = this.#records;
     if (signal?.aborted === true) throw abortError(signal);
     checkOffset(offset);
-    // The leader may have committed more than this replica knows. An offset below the lowest one
-    // needs no barrier, because a committed deletion is never undone.
+    // An offset above the local high watermark may already be committed on the leader, so catch up before rejecting it.
+    // An offset below `lowestOffset` can be rejected immediately, because a committed deletion is never undone.
     if (offset > records.highWatermark) await this.#deps.readBarrier(signal);
     const { lowestOffset, highWatermark: limitOffset } = records;
     if (offset < lowestOffset || offset > limitOffset) throw offsetOutOfRange(offset, records);

@@ -241,7 +241,7 @@ export class Replica implements AsyncDisposable {
     return divergedIndex === 0 ? status : Object.assign(status, { divergedIndex });
   }
 
-  /** Whether this replica leads and can decide appends and membership changes. */
+  /** Whether this replica is the leader and is ready to process appends and membership changes. */
   get isLeading(): boolean {
     return this.appends.isLeading;
   }
@@ -377,12 +377,12 @@ export class Replica implements AsyncDisposable {
   }
 
   /**
-   * Tells the core of a damaged replica that no committed damage is left; see `repair.ts`. A new core
-   * does not know of earlier repairs, so the replica calls this again after each restart of the core.
+   * If this replica is marked `damaged` and all its committed entries are intact again, reports that to the Raft core
+   * (see `repair.ts`). A restarted core loses this information, so this is called again after each restart of the core.
    */
   #reportIfRepaired(): void {
     if (!this.#consensus.damaged || this.repair.isNeeded()) return;
-    // Reapply the log start, because the entry that moved it may have been among the lost ones.
+    // One of the repaired entries may have advanced the log start, so apply the log start again.
     this.#consensus.trim();
     this.#consensus.repaired();
   }
@@ -410,7 +410,7 @@ export class Replica implements AsyncDisposable {
     this.#tellChange();
   }
 
-  /** Listeners are also called when the leader becomes able to make changes. */
+  /** Notifies the change listeners if the configuration has changed, or the leader has become ready to change it. */
   #configured(): void {
     const { configuration, isEstablished } = this.#consensus;
     if (configuration === this.#configuration && isEstablished === this.#wasEstablished) return;

@@ -90,7 +90,7 @@ export class Retention {
     this.#loop = new BackgroundLoop({ name: "replica.retention", clock: deps.clock, step });
   }
 
-  /** Applies the rule every `retentionIntervalMs`. */
+  /** Starts running a retention pass every `retentionIntervalMs`. */
   start(): void {
     this.#loop.start(baseLimits.retentionIntervalMs);
     this.#log.retention.reclaim.sorter.onLevelNeeded = () => this.#loop.wake();
@@ -108,7 +108,10 @@ export class Retention {
     this.#guard = guard;
   }
 
-  /** On the leader, by topic: the group that kept records beyond a limit in the latest pass. */
+  /**
+   * For each topic, the consumer group whose unfinished records kept the latest retention pass from enforcing a limit.
+   * Empty unless this replica is the leader.
+   */
   get holds(): ReadonlyMap<string, RetentionHold> {
     return this.#appends.isLeading ? this.#holds.byTopic : new Map();
   }
@@ -195,7 +198,7 @@ export class Retention {
   async #removalTo(end: number, records: PartitionRecords): Promise<Removal> {
     const row = this.#log.topics.partition(records);
     if (row === undefined) throw new ProglogError("UNKNOWN_LOG", "the topic is being deleted");
-    // Unless an append is in flight, the size of the removed records is known exactly.
+    // If no append is in flight, the removal covers the whole partition, so its size in bytes is known exactly.
     return end === row.nextOffset
       ? removalOfAll(row)
       : this.#log.retention.topics.removalBefore(row, end);
@@ -226,15 +229,15 @@ export class Retention {
     for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {
       await this.#appends.changeTopic({ kind: "delete", name, ifEmptyId: id });
     }
-    // The next pass can then delete the segments of these records.
+    // Recompute the first entry that topics still need, so that the next pass can delete the segments before it.
     if (removals.length + inSegments.length > 0) {
       await this.#log.retention.topics.findFirstNeededIndex();
     }
   }
 
   /**
-   * Postpones removals from a partition that is being compacted. A removal cancels the round, so with steady removals
-   * no round would ever finish.
+   * Proposes the removals, except those for partitions that are being compacted, which wait for a later retention pass.
+   * Removing records cancels a partition's running compaction, so frequent removals would keep it from ever finishing.
    */
   async #removeOutsideRounds(removals: readonly Removal[]): Promise<void> {
     const due = removals.filter((removal) => this.#deps.isCompacting?.(removal) !== true);
@@ -257,14 +260,14 @@ export class Retention {
     if (offset === undefined) return;
     const plan = (): LogStart => {
       const present = this.#log.control.logStart;
-      // An operator may have changed the rule meanwhile.
+      // An operator may have changed `retentionMs` since `offset` was computed.
       const isDue = present.retentionMs === retentionMs && offset > present.offset;
       return isDue ? this.#log.retention.logStartAt(offset) : present;
     };
     await this.#startByLimit(plan);
   }
 
-  /** Deletes records of `default` for an age or size limit. */
+  /** Advances the log start to enforce an age or size limit, which deletes records of the `default` topic. */
   async #startByLimit(planStart: () => LogStart): Promise<void> {
     let logLosses: (() => void) | undefined;
     const plan = (): LogStart => {
@@ -290,14 +293,15 @@ export class Retention {
     const plan = (): LogStart => planned() ?? this.#log.control.logStart;
     try {
       if (this.rule.retentionBytes > 0) await this.#log.retention.countDefault(this.#mayContinue);
-      // Followers plan too, because the log learns the age of old segments this way, and the next
-      // leader needs it.
+      // Call `planned()` on followers too. As a side effect, it determines the age of old segments, which a follower
+      // needs if it becomes leader.
       if (planned() === undefined || !this.#appends.isLeading) this.#deps.trimMore();
       else await this.#startByLimit(plan);
       if (this.#appends.isLeading && planned() === undefined) await this.#expire();
       const { hasTopics, finished, backlogs } = await this.#removals.survey();
       this.#appends.admitsProgress = hasTopics;
-      // An older leader may have stored the setting without the level.
+      // A leader running an older release may have stored `retention.unfinished=keep` without raising the feature
+      // level.
       if (hasTopics && this.#log.control.featureLevel < KEEP_UNFINISHED_LEVEL) {
         await this.#deps.levels.raise(KEEP_UNFINISHED_LEVEL);
       }

@@ -6,8 +6,9 @@ import type { Partition, PartitionId } from "#storage/log";
 export type TargetPartition = Partition | DefaultPartition;
 
 /**
- * `default` has no row in the topic table, and so no `Partition`. This type has the members of `Partition` that a
- * decision reads. Its offsets are in the headers of the entries: see `RoundEntries`.
+ * A stand-in for the partition of the `default` topic, which is not in the topic table and so has no `Partition`
+ * object. It has the members of `Partition` that the leader needs to decide an append. The topic's offsets are stored
+ * in the entry headers instead: see `RoundEntries`.
  */
 export interface DefaultPartition extends PartitionId {
   readonly topicId: typeof DEFAULT_TOPIC_ID;

@@ -18,13 +18,16 @@ export interface TotalRetentionDeps {
   readonly log: Log;
   readonly appends: Appends;
   readonly observer: Observer;
-  /** Resolves with the removals that were committed. The rest may be outdated by a group reset since their planning. */
+  /**
+   * Proposes removals, and resolves with those that were committed. A removal can be left out, for example because a
+   * consumer group was reset after the removal was planned.
+   */
   readonly remove: (removals: readonly Removal[]) => Promise<readonly Removal[]>;
-  /** Proposes a log start. */
+  /** Proposes an entry that advances the log start to the result of `plan`. */
   readonly startAt: (plan: () => LogStart) => Promise<void>;
   /** Whether a compaction round is running on a partition. */
   readonly isCompacting?: ((partition: PartitionId) => boolean) | undefined;
-  /** Asks for a compaction round, which writes the records of a partition to the end of the log. */
+  /** Requests a compaction of the partition, which rewrites its surviving records at the end of the log. */
   readonly relocate?: ((partition: PartitionId) => void) | undefined;
 }
 
@@ -37,23 +40,27 @@ interface Deleted {
 }
 
 /**
- * Keeps the log below a size by deleting the oldest records of all topics, whatever their own retention is. Each such
- * deletion is a *cut*. Only compacted topics without `delete` in their policy are exempt, and topics with
- * `retention.unfinished=keep` lose only finished records.
+ * Keeps the log below a total size by deleting the oldest records of all topics, regardless of their own retention
+ * settings. A *cut* is one such deletion, of the records before a log index. Compacted topics without `delete` in their
+ * cleanup policy are exempt, and topics with `retention.unfinished=keep` lose only finished records.
  *
- * It appends only removals and log starts, which every replica with topics can apply.
- * Topics and producers are in the state before each segment, so they outlast their entries.
+ * A cut appends only removal and log start entries, which every release that supports topics can apply. Topics and
+ * producers survive the deletion of the entries that created them, because each segment's side file stores them.
  */
 export class TotalRetention {
-  /** The time of the last append before the latest cut. */
+  /** The append time up to which the latest cut has deleted records. */
   cutAtMs: number = -Infinity;
   readonly #deps: TotalRetentionDeps;
   readonly #options: TotalRetentionOptions;
-  /** The index of the latest cut. It only paces the cuts: each cut removes everything before its own index anyway. */
+  /**
+   * The index of the latest cut. It only affects when the next cut happens. Losing it is harmless, because each cut
+   * removes everything before its own index.
+   */
   #cutIndex = 0;
   /**
-   * The last cut that has moved the groups and left no unfinished records. It is separate from `#cutIndex`, because an
-   * incomplete cut must not delay further cuts.
+   * The index of the latest complete cut: one that kept no unfinished records and in which no rewrite of group state
+   * failed. While this is below `#cutIndex`, later passes retry the remaining work. The two are tracked separately so
+   * that an incomplete cut does not delay new cuts.
    */
   #completeIndex = 0;
 
@@ -63,7 +70,7 @@ export class TotalRetention {
     deps.observer.count("retention_total_deleted_records_total", 0);
   }
 
-  /** Makes at most one cut. After an error, the next pass repeats what is left of it. */
+  /** Makes at most one cut. If the cut fails partway, the next pass retries the remaining work. */
   async pass(finished: FinishedOffsets = NOTHING_FINISHED): Promise<void> {
     const { log, appends, observer } = this.#deps;
     if (!appends.isLeading) {
@@ -93,7 +100,10 @@ export class TotalRetention {
     this.#cutIndex = Math.max(this.#cutIndex, cut.index);
   }
 
-  /** The removals for the partitions that must keep some of their records before a cut. */
+  /**
+   * Plans the removals for partitions that must keep unfinished records from before the cut. Each removal covers only
+   * the records that all consumer groups have finished.
+   */
   async #finishedIn({ held = [] }: TotalCut, finished: FinishedOffsets): Promise<Removal[]> {
     const removals: Removal[] = [];
     for (const partition of held) {
@@ -104,7 +114,10 @@ export class TotalRetention {
     return removals;
   }
 
-  /** Resolves with false if unfinished records, or groups whose rewrite failed, still hold old segments. */
+  /**
+   * Deletes the records before the cut. Resolves with false if old segments are still needed, because they contain
+   * unfinished records, or consumer group state whose rewrite failed.
+   */
   async #carryOut(cut: TotalCut, removals: readonly Removal[]): Promise<boolean> {
     const { log, remove } = this.#deps;
     let hasRemovedAll = cut.held === undefined;
@@ -132,8 +145,9 @@ export class TotalRetention {
   }
 
   /**
-   * Writes the records that outlast a cut to the end of the log, so that the segments before it can be deleted.
-   * Only a log without merges needs this: a merge frees these segments, and the records stay where they are.
+   * Rewrites the records that must survive a cut (group state and compacted topics) at the end of the log, so that the
+   * segments before the cut can be deleted. This is needed only below `SPARSE_LEVEL`. From that level on, segment
+   * merges reclaim the space without moving the records.
    */
   async #moveKept({ internalTopics, compacted }: TotalCut): Promise<boolean> {
     let isComplete = true;
@@ -152,8 +166,9 @@ export class TotalRetention {
   }
 
   /**
-   * Moves compacted partitions to the end of the log, to free the old segments that they pin. If their total size is
-   * large, each move would trigger the next cut, so they stay in place and `Reclaim` shrinks their segments instead.
+   * Rewrites compacted partitions at the end of the log, so that their old segments can be deleted. If their total size
+   * is large, rewriting them would push the log over its size limit again. In that case they stay in place, and
+   * `Reclaim` shrinks their segments instead.
    */
   #relocate(partitions: readonly Partition[]): void {
     if (partitions.length === 0) return;
@@ -169,8 +184,9 @@ export class TotalRetention {
   }
 
   /**
-   * Whether the group state is small enough to rewrite. Each rewrite of a larger state would trigger the next cut,
-   * until no other record is left.
+   * Whether the consumer group state is small enough to rewrite at the end of the log. Rewriting a large state would
+   * push the log over its size limit again. Cuts and rewrites would then alternate until all other records were
+   * deleted.
    */
   #isSmall(topic: string): boolean {
     const [groups] = this.#deps.log.committedTopics.table.named(topic)?.partitions ?? [];

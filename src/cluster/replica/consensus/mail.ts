@@ -75,8 +75,9 @@ export class Mail {
     }
     try {
       const { previousIndex: index, previousTerm } = message;
-      // If the previous entry differs, the offsets cannot be compared. The core must still see the
-      // message: its rejection leads the leader to the matching index.
+      // Offsets can be checked against the local log only if its entry at `previousIndex` matches the leader's. If it
+      // does not, still pass the message to the core: the leader needs the core's rejection to find where the logs
+      // match.
       const isShared = this.#deps.core().termAt(index) === previousTerm;
       const nextOffset = isShared ? this.#deps.offsetAfter(index) : undefined;
       const before = nextOffset === undefined ? undefined : { index, nextOffset };
@@ -156,7 +157,10 @@ export class Mail {
     return this.#deps.timing.tickMs * this.#deps.core().patienceTicks;
   }
 
-  /** Followers decide no appends, so the free disk space is refreshed here. */
+  /**
+   * This server's free disk space. On the leader, the admission check for appends keeps the value fresh. A follower
+   * admits no appends, so the check is run here to refresh it.
+   */
   #freeBytesHere(): number {
     const { log } = this.#deps;
     log.space.admission();

@@ -45,14 +45,15 @@ export async function openStorage(
   const end = visibleEnd(log, damaged, commitIndex);
   const initial = isAlone ? firstState(log, hard, replicaId) : initialState(hard, commitIndex);
   const storage = await RaftStorage.open(withFields(deps, { onAvailable }), initial, end);
-  // Reading the terms can find more damage. With an assumed term from the commit index on, a follower would see a
-  // conflict, and truncate entries that it has acknowledged.
+  // Loading the terms can reveal more damage, and the log guesses the terms of damaged entries. At or above the commit
+  // index, a wrong guess would look like a conflict with the leader, and this replica would truncate entries that it
+  // has acknowledged. So check for damage again.
   if (log.repairs.damage.some(({ toIndex }) => toIndex >= commitIndex)) {
     storage.cut(visibleEnd(log, await markIfDamaged(log, hard, replicaId), commitIndex) + 1);
   }
-  // `markIfDamaged` suspends this replica's vote for any damage that the log has registered by then. Rebuilding the
-  // committed topics registers no damage: it only reports the skipped range, in `lacked`. This read registers such a
-  // committed entry for repair. It runs after `markIfDamaged`, so that the replica keeps its vote.
+  // `lacked` is a range of entries that was skipped while the committed topic table was rebuilt. The rebuild does not
+  // register the range as damaged, so read its first entry, which registers it for repair. This must come after
+  // `markIfDamaged`, which would otherwise see the damage and stop this replica from voting.
   if (lacked !== undefined && lacked.fromIndex <= commitIndex) {
     await intactEntry(log, lacked.fromIndex);
   }
@@ -68,8 +69,8 @@ export function visibleEnd(log: Log, damaged: boolean, commitIndex: number): num
 }
 
 /**
- * A new log contains its sole voter's vote in term 1, but no entry of that term. The campaign
- * starts from term 0, so that the first leadership has term 1.
+ * The initial Raft state of a sole voter. A newly created log already stores term 1 and a vote for this replica, but
+ * has no entries. In that case the core starts at term 0, so that its first election is for term 1 rather than 2.
  */
 function firstState(log: Log, hard: HardStateKeeper, replicaId: ReplicaId): InitialState {
   const state = initialState(hard, log.lastIndex);
@@ -115,11 +116,13 @@ export async function offsetAfter(log: Log, index: number): Promise<number> {
   if (index < log.entries.firstIndex) {
     return (await log.entries.prefixMarker())?.nextOffset ?? log.records.lowestOffset;
   }
-  // Use only local segments, because startup must not depend on the archive. No segment after the commit index is cold.
+  // Read only local segments, because startup must not depend on the archive. All segments after the commit index are
+  // on the local disk.
   const local = log.tiering.localFrom(index).start;
   if (local.index > index) return local.offset;
   const entry = await intactEntry(log, index);
-  // The `.side` file after a sparse segment commits that whole segment, so the index is never inside a skip.
+  // The commit index never falls in the middle of a skip entry's range, because the `.side` file that follows a sparse
+  // segment marks that whole segment as committed.
   if (entry !== undefined && indexAfter(entry) === index + 1) return cursorAfter(entry).offset;
   return offsetInDamage(log.repairs.damage, index) ?? log.records.lowestOffset;
 }
@@ -139,9 +142,9 @@ function offsetInDamage(damage: readonly DamagedRange[], index: number): number 
 }
 
 /**
- * Saves the initial configuration of a cluster. No entry contains it, so it is put into the log's
- * prefix: servers that join after the first entries were deleted receive the prefix, and those of
- * version 0.1.0 reject one without members.
+ * Saves the initial configuration of a cluster. No entry contains it, so it is stored in the log's prefix marker. A
+ * server that joins after the first entries were deleted receives the prefix marker as its snapshot, and version 0.1.0
+ * rejects a marker that lists no members.
  */
 export async function writeBeginning(
   log: Pick<Log, "entries" | "lastIndex" | "truncation">,

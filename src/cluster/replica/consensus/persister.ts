@@ -111,8 +111,8 @@ export class Persister {
   }
 
   /**
-   * After `restart`: resolves when no earlier operation changes the log any more. A log that has rejected an entry may
-   * still be truncating earlier ones. Resolves with the error if the log has failed.
+   * Call this after `restart` to wait until earlier operations have stopped modifying the log. Even after rejecting an
+   * entry, the log may still be truncating the entries before it. Resolves with the error if the log has failed.
    */
   async settled(): Promise<ProglogError | undefined> {
     await this.#ranAlone;

@@ -25,7 +25,7 @@ export interface RaftStorageDeps {
   readonly onAvailable: () => void;
 }
 
-/** Stands for the prefix marker among the indexes of entries, which begin at 1. */
+/** A pseudo index under which failed reads of the prefix marker are tracked. Real entries start at index 1. */
 const MARKER_INDEX = 0;
 
 interface Chunk {
@@ -38,11 +38,16 @@ interface Chunk {
 }
 
 /**
- * The durable log as a synchronous interface for the core. Terms are served from runs that cover the whole log, recent
- * entries from memory. Older entries and the marker are loaded from disk while the core continues.
+ * Gives the Raft core a synchronous view of the durable log. Recent entries are kept in memory, and so are the terms of
+ * all entries, run-length encoded. Older entries and the prefix marker (the log's Raft snapshot) are loaded from disk
+ * in the background.
  *
- * Invariants: only fsynced entries are visible; loaded entries are discarded if the log was
- * truncated meanwhile (`#generation`); the terms of the runs increase; the core never gets a skip.
+ * Invariants:
+ *
+ * - Only fsynced entries are visible.
+ * - The result of a disk read is discarded if the log was truncated during the read (`#generation`).
+ * - The terms in `#runs` increase.
+ * - The core never receives a skip entry.
  */
 export class RaftStorage implements Storage {
   readonly #log: StorageLog;
@@ -60,7 +65,7 @@ export class RaftStorage implements Storage {
   #markerLoading = false;
   /** The reads that hit damage and wait for their retry. Otherwise each Raft message would repeat them. */
   readonly #damaged = new Set<number>();
-  /** The bytes that this storage has added to `heldEntries`. */
+  /** The memory used by cached large entries, as last added to the process-wide counter `heldEntries`. */
   #largeBytes = 0;
   #cancelLargeDrop: (() => void) | undefined;
 
@@ -117,7 +122,9 @@ export class RaftStorage implements Storage {
     this.#lastIndex = (entries[entries.length - 1] as Entry).index;
   }
 
-  /** The log was replaced by a marker, or its end by a sparse snapshot. */
+  /**
+   * Call this after a prefix marker has replaced the whole log, or a sparse snapshot has replaced the end of the log.
+   */
   installed(marker: ReceivedMarker): void {
     this.#generation++;
     this.#tail.clear();
@@ -152,8 +159,8 @@ export class RaftStorage implements Storage {
   async reread(work: () => Promise<void>): Promise<void> {
     await work();
     const runs = await this.#log.entries.termRuns();
-    // From the commit index on, an assumed term would look like a conflict. The repair of that damage reloads the
-    // terms.
+    // The log has to guess the terms of damaged entries. At or above the commit index, a wrong guess would look like a
+    // conflict with the leader's log, so keep the current terms. They are reloaded once that damage is repaired.
     const { repairs, commitIndex } = this.#log;
     if (repairs.damage.some(({ toIndex }) => toIndex >= commitIndex)) return;
     this.#runs = runs;
@@ -328,10 +335,13 @@ export class RaftStorage implements Storage {
   }
 
   /**
-   * Replaces assumed terms by the real ones. A server that joined while a pack was lost assumes the term of the pack's
-   * last entry for all its entries. A start that finds damaged entries without an index assumes the term that follows
-   * them. Once the entries are restored, followers would reject the assumed term. Later runs are kept, because appends
-   * continue concurrently.
+   * Reloads the cached terms after a read has returned an entry with a different term. Followers would otherwise reject
+   * messages with the wrong term. A cached term can be wrong because it was guessed while the entry was unavailable:
+   *
+   * - A server that joined while an archive pack was lost uses the term of the pack's last entry for the whole pack.
+   * - If startup finds damaged entries without an index, it uses the term that follows them.
+   *
+   * Higher terms stay as cached, because appends continue during the reload.
    */
   async #correctTerms({ index, term: actual }: Entry): Promise<void> {
     if (index > this.#log.commitIndex) return;
@@ -344,8 +354,8 @@ export class RaftStorage implements Storage {
   }
 
   /**
-   * The pause is recomputed in short intervals, because the majority may start to depend on this
-   * follower.
+   * Waits as long as the catch-up rate limit requires before a read for a lagging follower. The wait is recomputed at
+   * short intervals, because the limit stops applying once the follower is needed for a majority.
    */
   async #pause(low: number, msMax = Infinity): Promise<void> {
     const generation = this.#generation;
@@ -482,7 +492,10 @@ function isLarge({ payload }: Entry): boolean {
   return payload.length > baseLimits.entryPayloadBytesMax;
 }
 
-/** Caps an entry's counted size so that two large entries fit. Otherwise one could be evicted before it is applied. */
+/**
+ * The size that an entry counts toward the limit of `RaftTail`. It is capped so that two large entries fit in that
+ * cache. Otherwise the second could evict the first before the first is applied.
+ */
 function tailBytesOf({ payload }: Entry): number {
   return Math.min(payload.length, baseLimits.entryPayloadBytesMax);
 }

@@ -5,17 +5,18 @@
  *
  * 1. The receiver holds the message back. The core keeps running, and responds to heartbeats and vote requests.
  * 2. It fetches the entries and skips up to that state, and writes them to a file beside the log.
- * 3. If the sparse snapshot still fits, it passes the message to the core, which treats it as an ordinary snapshot.
+ * 3. If the core can still install the snapshot, the receiver passes the message on. The core treats it as an ordinary
+ *    snapshot.
  * 4. The persister replaces the end of the log by the file. Only then does the core acknowledge it.
  *
  * ## Why this is safe
  *
- * - The sparse snapshot and everything before it are committed. The entry before it has the leader's term, in the core
- *   and on the disk. So the disk has the committed entries up to there, and the sparse snapshot can begin with a copy
- *   of some of them.
- * - The core installs a snapshot only if the log lacks its last entry. So no entry after the sparse snapshot is
- *   committed, and each committed one that the sparse snapshot replaces is in it. They are replaced in one step, never
- *   earlier.
+ * - All entries up to the end of the sparse snapshot are committed. The receiver checks, in the core and on disk, that
+ *   the entry preceding the snapshot has the same term as on the leader. So the local entries up to that point are the
+ *   committed ones, and the snapshot's file can begin with a copy of some of them.
+ * - The core installs a snapshot only if the local log does not contain the snapshot's last entry. So no local entry
+ *   after that index is committed, and the snapshot covers every committed entry that it replaces. The local entries
+ *   stay in place until step 4 replaces them all at once.
  * - Before step 4, nothing has changed. After a crash or a failure, the leader sends the message again.
  *
  * The leader repeats the message after four election timeouts. That does not disturb a running transfer. The leader may
@@ -80,8 +81,8 @@ export class SparseSnapshotReceiver {
   }
 
   /**
-   * Whether the message offers a sparse snapshot that the core could install. If the log already has it, the core only
-   * commits.
+   * Whether the message offers a sparse snapshot whose entries have to be fetched. If the log already has the
+   * snapshot's last entry, nothing is fetched, and the core only advances its commit index.
    */
   mustFetch(envelope: RaftEnvelope): envelope is Offer {
     const { message } = envelope;
@@ -98,7 +99,10 @@ export class SparseSnapshotReceiver {
     this.#running ??= this.#run();
   }
 
-  /** Call this when the persister has installed the sparse snapshot, or has dropped its tasks and is idle. */
+  /**
+   * Lets the receiver dispose of the snapshot's file and start the next transfer. Call this once the persister no
+   * longer uses the file: it has installed the snapshot, or has dropped its tasks and is idle.
+   */
   release(): void {
     this.#installing?.resolve();
     this.#installing = undefined;

@@ -2,7 +2,8 @@ import { hasCode } from "#base";
 import type { Log, LogStart } from "#storage/log";
 
 /**
- * Applies committed log starts, one at a time, and never while the log is being replaced.
+ * Deletes the segments before the committed log start. Only one deletion runs at a time, and none runs while the log is
+ * being replaced.
  */
 export class Trimmer {
   readonly #retention: Pick<Log["retention"], "startAt">;
@@ -28,7 +29,10 @@ export class Trimmer {
     return this.#last !== undefined;
   }
 
-  /** Call this while the trimmer is idle, before a truncation that may remove the entry with the last log start. */
+  /**
+   * Discards the last log start, so that `more` does not apply it again. Call this while the trimmer is idle, before a
+   * truncation that may remove the entry that set this log start.
+   */
   forget(): void {
     this.#last = undefined;
   }
@@ -38,7 +42,7 @@ export class Trimmer {
     if (this.#segmentsLeft > 0 && this.#last !== undefined) this.start(this.#wanted ?? this.#last);
   }
 
-  /** Resolves when no deletion is running or requested. Many segments can be left for `more`. */
+  /** Resolves when no deletion is running or requested. A long deletion stops early; call `more` to resume it. */
   async idle(): Promise<void> {
     this.#waiting += 1;
     while (this.#running !== undefined) await this.#running;
@@ -57,7 +61,7 @@ export class Trimmer {
         }
       }
     } catch (error) {
-      // The log has reported a rejected deletion, and `more` retries it.
+      // A segment could not be deleted, which the log has already reported. Count it as left over, so `more` retries.
       if (hasCode(error, "UNAVAILABLE")) this.#segmentsLeft = Math.max(1, this.#segmentsLeft);
       else this.#onFailed(error);
     } finally {

@@ -173,7 +173,10 @@ export function encodeTargetedBatches(batches: readonly TargetedBatch[]): Uint8A
   return writer.finishAsView();
 }
 
-/** Throws `UNAVAILABLE` if the bytes are invalid. Batches are copied, because the log changes them. */
+/**
+ * Throws `UNAVAILABLE` if the bytes are invalid. The batches are copied out of `body`, because the log writes the base
+ * offset and leader epoch into each batch.
+ */
 export function decodeTargetedBatches(body: Uint8Array): TargetedBatch[] {
   const reader = new FieldReader(body, malformed);
   const batches: TargetedBatch[] = [];

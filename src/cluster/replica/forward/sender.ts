@@ -199,7 +199,7 @@ export class Forwarder {
     return this.#forward({ signal, origin }, "producer", body, { local }).then(identityOf);
   }
 
-  /** Whether another server has pending appends of the same stream. */
+  /** Whether earlier appends of the same stream are queued for forwarding, or still await the leader's response. */
   #isElsewhere({ stream }: AppendOptions): boolean {
     if (!this.#hasSessions || stream === undefined) return false;
     return (this.#sessions.get(stream)?.pendingCount ?? 0) > 0;
@@ -294,7 +294,7 @@ export class Forwarder {
         this.#reject(next, otherWay());
         continue;
       }
-      // From here on, the local log keeps the order of the stream.
+      // The append is now handled locally, so the forwarder no longer has to keep it in order within its stream.
       this.#leave(next);
       local().then(resolve, next.reject);
     }

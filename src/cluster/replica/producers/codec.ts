@@ -53,8 +53,8 @@ export interface Producer {
 export const PRODUCER_EPOCH_MAX = 32_767;
 
 /**
- * Added to the epoch of a transactional producer wherever its sequences are looked up or stored. So it
- * never shares them with an idempotent producer that has brought the same id from another cluster.
+ * Added to a transactional producer's epoch wherever its sequence numbers are stored or looked up. This keeps them
+ * separate from those of an idempotent producer that was assigned the same id by another cluster.
  */
 export const TRANSACTIONAL_EPOCHS: number = PRODUCER_EPOCH_MAX + 1;
 
@@ -110,7 +110,10 @@ export function decodeProducerCreated(payload: Uint8Array): ProducerCreated {
 
 const EXPIRED_BYTES = 8;
 
-/** Payload of an entry of type `producersExpired`: an index u64. Transient producers without a later entry expire. */
+/**
+ * The payload of a `producersExpired` entry: `throughIndex` as u64. The entry removes the transient producers whose
+ * last entry is at or before that index.
+ */
 export function encodeProducersExpired(throughIndex: number): Uint8Array {
   const payload = new Uint8Array(EXPIRED_BYTES);
   putU64(payload, 0, throughIndex);
@@ -294,7 +297,7 @@ export function ownerOf(subject: string | undefined): string {
  */
 export function storedName(name: string, owner: string, index: number): string {
   if (owner !== "") return `\0${name === "" ? index : ""}\0${owner}\0${name}`;
-  // A client may choose a name that looks like one with an owner.
+  // If the client's name looks like a stored name with an owner, escape it by prepending an empty owner.
   return OWNED.test(name) ? `\0\0\0${name}` : name;
 }
 
@@ -303,7 +306,7 @@ export function uniqueName(owner: string, index: number): string {
   return `\0${index}\0${owner}\0`;
 }
 
-/** The index in a `uniqueName`; 0 if the stored name has none. */
+/** Extracts the index of the entry that created the producer from a `uniqueName`; 0 for a name without an index. */
 export function createdIndexOf(stored: string): number {
   return OWNED.test(stored) ? Number(stored.split("\0", 2)[1]) : 0;
 }

@@ -17,21 +17,24 @@ export interface ProducerExpiryDeps {
 const IDLE_STEPS = limits.transientIdleMs / limits.transientExpiryIntervalMs;
 
 /**
- * Appends the entries that remove idle transient producers, on the leader.
+ * On the leader, appends the entries that remove idle transient producers.
  *
  * Safety does not depend on a clock. A producer is removed together with its batches, and its id is never assigned
- * again, so a late retry is rejected. An early expiry only leaves the outcome of that retry unknown.
+ * again, so a late retry is rejected. If a producer expires too early, its client merely cannot learn whether the
+ * retried batch was appended.
  *
- * Idle time counts by the wall clock, because the times of batches survive restarts and elections. It also counts in
- * steps of the loop, because a wrong clock may have put those times in the future. Followers count steps too, so that
- * an election loses no progress.
+ * Idle time is measured in two ways, and either can expire a producer:
+ *
+ * - By the wall clock, because the append times of batches survive restarts and elections.
+ * - By counting steps of the background loop, because a wrong clock may have stored append times that are in the
+ *   future. Followers count steps too, so that a new leader does not have to start from zero.
  */
 export class ProducerExpiry {
   readonly #deps: ProducerExpiryDeps;
   readonly #loop: BackgroundLoop;
   /**
-   * The commit index at each of the last `IDLE_STEPS` steps, oldest first. A step without a known leader clears the
-   * list.
+   * The commit index at each of the last `IDLE_STEPS` runs of `#step`, oldest first. A producer with no entry since the
+   * oldest of these has been idle ever since. The list is cleared if `#step` runs while no leader is known.
    */
   #stepIndexes: number[] = [];
   /** The wall time at which `committed` last checked for a crowded table. */
@@ -57,8 +60,9 @@ export class ProducerExpiry {
     this.#checkedAtMs = nowMs;
     const { usedRatio } = producers.transientUsage;
     if (usedRatio < limits.transientCrowdedRatio) return;
-    // Expire now, because new clients would lose idempotence while waiting for the next steps. Unless the table is
-    // full, the time since the last check does not count as idle, because it may be a clock jump or an outage.
+    // Space is running out, so expire now instead of waiting for the background loop: new clients would otherwise have
+    // to append without idempotence. Unless the table is full, measure idle time only up to the previous check, because
+    // the time since then may be a clock jump or an outage.
     const asOfMs = usedRatio < limits.transientFullRatio ? Math.min(earlierMs, nowMs) : nowMs;
     void this.#loop.run(() => this.#expire(Infinity, 0, asOfMs));
   }
@@ -73,14 +77,16 @@ export class ProducerExpiry {
     const earlier = this.#stepIndexes;
     this.#stepIndexes =
       consensus.leader === 0 ? [] : [...earlier, consensus.commitIndex].slice(-IDLE_STEPS);
-    // After a clock jump or an outage, every producer looks idle. Pending retries get one interval to arrive.
+    // After a clock jump or an outage, every producer looks idle. So expire only producers whose last entry was already
+    // committed at the previous step. This gives pending retries one interval to arrive.
     await this.#expire(earlier.at(-1) ?? 0, earlier.at(-IDLE_STEPS) ?? 0, clock.now());
     return limits.transientExpiryIntervalMs;
   }
 
   /**
-   * Spares the producers with an entry after `indexMax`. Producers without an entry after `idleIndex` count as idle,
-   * whatever the wall clock says.
+   * Proposes an entry that expires the producers that were idle at `asOfMs`. A producer whose last entry is after
+   * `indexMax` is always kept. Otherwise, one whose last entry is at or before `idleIndex` expires regardless of the
+   * wall clock.
    */
   async #expire(indexMax: number, idleIndex: number, asOfMs: number): Promise<void> {
     const { producers, appends, levels } = this.#deps;
@@ -93,8 +99,8 @@ export class ProducerExpiry {
       if (lastIndex > indexMax) break;
       if (lastIndex <= idleIndex || usedAtMs <= idleSinceMs) throughIndex = lastIndex;
     }
-    // Clean up orphaned rows even if no producer is idle: new clients can take over ids so quickly that none stays idle
-    // for long.
+    // Even if no producer is idle, an expiry entry is needed to remove the rows that replaced producers left behind.
+    // New clients can take over ids so quickly that no producer ever stays idle long enough to expire.
     if (throughIndex === 0 && !producers.mayHaveOrphans) return;
     try {
       if (needsLevel && !(await levels.raise(PRODUCER_EXPIRY_LEVEL))) return;

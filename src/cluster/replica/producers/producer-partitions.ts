@@ -17,7 +17,10 @@ import type { CapacityRequest } from "./recent-batches.ts";
 import { SharedMap } from "./shared-map.ts";
 import { TransientQuota } from "./transient-quota.ts";
 
-/** producer id u64 · topic id u64 · partition u32 · epoch u16 · batches u16, then the batches */
+/**
+ * The size of a row's header: producer id u64 · topic id u64 · partition u32 · epoch u16 · batch count u16. The batches
+ * follow it.
+ */
 const ROW_BYTES = 24;
 const COUNTS_AT = 20;
 /** The arena is compacted once removed rows take more than this size, and more than half of its bytes. */
@@ -39,7 +42,7 @@ interface Row extends ArenaChunk {
   newer: Row | undefined;
 }
 
-/** A producer, and the subject to which its rows count. */
+/** A producer, and the subject whose quota is charged for the producer's rows. */
 type OwnedProducer = ProducerIdentity & { readonly owner: string };
 
 /** How full a part of the table is, and which subjects use it. */
@@ -53,14 +56,15 @@ export interface LastBatch extends ProducerIdentity {
 }
 
 /**
- * The last batches of producers in topics; those in `default` are part of the producer. A full table evicts its least
- * recently used rows, which is also how the rows of deleted topics disappear. Like the producer table, the encoded form
- * is a pure function of the log's entries.
+ * The table that detects retried batches. It has one *row* per producer and partition, which describes the producer's
+ * last batches there. Batches in the `default` topic are stored in `Producer` instead.
  *
- * Rows are kept in encoded form, because each new segment stores them.
+ * A full table evicts its least recently used rows, which also cleans up the rows of deleted topics. Like the producer
+ * table, the encoded table is a pure function of the log's entries. Rows stay encoded in memory, because they are
+ * written out for each new segment.
  */
 export class ProducerPartitions {
-  /** Called when the full table evicts a row of a transient producer. `#dropped` does not keep these. */
+  /** Called when the full table evicts a transient producer's row. Such rows are not cached in `#dropped`. */
   onTransientEvicted: (producer: ProducerIdentity) => void = () => undefined;
   readonly #capacityBytes: number;
   readonly #rows = new Map<string, Row>();
@@ -74,18 +78,21 @@ export class ProducerPartitions {
   #oldestCounted: Row | undefined;
   #arena = new Arena();
   #recent: RecentBatches;
-  /** The sizes of rows after decided batches that the table does not have yet. */
+  /** By row key: the size that the row will have once the batches accepted by `reserve` have been added to it. */
   readonly #reserved = new Map<string, number>();
-  /** Whether the table is so full that a batch of this round may be rejected. */
+  /**
+   * Whether the table is so full that a batch may be rejected before the next `beginRound`. Reservations are tracked
+   * only in that case.
+   */
   #isTight = false;
   /**
-   * Evicted rows, kept so that a busy subject does not break other subjects' idle producers. They are only in this
-   * replica's memory. That is safe, because a row here is as exact as it was in the table, and the table accepts any
-   * sequence for a row that it does not have.
+   * A cache of evicted rows, so that idle producers keep working after a busy subject has pushed their rows out of the
+   * table. The cache is neither stored nor replicated. That is safe: a cached row is still accurate, and `add` accepts
+   * any sequence for a row that is not in the table, so replicas apply a batch alike with or without the cached row.
    */
   readonly #dropped: SharedMap<ProducerIdentity & { readonly batches: ProducerBatch[] }>;
 
-  /** `onForgotten` is called when the batches of a producer in a partition have left `#dropped` too. */
+  /** `onForgotten` is called when an evicted row is also dropped from the `#dropped` cache, and so is lost for good. */
   constructor(
     onForgotten: (owner: string, producerId: number) => void,
     capacityBytes: number = baseLimits.producerPartitionBytesMax,
@@ -111,7 +118,7 @@ export class ProducerPartitions {
     return this.bytes / this.#capacityBytes;
   }
 
-  /** The use of the table by subjects, as of the last `beginRound`. */
+  /** How much of the table's capacity recent rows occupy, in total and per subject, as of the last `beginRound`. */
   get usage(): RowUsage {
     return this.#recent;
   }
@@ -125,13 +132,16 @@ export class ProducerPartitions {
     return this.#transientCount;
   }
 
-  /** An upper bound for the indexes in rows evicted since the last `removeTransient`, judging only by the stored rows. */
+  /**
+   * An upper bound on the entry indexes in rows evicted since the last `removeTransient`; 0 if the table is too empty
+   * to have evicted any. Rows are evicted oldest first, so the bound can be derived from the oldest remaining row.
+   */
   get evictedIndexMax(): number {
     if (this.#oldest === undefined || this.filledRatio < limits.onceFullRowsRatioMin) return 0;
     return this.#lastBatchIn(this.#oldest).index;
   }
 
-  /** The last batch of each transient row. */
+  /** Yields the last batch of each row that belongs to a transient producer. */
   *transientBatches(): Generator<
     { readonly producer: ProducerIdentity; readonly batch: ProducerBatch },
     void
@@ -201,8 +211,8 @@ export class ProducerPartitions {
     { isAlone, nowMs }: Pick<CapacityRequest, "isAlone" | "nowMs">,
   ): boolean {
     if (isTransientProducer(producerId) && this.#recent.hasUsedHalf(owner)) {
-      // Transient producers leave the remaining capacity to other producers, because plain appends also work without a
-      // producer.
+      // Stop the rows of transient producers from growing, and leave the remaining space to other producers. The client
+      // of a transient producer can fall back to appending without a producer.
       const own = this.#rows.get(keyOf(producerId, epoch, partition));
       if (own?.isRecent !== true || own.length < ROW_BYTES_MAX) return false;
     }
@@ -218,7 +228,7 @@ export class ProducerPartitions {
     return true;
   }
 
-  /** Call this when the table gets the decided batches. */
+  /** Clears the reservations made by `reserve`. Call this when the batches are added to the table. */
   releaseAll(): void {
     if (!this.#isTight) return;
     this.#reserved.clear();
@@ -226,8 +236,8 @@ export class ProducerPartitions {
   }
 
   /**
-   * Whether a batch continues those of its producer in a deleted topic: it is the next one, or repeats one whose
-   * response was lost. Looks at all rows.
+   * Whether the batch continues a sequence that its producer began in a topic that has since been deleted. The batch
+   * must have the next sequence number, or be a retry of a batch appended there. Scans all rows.
    */
   continues(
     { id, epoch, sequence }: ProducerStamp,
@@ -276,7 +286,7 @@ export class ProducerPartitions {
     return true;
   }
 
-  /** Removes the rows of the transient producers that have ended. Looks at all rows. */
+  /** Scans all rows, and removes those of transient producers for which `hasEnded` returns true. */
   removeTransient(hasEnded: (producer: ProducerIdentity) => boolean): void {
     for (const row of this.#rows.values()) {
       if (row.isTransient && hasEnded(this.#producerOf(row))) this.#drop(row);
@@ -427,8 +437,8 @@ export function lastBatchOf({ id, epoch }: ProducerIdentity, last: ProducerBatch
 }
 
 /**
- * Identifies a producer in one partition. Each character has 16 bits of a number, because joining decimal
- * numbers takes several times as long.
+ * The map key for a producer's row in one partition. The numbers are packed into a string at 16 bits per character,
+ * which is several times faster than joining them as decimal text.
  */
 export function keyOf(id: number, epoch: number, { topicId, partition }: PartitionId): string {
   // prettier-ignore

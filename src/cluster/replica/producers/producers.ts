@@ -81,7 +81,7 @@ export const APPEND: ProducerDecision = { kind: "append" };
 interface MutableProducer extends Producer {
   lastIndex: number;
   readonly batches: ProducerBatch[];
-  /** The stored name of a producer without an owner that would replace this one. */
+  /** This producer's stored name without the owner. If the table has a producer with that name, this one is fenced. */
   readonly successorName: string | undefined;
 }
 
@@ -92,23 +92,21 @@ interface MutableProducer extends Producer {
  *
  * - `apply` does not depend on time, and ignores entries that `decide` would have rejected.
  * - A producer keeps the last `producerBatchesMax` batches of its current epoch, in order.
- * - A producer belongs to the subject that created it. Other subjects can neither use it nor take
- *   its name. A producer without an owner (created without a certificate, or by a server version
- *   that did not store owners) can be used by all subjects; its name goes to the first subject that
- *   creates a producer with it. Without owners, a client that uses the id and the next sequence of
- *   another one would make that client's record a duplicate, which is acknowledged and never stored.
- * - If a producer without an owner has a name, it is the newest with that name, and the others are
- *   fenced. This way, a producer created by a 0.1.0 leader during an upgrade replaces the earlier
- *   one.
- * - `#byId` is ordered by `lastIndex`. Beyond `producersMax`, the table forgets the least recently
- *   used producer of the owner with the most producers; if no owner exceeds its share, the least
- *   recently used of all.
+ * - A producer belongs to the subject that created it. Other subjects can neither use it nor take its name. Otherwise a
+ *   client could send another client's producer id and next sequence. The victim's next record would then be
+ *   acknowledged as a duplicate, and never stored.
+ * - A producer has no owner if it was created without a certificate, or by a release that did not store owners. Any
+ *   subject can use it, and the first subject to create a producer with the same name takes the name over.
+ * - A named producer without an owner is always the newest with that name, and fences all owned producers with that
+ *   name. This lets a producer created by a 0.1.0 leader during an upgrade replace its predecessor.
+ * - `#byId` is ordered by `lastIndex`. Beyond `producersMax`, the table evicts the least recently used producer of the
+ *   owner with the most producers. If no owner exceeds its share, it evicts the least recently used producer overall.
  * - Idle transient producers are removed by an entry (`ProducerExpiry`).
  * - Stored names (`storedName`) are unique.
  * - For transactional producers, the table stores only the batches. Their stamps have `TRANSACTIONAL_EPOCHS` added.
  */
 export class ProducerTable implements SideState {
-  /** Called when the full table has forgotten a producer, or its batches in a partition. See `register`. */
+  /** Called when the full table has evicted a producer, or a producer's batches in a partition. Set by `register`. */
   onDropped: (
     producer: Pick<Producer, "owner" | "id">,
     limit: "producers" | "producer_batches",
@@ -123,21 +121,26 @@ export class ProducerTable implements SideState {
   readonly #idByName = new Map<string, number>();
   readonly #shares: ProducerShares;
   readonly #transient: TransientProducers;
-  /** How many full scans of `#partitions` each subject has caused in this round. */
+  /** How many full scans of `#partitions` each subject has caused since `beginRound`. */
   readonly #searches = new Map<string, number>();
   /** The producers' last batches in topics other than `default`. */
   readonly #partitions: ProducerPartitions;
-  /** The transient producers that may have lost a row of their epoch. Only decisions depend on this, not `apply`. */
+  /**
+   * The transient producers for which a row of the current epoch may have been evicted. Only `decide` reads this set;
+   * it does not affect the result of `apply`.
+   */
   readonly #withEvictedRows = new WeakSet<Producer>();
   /**
-   * The _eviction bound_: no row that was evicted before the last expiry had a later index. It is stored, because the
-   * expiry has removed the rows that showed it. 0 if that expiry left no transient producer from before it.
+   * The _eviction bound_: an upper bound on the entry indexes in rows that were evicted before the last expiry entry.
+   * `restore` uses it to find the transient producers that may have lost a row. Such a bound is normally derived from
+   * the oldest row, but expiry removes rows, so it is stored. It is 0 if no transient producer created before the bound
+   * survived that expiry.
    */
   #evictionBound = 0;
   #mayHaveOrphans = false;
   /**
-   * Looks up a transactional producer's subject. Only the quotas depend on it, and they are not replicated. See
-   * `register`.
+   * Returns the subject that owns a transactional producer. Set by `register`. The result affects only quotas, which
+   * are not part of the replicated state.
    */
   transactionOwnerOf: (producerId: number) => string | undefined = () => undefined;
 
@@ -184,7 +187,7 @@ export class ProducerTable implements SideState {
     return this.#byId.get(id);
   }
 
-  /** The use of the table of batches in topics, as of the last `beginRound`. */
+  /** How much of `ProducerPartitions` recent rows occupy, in total and per subject, as of the last `beginRound`. */
   get batchesUsage(): RowUsage {
     return this.#partitions.usage;
   }
@@ -207,7 +210,10 @@ export class ProducerTable implements SideState {
     return this.#transient.count + this.#partitions.transientCount;
   }
 
-  /** Whether replaced or evicted transient producers may have left rows since the last expiry. */
+  /**
+   * Whether the table may still contain rows of transient producers that were replaced or evicted. The next expiry
+   * entry removes such rows.
+   */
   get mayHaveOrphans(): boolean {
     return this.#mayHaveOrphans;
   }
@@ -217,7 +223,7 @@ export class ProducerTable implements SideState {
     return this.#transient.uses();
   }
 
-  /** Call this before the decisions of a round, with the time of its entries. */
+  /** Call this before the leader decides a group of appends (a round). `nowMs` is the append time of their entries. */
   beginRound(nowMs: number): void {
     if (this.#searches.size > 0) this.#searches.clear();
     this.#partitions.beginRound(nowMs);
@@ -229,8 +235,8 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * Reserves capacity to remember a batch, after `decide` has accepted it. Returns `RESOURCE_EXHAUSTED` if the owner of
-   * its producer has used up its share (`RecentBatches`, `TransientQuota`).
+   * Reserves table space for a batch that `decide` has accepted. Returns `RESOURCE_EXHAUSTED` if the producer's owner
+   * has used up its share (`RecentBatches`, `TransientQuota`).
    */
   reserve(stamp: ProducerStamp, partition: PartitionId, nowMs: number): ProglogError | undefined {
     // Batches in `default` need no reservation, because they are stored in the producer's own row.
@@ -249,7 +255,7 @@ export class ProducerTable implements SideState {
     );
   }
 
-  /** Call this when the log gets the batches for which capacity was reserved. */
+  /** Clears the reservations made by `reserve`. Call this when the batches are appended to the log. */
   releaseAll(): void {
     this.#partitions.releaseAll();
   }
@@ -267,9 +273,9 @@ export class ProducerTable implements SideState {
    * - `TOO_MANY_IN_FLIGHT`: the producer has the maximum number of uncommitted batches.
    * - `SEQUENCE_GAP`: the sequence is higher than the next one.
    *
-   * Sequences are counted separately in each partition. Outside of `default`, `UNKNOWN_PRODUCER`
-   * also means that the producer's batches there were forgotten, and `RESOURCE_EXHAUSTED` that this
-   * cannot be found out in this round.
+   * Sequences are counted separately in each partition. In topics other than `default`, `UNKNOWN_PRODUCER` can also
+   * mean that the producer's batches for the partition were evicted. Establishing that takes a full scan, so the error
+   * is `RESOURCE_EXHAUSTED` if the producer's owner has reached `SEARCHES_PER_ROUND_MAX`.
    */
   decide(
     stamp: ProducerStamp,
@@ -306,24 +312,25 @@ export class ProducerTable implements SideState {
       return rejection("PRODUCER_FENCED", message, stamp);
     }
     const batches = this.#batchesBefore(stamp, to.partition);
-    // Only `ProducerPartitions` forgets the batches of a known producer. In `default`, an empty list means that the
-    // producer has appended nothing.
+    // In the `default` topic, an empty list proves that the producer has appended nothing. In other topics, it can also
+    // mean that `ProducerPartitions` has evicted the producer's batches.
     const canForget = !isDefault(to.partition);
     if (canForget && batches.length === 0) return this.#decideFirst(stamp, producer, to);
     const expected = nextSequence(batches);
     if (stamp.sequence === expected) {
       return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
     }
-    // The table has every batch since it first saw the producer in this partition, so an earlier sequence is a gap.
+    // If the list is not full, it still has every batch since the row was created. An earlier sequence that is not in
+    // the list is then reported as a gap rather than as a duplicate.
     const isFirstMissing =
       canForget && to.acceptsAnySequence === true && batches.length < baseLimits.producerBatchesMax;
     return decideOutOfOrder(batches, expected, stamp, recordCount, committedIndex, isFirstMissing);
   }
 
   /**
-   * Like `decide`, for a batch that `TransactionRules` has accepted for `row`. Only a batch of the open transaction can
-   * be repeated: an earlier one may be aborted, and some clients use its sequence again. The error is never
-   * `DUPLICATE_SEQUENCE`, which clients treat as success.
+   * Like `decide`, for a transactional batch that `TransactionRules` has accepted. The batch counts as a retry only if
+   * it matches a batch of the open transaction. An earlier transaction may have been aborted, and some clients then
+   * reuse its sequence numbers. Never returns `DUPLICATE_SEQUENCE`, because clients treat that error as success.
    */
   decideTransactional(
     stamp: ProducerStamp,
@@ -337,7 +344,8 @@ export class ProducerTable implements SideState {
     if (expected === stamp.sequence) {
       return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
     }
-    // The table has forgotten the batches. A row of an earlier epoch would instead prove that this epoch has none.
+    // Without a row, the producer's batches may have been evicted, so the sequence cannot be checked. If there is a row
+    // from an earlier epoch, this epoch has certainly appended nothing, and the sequence is checked below.
     if (acceptsAnySequence && batches.length === 0 && !this.#partitions.has(stamp, partition)) {
       return APPEND;
     }
@@ -368,17 +376,17 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * Decides on the first known batch of a producer in a partition of a topic. After the deletion of a topic, its
-   * producers continue their sequences in the recreated topic.
+   * Decides on a batch when the table has no earlier batch of its producer in the partition. A sequence above 0 can
+   * still be valid: if a topic is deleted and recreated, its producers continue with their old sequence numbers.
    */
   #decideFirst(stamp: ProducerStamp, producer: Producer, to: ProducerTarget): ProducerDecision {
-    // A client that resumes after a freeze can retry a first batch whose row a full table has evicted before its
-    // producer expired.
+    // Sequence 0 normally means a new batch. But if a row of this producer was evicted, the batch may be a retry from a
+    // client that was suspended for a long time, and appending it would create a duplicate.
     const mayBeRetry = this.#withEvictedRows.has(producer);
     if ((stamp.sequence === 0 && !mayBeRetry) || to.acceptsAnySequence === true) return APPEND;
     const message = `the sequence numbers tracked for producer ${stamp.id} in this topic have expired`;
-    // A transient producer's client registers again, which is cheaper than the scan below. `topicEpoch` lets the client
-    // detect a recreated topic.
+    // For a transient producer, skip the full scan below: it is cheaper to have its client register a new producer. The
+    // error includes `topicEpoch`, so that the client can detect that the topic was recreated.
     if (isTransientProducer(stamp.id)) {
       const details = detailsOf(stamp);
       details["topicEpoch"] = String(to.partition.topicId);
@@ -401,7 +409,7 @@ export class ProducerTable implements SideState {
     return this.#byId.get(stamp.id)?.batches ?? [];
   }
 
-  /** The number of uncommitted batches in the log of a producer whose stamp was accepted. */
+  /** How many of the producer's batches in the partition are uncommitted. `decide` must have accepted the stamp. */
   unanswered(
     stamp: ProducerStamp,
     committedIndex: number,
@@ -430,12 +438,13 @@ export class ProducerTable implements SideState {
    */
   nextIdentity(name: string, index: number, subject?: string): ProducerCreated {
     const stored = storedName(name, ownerOf(subject), index);
-    // Checks the producer without an owner first. The new entry then ends both the producer whose
-    // id it reuses and the one with the same stored name.
+    // The name may exist twice: without an owner, and owned by this subject. Prefer the id of the ownerless producer,
+    // so that the new entry replaces both: one because it has the same id, the other because it has the same stored
+    // name.
     const known =
       name === "" ? undefined : (this.#named(storedName(name, "", index)) ?? this.#named(stored));
     if (known === undefined) {
-      // A producer of another cluster may have this id (`adopted`), and is fenced.
+      // A producer that came from another cluster may already use this id (see `adopted`). If so, fence it.
       const id = index + this.idOffset;
       const other = this.#byId.get(id);
       if (other === undefined || other.epoch >= PRODUCER_EPOCH_MAX) {
@@ -443,7 +452,8 @@ export class ProducerTable implements SideState {
       }
       return { id, epoch: other.epoch + 1, name: stored };
     }
-    // All epochs are used, so the id cannot be reused. The equal stored name ends the old producer.
+    // The epoch cannot be bumped any further, so assign a new id. The entry still removes the old producer, because
+    // both have the same stored name.
     if (known.epoch >= PRODUCER_EPOCH_MAX) return { id: 0, epoch: 0, name: known.name };
     return { id: known.id, epoch: known.epoch + 1, name: stored };
   }
@@ -473,7 +483,7 @@ export class ProducerTable implements SideState {
     subject: string | undefined,
     isInDefault: boolean,
   ): ProducerCreated | undefined {
-    // An entry with the id 0 would create a producer with another id.
+    // Id 0 cannot be registered: in a `producerCreated` entry, 0 means "use this entry's index as the id".
     if (id === 0) return undefined;
     const known = this.#byId.get(id);
     if (known === undefined) {
@@ -531,8 +541,8 @@ export class ProducerTable implements SideState {
       this.#insert(withFields(producer, { batches: [...producer.batches] }));
       this.#transient.restoreUse(producer.id, producer.batches.at(-1));
     }
-    // Rows outlive their producers. Charge orphaned rows to the owner with the most producers, whose producers are
-    // evicted first.
+    // A row can remain after its producer was removed, and its owner is then unknown. Charge such rows to the owner
+    // with the most producers, because that owner's producers are the first to be evicted.
     const largest = this.#shares.largestOwner();
     this.#partitions.restore(bytes.subarray(end), (id) => this.#byId.get(id)?.owner ?? largest);
     this.#mayHaveOrphans = false;
@@ -540,7 +550,8 @@ export class ProducerTable implements SideState {
       if (this.#hasEnded(producer)) this.#mayHaveOrphans = true;
       else this.#transient.restoreUse(producer.id, batch);
     }
-    // Marking too many producers is safe: it only makes their clients register again.
+    // The encoded table does not say whose rows were evicted, so mark every producer that may be affected. Marking too
+    // many is safe: it only makes their clients register a new producer.
     for (const producer of this.#transientBefore(this.#evictedIndexMax)) {
       this.#withEvictedRows.add(producer);
     }
@@ -586,8 +597,7 @@ export class ProducerTable implements SideState {
       const producer = header.producerId < 0 ? undefined : this.#byId.get(header.producerId);
       if (producer?.epoch !== header.producerEpoch) continue;
       if (!this.#partitions.add(producer, part, batchIn(entry, header))) continue;
-      // An entry can have several batches of one producer. The producer moves to the end of the
-      // table once.
+      // An entry can contain several batches of one producer. Update the producer's LRU position only once.
       if (producer.lastIndex < entry.index) this.#used(producer, entry);
     }
   }
@@ -620,7 +630,8 @@ export class ProducerTable implements SideState {
     }
     const bound = this.#evictedIndexMax;
     this.#evictionBound = this.#transientBefore(bound).length > 0 ? bound : 0;
-    // A remaining producer keeps even its old rows. If its row were missing, the retry of a first batch would look new.
+    // Keep all rows of the producers that still exist, however old. Without its row, a retry of a producer's first
+    // batch would look like a new batch, and be appended twice.
     this.#partitions.removeTransient((producer) => this.#hasEnded(producer));
     this.#mayHaveOrphans = false;
   }
@@ -658,7 +669,8 @@ function batchIn({ index, term, appendedAt }: Entry, header: BatchHeader): Produ
 }
 
 /**
- * The limit applies per subject. A search scans all rows of `ProducerPartitions`, and a round blocks the event loop.
+ * How many full scans of `ProducerPartitions` one subject may cause in one round of append decisions. A round runs
+ * synchronously, so the scans block the event loop.
  */
 const SEARCHES_PER_ROUND_MAX = 4;
 const TOPICS_VERSION = 2;
@@ -666,7 +678,7 @@ const TOPICS_HEAD_BYTES = 8;
 const BOUND_VERSION = 3;
 const BOUND_HEAD_BYTES = 16;
 
-/** Whether another batch would remove a pending batch from the table. */
+/** Whether the producer's list of recent batches is full, so that one more would push out an uncommitted batch. */
 function isFull(batches: readonly ProducerBatch[], committedIndex: number): boolean {
   return (
     batches.length >= baseLimits.producerBatchesMax &&
@@ -711,7 +723,10 @@ function exhausted(message: string): ProglogError {
   return limitError("producer_batches", message, { notAppended: true });
 }
 
-/** Released clients continue without a stamp only if the limit is `producer_batches`. */
+/**
+ * The error must name the limit `producer_batches`, because that is the only limit for which released clients fall back
+ * to appending without a producer.
+ */
 function transientExhausted(): ProglogError {
   const message =
     "the servers are tracking too many partitions for the produce() calls of Node clients; append without a producer, or retry later";

@@ -1,16 +1,17 @@
 import { largestUser, UsageBySubject } from "#base";
 
 /**
- * A subject can grow while it has at most this fraction of the capacity that other subjects leave. So the largest
- * subject is rejected first, and always leaves capacity for smaller ones: the dynamic thresholds of Choudhury and
- * Hahne, 1998.
+ * A subject's rows may grow while they take at most this fraction of the capacity that other subjects do not use. So
+ * the largest subject reaches its limit first, and some space always remains for smaller ones. This is the dynamic
+ * threshold scheme of Choudhury and Hahne, 1998.
  */
 const GROWS_UP_TO = 7 / 8;
 /** Replaces `GROWS_UP_TO` while no other subject has a producer. It leaves 128 KiB for the next subject. */
 const GROWS_ALONE_UP_TO = 79 / 80;
 /**
- * Rows stay recent as long as they are used. To free capacity for other subjects, the largest subject's newest
- * producers beyond this fraction of its available capacity are paused until their rows are no longer recent.
+ * A row in constant use stays recent, so limiting growth alone would never free space for other subjects. If the
+ * largest subject exceeds this fraction of the capacity that the others do not use, its newest producers are paused:
+ * their batches are rejected until their rows are no longer recent.
  */
 const KEEPS_UP_TO = 15 / 16;
 /** Choosing the producers to pause requires a sort, so the choice is cached for this long. */
@@ -27,18 +28,18 @@ export interface CapacityRequest {
   readonly producerId: number;
   /** How many bytes the batch adds to the recent rows. */
   readonly bytes: number;
-  /** No other subject has a producer. */
+  /** True if no other subject has a producer. */
   readonly isAlone: boolean;
   readonly nowMs: number;
 }
 
 /**
- * Divides the table of `ProducerPartitions` among subjects. It counts the recent rows: those of the last
- * `producerPartitionKeptMs`, whose clients may still repeat a batch. The table forgets its oldest rows, so it never
- * forgets a recent one as long as all of them fit.
+ * Divides the capacity of `ProducerPartitions` among subjects. Only *recent* rows count: those written within the last
+ * `producerPartitionKeptMs`, whose clients may still retry a batch. The table evicts its oldest rows first, so no
+ * recent row is evicted as long as all recent rows fit.
  *
- * Only the leader's decisions use these counts. The table itself does not depend on them, and is the same as on servers
- * of version 0.2.0.
+ * Only the leader uses these counts, to accept or reject batches. They do not affect how entries are applied, so the
+ * table stays identical to that of version 0.2.0 servers.
  */
 export class RecentBatches {
   readonly #capacityBytes: number;
@@ -57,7 +58,7 @@ export class RecentBatches {
     return this.#bytes / this.#capacityBytes;
   }
 
-  /** Whether no subject can be rejected, even if all grow by `bytes` together. */
+  /** Whether the recent rows can grow by `bytes` in total without any subject reaching its limit. */
   hasCapacityForAll(bytes: number): boolean {
     return this.#bytes + this.#reserved.total + bytes <= this.#capacityBytes * GROWS_UP_TO;
   }
@@ -90,7 +91,7 @@ export class RecentBatches {
     if (usage.bytes === 0) this.#byOwner.delete(owner);
   }
 
-  /** Reserves capacity until `releaseAll`. Returns false if the batch must be rejected. */
+  /** Reserves table space for a batch until `releaseAll` is called. Returns false if the batch must be rejected. */
   reserve({ owner, producerId, bytes, isAlone, nowMs }: CapacityRequest): boolean {
     if (!isAlone && this.#isPaused(owner, producerId, nowMs)) return false;
     if (bytes <= 0) return true;

@@ -2,16 +2,16 @@ import { largestUser } from "#base";
 import type { Producer } from "./codec.ts";
 
 /**
- * The producers by owner, to find the producer that a full table forgets. An owner with more
- * producers than its share loses one first.
+ * Groups producers by owner, to choose which producer a full table evicts. Producers of an owner that exceeds its share
+ * are evicted first.
  *
- * The result depends only on the set of producers, not on the order of insertion, because all
- * replicas must forget the same producer, including those that have just restored their table.
+ * The choice depends only on the set of producers, not on the order of insertion. All replicas must evict the same
+ * producer, including replicas that have just restored their table.
  */
 export class ProducerShares {
   readonly #share: number;
   readonly #byOwner = new Map<string, Map<number, Producer>>();
-  /** Owners above their share; there are fewer than table size / share. */
+  /** The producers of each owner that exceeds its share. There are fewer than (table size / share) such owners. */
   readonly #large = new Set<Map<number, Producer>>();
   /**
    * Whether each owner's producers are in the order of last use. Keeping this order has a cost per

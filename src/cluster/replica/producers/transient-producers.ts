@@ -4,21 +4,28 @@ import { PRODUCER_EPOCH_MAX, uniqueName } from "./codec.ts";
 import type { Producer, ProducerBatch, ProducerCreated } from "./codec.ts";
 import { ProducerShares } from "./shares.ts";
 
-/** Ids grow with time as well as with the index, so a restored log does not assign one again. */
+/**
+ * Transient producer ids are derived from the time as well as the log index. A log that was restored to an earlier
+ * point reuses indexes, and would otherwise assign the same id twice.
+ */
 const IDS_PER_MS = 64;
 
-/** The last entry of a transient producer. Its time is unknown for a restored producer without batches. */
+/**
+ * The index and time of a transient producer's last entry. The time is undefined if the producer was restored from an
+ * encoded table and has no batches.
+ */
 export interface TransientUse {
   readonly lastIndex: number;
   readonly usedAtMs: number | undefined;
 }
 
 /**
- * Keeps the transient producers of a `ProducerTable` from evicting the others.
+ * Keeps transient producers from evicting the other producers of a `ProducerTable`. A transient producer is one that
+ * the Node client creates implicitly, to make its `produce()` calls idempotent.
  *
- * The table's eviction rule must match that of released servers, or the replicas of a mixed cluster would diverge. So
- * the leader chooses entries that all releases apply alike: a new producer replaces the one with its id, and the one
- * with its stored name.
+ * The table's eviction rule must match that of older releases, or the replicas of a mixed-version cluster would
+ * diverge. So the leader frees space through a rule that all releases share: a `producerCreated` entry replaces the
+ * producer with the same id, and also the producer with the same stored name.
  */
 export class TransientProducers {
   readonly #table: ReadonlyMap<number, Producer>;
@@ -26,7 +33,9 @@ export class TransientProducers {
   /** With a share of 0, the owner with the most producers always loses a producer first. */
   readonly #shares = new ProducerShares(0);
   #count = 0;
-  /** The time of each producer's last entry. If it is unknown, `create` takes the time of its first call. */
+  /**
+   * The time of each producer's last entry. For a producer that is missing here, `#firstCreateAtMs` is used instead.
+   */
   readonly #usedAtMs = new Map<number, number>();
   #firstCreateAtMs: number | undefined;
 
@@ -39,14 +48,16 @@ export class TransientProducers {
     return this.#count;
   }
 
-  /** The least recently used first. */
+  /** Yields the last use of each transient producer, least recently used first. */
   *uses(): Generator<TransientUse, void> {
     for (const { id, lastIndex } of this.#table.values()) {
       if (isTransientProducer(id)) yield { lastIndex, usedAtMs: this.#usedAtMs.get(id) };
     }
   }
 
-  /** Restores the time of a producer's last entry, if that entry has this batch. */
+  /**
+   * Restores the time of a producer's last use from `batch`, provided that the batch is in the producer's last entry.
+   */
   restoreUse(id: number, batch: ProducerBatch | undefined): void {
     const producer = this.#table.get(id);
     if (producer === undefined || !isReplaceable(producer)) return;
@@ -81,8 +92,9 @@ export class TransientProducers {
   }
 
   /**
-   * The payload of the entry at `index` that creates a transient producer. Reusing an id also reuses
-   * its rows in `ProducerPartitions`, which is filled to `rowsRatio`.
+   * Returns the payload for the entry at `index` that creates a transient producer. `rowsRatio` is how full
+   * `ProducerPartitions` is. If space is short, the new producer takes over an existing producer's id, and with it that
+   * producer's rows.
    */
   create(
     owner: string,
@@ -105,7 +117,10 @@ export class TransientProducers {
     return { id, epoch: 0, name };
   }
 
-  /** If the table is full: the payload of an entry that replaces two transient producers by an unused one. */
+  /**
+   * If the table is full, returns the payload of an entry that frees one slot. The entry creates a dummy producer with
+   * the id of one transient producer and the name of another, and so replaces both.
+   */
   freeCapacity(): ProducerCreated | undefined {
     const countMin = limits.transientProducersRatioMin * this.#producersMax;
     if (!this.#isFull || this.#count - 1 < countMin) return undefined;
@@ -114,7 +129,10 @@ export class TransientProducers {
     return first && second && { id: first.id, epoch: first.epoch + 1, name: second.name };
   }
 
-  /** The next producer to replace, if it is idle. Its client would register again before its next append anyway. */
+  /**
+   * The producer that is next in line for replacement, if it is idle. Replacing an idle producer is harmless, because
+   * its client would register a new one before its next append anyway.
+   */
   #firstIdle(nowMs: number): Producer | undefined {
     const first = this.#shares.firstAboveShare();
     if (first === undefined) return undefined;
@@ -127,7 +145,10 @@ export class TransientProducers {
   }
 }
 
-/** A producer that has used all epochs is evicted like any other. */
+/**
+ * Whether a new transient producer can take over this producer's id, which requires bumping the epoch. A producer at
+ * the maximum epoch is left to the table's normal eviction.
+ */
 function isReplaceable({ id, epoch }: Producer): boolean {
   return isTransientProducer(id) && epoch < PRODUCER_EPOCH_MAX;
 }

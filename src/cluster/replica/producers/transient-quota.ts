@@ -3,12 +3,13 @@ import type { ProducerIdentity } from "#base";
 import * as limits from "../limits.ts";
 
 /**
- * Divides the capacity for the rows of transient producers. Each subject has a share, and so has each producer, because
- * unauthenticated clients are all one subject. Only the leader's decisions use this quota.
+ * Limits the space that transient producers use in `ProducerPartitions`, both per subject and per producer. A limit per
+ * subject is not enough, because all unauthenticated clients are one subject. Only the leader enforces this quota, when
+ * it accepts or rejects a batch.
  */
 export class TransientQuota {
   readonly #byOwner: Quota;
-  /** Counts only the latest epoch of an id, because earlier ones were other clients. */
+  /** The bytes used per producer id. Only the latest epoch counts, because earlier epochs belonged to other clients. */
   readonly #byProducer = new Map<number, { readonly epoch: number; bytes: number }>();
 
   constructor(bytesMax: number) {

@@ -3,13 +3,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { TopicSettings } from "#base";
 import type { Replica } from "../replica.ts";
 
-/** A round is due forevery record that is older than a millisecond. */
+/** Settings that make every record due for compaction once it is older than a millisecond. */
 export const COMPACT_AT_ONCE: TopicSettings = {
   "cleanup.policy": "compact",
   "max.compaction.lag.ms": "1",
 };
 
-/** Runs rounds on a leader with a real clock, until the first partition of a topic has no uncompacted records. */
+/** Compacts a topic's first partition until it has no uncompacted records. Needs a leader with a real clock. */
 export async function compactWhole(
   replica: Pick<Replica, "topicTable"> & {
     readonly compaction: Pick<Replica["compaction"], "look">;

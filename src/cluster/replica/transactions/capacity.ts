@@ -39,7 +39,8 @@ export function evictionFor(
   if (excessIds <= 0 && excessBytes <= 0) return { kind: "drop", producerIds };
   const [shares, added] = excessBytes > 0 ? [table.idBytes, addedBytes] : [table.ids, 1];
   const { largest = owner } = shares;
-  // A subject must not become the largest at the cost of another one.
+  // Evict from the largest subject only if it uses more than the requester will, or the requester has no ids. Otherwise
+  // the requester loses its own ids, so that it cannot become the largest by evicting those of others.
   const loser =
     shares.of(largest) > shares.of(owner) + added || shares.of(owner) === 0 ? largest : owner;
   let open: TransactionRow | undefined;
@@ -54,7 +55,8 @@ export function evictionFor(
     excessBytes -= sizeOf(row);
     if (excessIds <= 0 && excessBytes <= 0) return { kind: "drop", producerIds };
   }
-  // Abort if necessary, because a subject could otherwise lock out all others by keeping a transaction open on each id.
+  // There are not enough idle ids to evict, so abort a transaction of the larger subject. Otherwise one subject could
+  // lock out all others by keeping a transaction open on each of its ids.
   const isAboveShare = shares.of(loser) > shares.of(owner) + added;
   return open !== undefined && isAboveShare ? { kind: "abort", row: open } : { kind: "full" };
 }

@@ -1,9 +1,9 @@
 import type { TransactionClient } from "#base";
 
 /**
- * The transactional ids that connected clients use, as far as this leader has seen their requests. A
- * producer has one id, so only the latest id of a connection counts: a client that takes a new one for
- * each transaction no longer needs the earlier ones.
+ * Tracks which transactional ids belong to connected clients, based on the requests that this leader has seen. Only the
+ * latest id of each connection counts. A producer uses one id at a time, so a client that generates a new id for each
+ * transaction no longer needs the earlier ones.
  */
 export class ConnectedIds {
   readonly #clients = new Map<string, TransactionClient>();
@@ -26,7 +26,8 @@ export class ConnectedIds {
     this.#latest.set(client, transactionalId);
     clients.set(transactionalId, client);
     if (clients.size <= 2 * this.#idsMax) return;
-    // At most half of these ids can still be in the table. Drops the disconnected ids first, then the oldest.
+    // The transaction table holds at most `#idsMax` ids, so at least half of this map is stale. Drop the ids of
+    // disconnected clients first, then the oldest.
     for (const [id, { isConnected }] of clients) if (!isConnected) clients.delete(id);
     for (const id of clients.keys()) if (clients.size > this.#idsMax) clients.delete(id);
   }

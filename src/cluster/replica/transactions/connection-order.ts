@@ -4,16 +4,24 @@ import type { TransactionRow } from "#storage/log";
 export type RequestPath = "transaction" | "offsets";
 
 /**
- * Recognises requests from connections that a producer has abandoned. Before transaction version 2, a request does not
- * say to which transaction it belongs, so a delayed EndTxn would end the next one (KAFKA-17754).
+ * Detects requests that arrive on a connection that the producer has since replaced. Before Kafka's transaction version
+ * 2, a request does not identify its transaction, so a delayed EndTxn would end the producer's next transaction
+ * (KAFKA-17754).
  *
- * Only this leader knows the connection numbers. It must close the connections that it accepted before it led.
+ * Connection numbers are local to this server and are not replicated. A new leader must therefore close the connections
+ * that it accepted before it became leader.
  */
 export class ConnectionOrder {
-  /** The newest connection number per request path. A restarted producer gets a new row, which resets the numbers. */
+  /**
+   * For each transactional id and request path, the highest connection number seen. A restarted producer gets a new
+   * `TransactionRow` object, so its tracking starts over.
+   */
   readonly #newest = new WeakMap<TransactionRow, Record<RequestPath, number>>();
 
-  /** Call this only for the current epoch, so that a fenced producer cannot lock out its successor. */
+  /**
+   * Returns false if the producer has already used a newer connection; otherwise records this one as the newest. Call
+   * this only for requests of the current epoch, or a fenced producer could reconnect and lock out its successor.
+   */
   admits(row: TransactionRow, path: RequestPath, connection: number | undefined): boolean {
     if (connection === undefined) return true;
     let newest = this.#newest.get(row);

@@ -35,7 +35,7 @@ export class EvictionOrder {
     this.#isConnected = isConnected;
   }
 
-  /** All rows of the owner, including those with an open transaction. */
+  /** Yields all of the owner's rows in eviction order, including those with an open transaction. */
   *rowsOf(table: TransactionTable, owner: string): Generator<TransactionRow, void> {
     const taken = new Set<TransactionRow>();
     const isLeft = (row: TransactionRow): boolean => row.owner === owner && !taken.has(row);
@@ -79,7 +79,7 @@ export class EvictionOrder {
   }
 }
 
-/** The rows with the most common prefix, in their order. */
+/** The rows whose transactional ids have the most common prefix, in their original order. */
 function withBusiestPrefix(rows: readonly TransactionRow[]): readonly TransactionRow[] {
   const byPrefix = new Map<string, TransactionRow[]>();
   for (const row of rows) {

@@ -41,7 +41,7 @@ export class ReplicaTransactions {
     this.#deps = deps;
   }
 
-  /** The same transactions, with a wrapper around each change. */
+  /** Returns a view of the same transactions that proposes every change through the function that `wrap` returns. */
   through(wrap: (propose: ProposeTransaction) => ProposeTransaction): ReplicaTransactions {
     return new ReplicaTransactions(withFields(this.#deps, { propose: wrap(this.#deps.propose) }));
   }

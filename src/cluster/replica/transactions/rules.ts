@@ -54,20 +54,20 @@ export type TransactionRequest =
   | { readonly kind: "end"; readonly request: EndTransaction }
   | { readonly kind: "abort"; readonly request: AbortTransaction };
 
-/** The entry that a decision would become. */
+/** The index, term and append time that the next log entry will have, if the request needs one. */
 export interface NextEntry {
   readonly index: number;
   readonly term: number;
   readonly appendedAt: number;
 }
 
-/** `producer` is the identity of the transactional id afterwards. */
+/** What the leader must do for a request. `producer` is the transactional id's producer id and epoch after the step. */
 export type TransactionStep =
   /** The log is already in the requested state, so no entry is needed. */
   | { readonly kind: "answer"; readonly producer: ProducerIdentity | undefined }
   /**
-   * `ends` is set if the entry ends an open transaction. That unblocks readers and retention, so the entry may use the
-   * disk's reserve.
+   * The request needs one log entry. If that entry commits or aborts an open transaction, `ends` is the result. Such an
+   * entry may use the reserved disk space, because ending a transaction unblocks readers and retention.
    */
   | {
       readonly kind: "append";
@@ -95,18 +95,18 @@ type ProducerRequest = Pick<
 
 export interface TransactionRulesDeps {
   readonly log: { readonly topics: TopicTable };
-  /** Called for each id that a step drops, because the table is full. */
+  /** Called for each transactional id that is evicted because the table is full. */
   readonly onDropped: (row: TransactionRow) => void;
   readonly capacity?: TransactionCapacity;
 }
 
 /**
- * Decides the requests and batches of transactions on the leader. It has no clock and no I/O.
+ * Validates transaction requests and transactional batches on the leader. It uses no clock and does no I/O.
  *
- * - It reads the appended view of the table. Before `decide`, the table must have all decided entries,
- *   and after it, the entry of the step.
- * - Each step is one entry or none, so a request can be repeated at another leader.
- * - Methods throw a `ProglogError` with `notAppended` to reject.
+ * - It reads the transaction table as of the last appended entry, committed or not. The caller must append all
+ *   previously decided entries before calling `decide`, and the entry of the returned step right afterwards.
+ * - Each step appends at most one entry, so a request can safely be retried on another leader.
+ * - To reject a request, a method throws a `ProglogError` with `notAppended`.
  */
 export class TransactionRules {
   readonly #log: { readonly topics: TopicTable };
@@ -130,7 +130,7 @@ export class TransactionRules {
     return this.#log.topics.transactions;
   }
 
-  /** The rows whose transactions may have been opened since the last call. */
+  /** Returns the rows of the transactional ids that may have opened a transaction since the last call. */
   takeOpening(): readonly TransactionRow[] {
     const rows = this.#opening;
     if (rows.length > 0) this.#opening = [];
@@ -152,7 +152,10 @@ export class TransactionRules {
     }
   }
 
-  /** Returns the row of the batch's producer. The sequence is checked by `ProducerTable`. */
+  /**
+   * Throws unless the batch may join its transaction. Returns the producer's row in the transaction table. The sequence
+   * number is checked separately, by `ProducerTable`.
+   */
   checkBatch(batch: TransactionalBatch): TransactionRow {
     const { transaction, producer, subject, partition, isAhead } = batch;
     const { transactionalId, addsPartition } = transaction;
@@ -171,7 +174,10 @@ export class TransactionRules {
     return row;
   }
 
-  /** Call this for a batch that will be appended, unless it `isAhead`. */
+  /**
+   * Reserves quota if the batch adds a partition to its transaction. Call this for each batch that will be appended,
+   * except those with `TransactionalBatch.isAhead`, whose partition is already reserved.
+   */
   acceptBatch(producerId: number, partition: TargetPartition): void {
     const row = this.#table.ofProducer(producerId);
     assert(row !== undefined, "the producer of an accepted batch has a row");
@@ -181,7 +187,7 @@ export class TransactionRules {
     if (opens) this.#opening.push(row);
   }
 
-  /** Call this when the table gets the accepted batches, or when they are dropped. */
+  /** Clears the quota reserved by `acceptBatch`. Call this when the accepted batches are appended or discarded. */
   releaseAll(): void {
     this.#quota.releaseAll();
   }
@@ -201,7 +207,7 @@ export class TransactionRules {
     const isOwn = row === undefined || row.owner === ownerOf(subject);
     if (row !== undefined && !isOperator) checkOwner(row, subject);
     const owner = isOwn || !isOperator ? ownerOf(subject) : "";
-    // Without a row, there is nothing to check the client's identity against, so it is ignored.
+    // For an unknown transactional id, ignore the producer id and epoch in the request: they cannot be verified.
     const previous = row && request.producer;
     if (row !== undefined && previous !== undefined && !isSame(previous, row.producer)) {
       if (isSame(previous, row.previous)) return { kind: "answer", producer: row.producer };
@@ -290,7 +296,8 @@ export class TransactionRules {
     }
     if (raisesEpoch && known.open === undefined && isSame(producer, known.previous)) {
       if (known.lastResult !== undefined) return repeatedEnd(known, result);
-      // The producer's own `init` has overtaken its abort, and has fenced its batches already.
+      // This abort arrived after a later `init` from the same producer. That `init` has already fenced the batches, so
+      // there is nothing left to do.
       if (!commit) return { kind: "answer", producer: known.producer };
     }
     const row = this.#current(request, subject, "transaction");
@@ -322,7 +329,8 @@ export class TransactionRules {
 
   /**
    * Force-aborts a transaction. The epoch is bumped, so that the producer cannot commit the rest of its records as a
-   * new transaction. With `previous`, it can get the new epoch by `init` (KIP-588).
+   * new transaction. If `previous` is set, the producer with that id and epoch can recover by calling `init`, which
+   * returns the new epoch (KIP-588).
    */
   #fence(
     row: TransactionRow,

@@ -10,8 +10,8 @@ export interface TransactionTimeoutsDeps {
 }
 
 /**
- * Aborts transactions that are open for longer than their timeout, by the leader's monotonic clock. An ended
- * transaction costs nothing: one timer scans all open transactions at the earliest known deadline.
+ * Aborts transactions that exceed their timeout, as measured by the leader's monotonic clock. A single timer fires at
+ * the earliest known deadline and scans all open transactions, so there is no timer to cancel when a transaction ends.
  */
 export class TransactionTimeouts {
   readonly #deps: TransactionTimeoutsDeps;
@@ -28,7 +28,10 @@ export class TransactionTimeouts {
     this.#deps = deps;
   }
 
-  /** Call this after each round of decisions, with the rows that it may have opened. */
+  /**
+   * Sets the deadlines of new transactions. Call this after each round of decisions, with the result of
+   * `TransactionRules.takeOpening`.
+   */
   watch(opening: readonly TransactionRow[]): void {
     if (this.#deadlines !== undefined && opening.length === 0) return;
     const { log, clock } = this.#deps;

@@ -1,9 +1,10 @@
 /**
- * Proposes removals for age and size limits, so that none deletes an unfinished record of a topic with
- * `retention.unfinished=keep`.
+ * Proposes the removals that enforce age and size limits, and ensures that none deletes an unfinished record of a topic
+ * with `retention.unfinished=keep`.
  *
- * A pass plans with an estimate of the groups' progress, and planning takes time. So each removal is checked against
- * the committed progress in the turn that proposes it. Without that progress, such topics keep all records.
+ * A retention pass plans its removals from an estimate of the consumer groups' progress, which can be stale by the time
+ * planning ends. So each removal is checked against the committed progress, in the same turn in which it is proposed.
+ * If the progress is unavailable, nothing is removed from these topics.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { keepsUnfinished, ProglogError } from "#base";
@@ -27,7 +28,7 @@ export interface Backlog extends GroupProgress {
   readonly partition: Partition;
 }
 
-/** The topics with `retention.unfinished=keep` at the start of a pass. */
+/** The consumer groups' progress in topics with `retention.unfinished=keep`, at the start of a retention pass. */
 export interface Survey {
   readonly hasTopics: boolean;
   readonly finished: FinishedOffsets;
@@ -112,7 +113,10 @@ export class GuardedRemovals {
     return keepsUnfinished(partition?.topic.settings) ? partition : undefined;
   }
 
-  /** Undefined while the topic table is damaged, because it may lack the topics that store group state. */
+  /**
+   * The source of the consumer groups' progress. Undefined on a follower, and while the topic table is damaged, because
+   * the topics that store group state may then be missing.
+   */
   get #guard(): RetentionGuard | undefined {
     const { log, appends, guard } = this.#deps;
     const { table, lacksEntries } = log.committedTopics;

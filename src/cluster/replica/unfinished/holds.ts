@@ -13,11 +13,12 @@ export interface HoldsDeps {
 }
 
 /**
- * Finds the groups whose unfinished records are beyond a retention limit. A hold counts from the append of the oldest
- * such record, so its age outlasts a leader change, and stays low for a busy group that keeps up.
+ * Finds *holds*: cases where records are kept beyond a retention limit because a consumer group has not finished them.
+ * A hold's age is measured from the append time of the oldest such record. So a leader change does not reset the age,
+ * and the age stays low for a busy group that keeps up.
  */
 export class Holds {
-  /** By topic, the oldest hold. */
+  /** For each topic, the hold with the oldest unfinished record. */
   byTopic: ReadonlyMap<string, RetentionHold> = new Map();
   readonly #deps: HoldsDeps;
   /** The oldest unfinished record of each partition, when it was last read. */
@@ -29,7 +30,10 @@ export class Holds {
     this.#deps = deps;
   }
 
-  /** Recomputes `byTopic`. `cutAtMs` is the time up to which `TotalRetention` has deleted the records it may delete. */
+  /**
+   * Recomputes `byTopic`. `TotalRetention` has deleted records up to the append time `cutAtMs`, so an unfinished record
+   * from before that time is beyond the total size limit.
+   */
   async update(backlogs: readonly Backlog[], cutAtMs: number): Promise<void> {
     const nowMs = this.#deps.clock.now();
     const byTopic = new Map<string, RetentionHold>();
@@ -58,7 +62,8 @@ export class Holds {
   async #read({ partition, group, offset }: Backlog): Promise<RetentionHold | undefined> {
     const { log, partitions } = this.#deps;
     try {
-      // Check that real records remain, because some Kafka clients never commit past a final transaction marker.
+      // Ignore a backlog that contains no records. Some Kafka clients never commit an offset past a transaction marker
+      // at the end of a partition, so their group would always appear to be behind.
       if (partitions.countRecords(partition, offset, Infinity) === 0) return undefined;
       const sinceMs = await log.retention.appendTimeOf(partition, offset);
       if (sinceMs === undefined) return undefined;
@@ -80,7 +85,7 @@ export class Holds {
 function isBeyondLimit(partition: Partition, ageMs: number): boolean {
   const { retentionMs, retentionBytes } = retentionOf(partition.topic.settings);
   if (retentionMs >= 0 && ageMs > retentionMs) return true;
-  // Retention lets any partition exceed its size limit by the slack, so that alone is not a hold.
+  // Retention lets every partition exceed its size limit by a margin. Only a larger excess is blamed on a group.
   const bytesMax = retentionBytes * (1 + logLimits.retentionSlackBytesFraction);
   return retentionBytes >= 0 && partition.sizeBytes > bytesMax;
 }

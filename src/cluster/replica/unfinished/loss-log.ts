@@ -25,7 +25,10 @@ export class LossLog {
     this.#deps = deps;
   }
 
-  /** Call this before the deletions, which make the groups skip ahead. Call the returned function after the commit. */
+  /**
+   * Determines which groups will lose unfinished records. Call this before the deletions, because the groups then skip
+   * past the deleted records. Once the deletions are committed, call the returned function to log the losses.
+   */
   prepare(deletions: readonly Deletion[]): () => void {
     const { log, partitions, guard } = this.#deps;
     const progressOf = guard()?.loadedProgress;
