@@ -270,7 +270,7 @@ export class Repair {
       if (!(await log.repairs.run(source, keepIndex(), exclusively, fromIndex))) return;
       this.#failures.delete(fromIndex);
       // Run an empty exclusive task, because a follower reloads the entries' terms after each such task. Repairing a
-      // a sealed segment does not trigger that reload.
+      // sealed segment does not trigger that reload.
       await exclusively(() => Promise.resolve());
       observer.count("log_segments_mended_total");
       observer.log("info", "replica.segment-mended");
