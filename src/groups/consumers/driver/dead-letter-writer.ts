@@ -1,6 +1,7 @@
 /**
- * Writes dead letters. A lane is marked first, and advances in the entry with the copy of its record. So
- * no failure, of the server or of the letters' topic, loses the record or copies it twice.
+ * Writes dead letters in two steps. First, the failed record's lane is marked as `doomed`. Then a single entry both
+ * appends the dead letter and advances the lane past the record. That entry is atomic, so neither a server crash nor an
+ * unavailable dead-letter topic can lose the record or copy it twice.
  */
 import { deadTopicOf } from "#base";
 import type { ProglogError } from "#base";
@@ -15,7 +16,8 @@ import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 
 /**
- * Adds the group's dead letters to the entry, and returns the steps used. If lanes remain, the group is woken again.
+ * Adds the group's outstanding dead letters to the entry, and returns the steps of work used. If some cannot be written
+ * yet, the group is scheduled for a later round.
  */
 export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Attachments): number {
   if (group.doomed.first === undefined) return 0;
@@ -46,7 +48,8 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
       break;
     }
     entry.add(letters);
-    // If a redriven dead letter is dead-lettered again without its headers, the new copy does not identify the job.
+    // A redriven dead letter has failed again, and could not be read in full. Without its origin headers, the new dead
+    // letter cannot be traced to the job. Mark the outcome as unknown, so that the job does not appear successful.
     if (found.kind !== "record" && lane.source === group.dead) {
       markUnknown(group.dead.outcomes, lane.from + 1);
     }
@@ -56,7 +59,10 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
   return steps;
 }
 
-/** Prepares the dead-letter topic separately from the state's entry, which must not fail at the topic limit. */
+/**
+ * Creates or configures the dead-letter topic in a separate entry. Creation can fail at the cluster's topic limit, and
+ * that must not fail the entry that holds the state changes of all groups.
+ */
 function prepareInBackground(groups: ActiveGroups, group: Group): void {
   const { clock, observer } = groups.deps;
   const active = groups.use(group);

@@ -15,7 +15,7 @@ const HEADER = {
   group: "proglog-group",
   attempts: "proglog-attempts",
   error: "proglog-error",
-  /** The two numbers of a `LetterTrail`, separated by a colon. */
+  /** A `LetterTrail`, encoded as `<generation>:<deadBelow>`. */
   trail: "proglog-trail",
   /** Why the letter lacks the value and the headers of the record. */
   omitted: "proglog-omitted",
@@ -32,7 +32,10 @@ const TOO_LARGE = "the record and its origin are too large for one record";
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
-/** Builds the dead letter for a lane's head. A record that fails again after a redrive keeps its first origin. */
+/**
+ * Builds the dead letter for a lane's first record. If a redriven dead letter fails again, the new one still refers to
+ * the original record's topic, partition and offset.
+ */
 export function deadLetterOf(
   lane: Lane,
   found: Exclude<Found, { kind: "gone" }>,
@@ -99,8 +102,9 @@ export function originOfLetter(headers: readonly RecordHeader[]): LetterOrigin {
 }
 
 /**
- * The outcomes of a record's partition just before the record was dead-lettered. They limit which records earlier dead
- * letters can refer to.
+ * Two fields of the source partition's `Outcomes`, saved in each dead letter as they were just before it was written.
+ * All earlier dead letters of that partition and `generation` are for records below offset `deadBelow`. If those dead
+ * letters are lost, this shows which records they could have been for.
  */
 export type LetterTrail = Pick<Outcomes, "generation" | "deadBelow">;
 
@@ -110,7 +114,10 @@ export function trailOfLetter(headers: readonly RecordHeader[]): LetterTrail | u
   return match === null ? undefined : { generation: Number(match[1]), deadBelow: Number(match[2]) };
 }
 
-/** Both values are bounded, because clients can append arbitrary records to a dead-letter topic. */
+/**
+ * Reads the attempt count and the error text from a dead letter's headers. Their lengths are limited, because clients
+ * can append arbitrary records to a dead-letter topic.
+ */
 export function failureOfLetter(headers: readonly RecordHeader[]): {
   readonly attempts: number;
   readonly error: string;
@@ -147,7 +154,10 @@ export function completed(letter: LeasedRecord, record: LeasedRecord): LeasedRec
   return { offset, term, timestampMs, key: record.key, value: record.value, headers };
 }
 
-/** Clients can append to the topic too, so a letter may have any headers. */
+/**
+ * Checks the number and the lengths of a dead letter's origin headers before they are copied. They cannot be trusted,
+ * because clients can also append to the dead-letter topic.
+ */
 function isOrigin(headers: readonly RecordHeader[]): boolean {
   const isShort = ({ value }: RecordHeader): boolean =>
     value !== null && value.length <= baseLimits.topicNameCharsMax;

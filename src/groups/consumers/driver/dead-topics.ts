@@ -61,8 +61,9 @@ export class DeadTopics {
   }
 
   /**
-   * Why the group may not use the existing topic with its dead-letter topic's name; undefined if it may. A topic from
-   * 0.3.0 is allowed: either the group is from that release too, or `checkNew` has admitted it.
+   * Returns an error if a topic with the group's dead-letter topic name exists, but the group may not write to it.
+   * Topics created by release 0.3.0 do not record their purpose, and are allowed: either the group dates from that
+   * release too, or `checkNew` checked the topic when the group was created.
    */
   rejection(group: Owned): ProglogError | undefined {
     const topic = this.#topicOf(group);
@@ -80,7 +81,8 @@ export class DeadTopics {
     if (rejection !== undefined) throw rejection;
     if (topic === undefined || relationOf(topic, group.topic) !== "unknown") return;
     if (this.#mayProduce(group)) return;
-    // Only the topic's records show whether 0.3.0 has created it for an earlier group with this name.
+    // Release 0.3.0 did not mark dead-letter topics in their settings. Accept such a topic if its first records include
+    // a dead letter from an earlier group with this name.
     const log = findPartition(this.#deps.topics, { topic: topic.name, partition: 0 });
     const batches = await withFetches(
       () => log.read(log.lowestOffset, limits.chunkBytesMax, signal),
@@ -105,7 +107,8 @@ export class DeadTopics {
   }
 
   /**
-   * Creates the topic, or records the source in its settings, so that every dead letter is protected like its source.
+   * Creates the dead-letter topic, or updates an existing one, so that its settings name the source topic. Dead letters
+   * are copies of that topic's records, and this link gives them the same protection.
    */
   async prepare(group: Group): Promise<void> {
     const { topics, changeTopic, clock } = this.#deps;
@@ -148,15 +151,18 @@ export class DeadTopics {
   }
 
   /**
-   * Starts the dead-letter topic's expiry after its group is deleted. `sweep` starts it if this method fails or is not
-   * called, and cancels it if the group is recreated.
+   * Starts the expiry period of a deleted group's dead-letter topic. If this method fails or is never called, `sweep`
+   * starts the period instead. `sweep` also cancels the expiry if the group is recreated.
    */
   async leave(group: Group): Promise<void> {
     const topic = this.#topicOf(group);
     if (topic !== undefined) await this.#startExpiry(topic, group.topicId);
   }
 
-  /** Runs the creation of a group, which takes over the quota slot of a dead-letter topic left by an earlier group. */
+  /**
+   * Calls `create` to create a group. A dead-letter topic left by a deleted group of the same name counts as one group
+   * in the quota. That charge is removed first, so that the new group can take its place.
+   */
   creating<T>(group: Named, create: () => T): T {
     const created = this.#created.get(deadTopicOf(group));
     if (created !== undefined) this.#count(created, undefined);
@@ -172,7 +178,10 @@ export class DeadTopics {
     for (const { group } of this.#created.values()) this.follow(group);
   }
 
-  /** A dead-letter topic whose group is gone counts against the group quota. Only such a topic may expire. */
+  /**
+   * Updates a dead-letter topic according to whether its group exists. If the group was deleted, the topic counts as
+   * one group in its owner's quota, and may expire. If the group exists, the charge and any expiry are removed.
+   */
   follow(group: Named): void {
     const name = deadTopicOf(group);
     const created = this.#created.get(name);
@@ -207,7 +216,10 @@ export class DeadTopics {
     return changes && this.#set(topic, changes);
   }
 
-  /** Derives the expiry from the source topic's retention. If the source was deleted, the plan in `stored` remains. */
+  /**
+   * Computes how long to keep the dead-letter topic after its group is deleted, based on the source topic's retention.
+   * Undefined means forever. If the source topic was deleted, returns the value saved in the settings `stored`.
+   */
   #planFor(sourceId: number, stored: TopicSettings): PlannedExpiry | undefined {
     const { topics } = this.#deps;
     const source = topics.withId(sourceId);
@@ -238,14 +250,16 @@ export class DeadTopics {
         await changeTopic({ kind: "delete", name, ifEmptyId: id });
       }
     } catch (caught) {
-      // `leave` and `follow` can both get here, and the first one deletes an empty topic.
+      // Ignore a missing topic. `leave` and `follow` can run this method concurrently, and the other call may already
+      // have deleted the empty topic.
       if (failureOf(caught).code !== "UNKNOWN_LOG") throw caught;
     }
   }
 
   /**
-   * Confirms an earlier leader's expiry for this term. Confirmation is deferred until the expiry is due, so that
-   * elections do not add log entries.
+   * Returns settings that update an earlier leader's expiry to the current Raft term. Retention applies an expiry only
+   * in that term, whose leader has checked that the group is still deleted. The update is deferred until the expiry is
+   * due, so that each election does not add log entries.
    */
   #confirmedExpiry({ settings }: TopicState): TopicSettings | undefined {
     const { topics, clock } = this.#deps;

@@ -9,7 +9,7 @@ import type { PartitionReader, Topics } from "#server/service";
 import { positionIn } from "./error-records.ts";
 import * as consumerLimits from "../core/limits.ts";
 
-/** Whether a record of a source is erased. */
+/** Whether the record at `offset` in the partition that `source` reads has been erased. */
 export function isErasedIn(topics: Topics, source: Source, offset: number): boolean {
   return logOf(topics, source)?.isErased(offset) === true;
 }
@@ -34,14 +34,20 @@ interface Removals {
 export class GoneHeads {
   readonly #topics: Topics;
   readonly #seen = new Map<Source, Removals>();
-  /** Lanes whose records below the given offset may be gone. A leased lane stays here: its handler may still run. */
+  /**
+   * The lanes that `free` must check, each with the offset below which its records may have been removed. A leased lane
+   * stays in the map until its lease ends, because its handler may still be running.
+   */
   readonly #suspects = new Map<Lane, number>();
 
   constructor(topics: Topics) {
     this.#topics = topics;
   }
 
-  /** Looks at the lanes of sources that have lost records. Returns whether `free` may have work. */
+  /**
+   * Collects the lanes whose first record may have been removed since the last call. Returns whether there are any
+   * lanes for `free` to check.
+   */
   find(sources: readonly Source[]): boolean {
     for (const source of sources) {
       const log = source.lanes.size === 0 ? undefined : logOf(this.#topics, source);
@@ -52,12 +58,14 @@ export class GoneHeads {
       const topic = log.isCompacted === true ? this.#topics.listed.withId(topicId) : undefined;
       const compactedTo = topic?.partitions[partition]?.ownLowestOffset ?? 0;
       this.#seen.set(source, { erasures, lowestOffset, compactedTo });
-      // Only a read shows whether a compaction round has kept a record.
+      // If compaction has advanced, it may have removed any record below `compactedTo`. Only reading a record shows
+      // whether it survived, so all lanes below that offset must be checked.
       const unsureTo = seen?.compactedTo === compactedTo ? 0 : compactedTo;
       for (const lane of source.lanes.values()) {
         const { from, hasHead, lease } = lane;
         if (!hasHead) continue;
-        // Always check a lane with a leased run, because any of the run's records could be the next to fail.
+        // If the lease covers several records, checking the first is not enough. Any of them could fail, and would then
+        // become the lane's first record.
         const isRun = lease !== undefined && lease.to > from + 1;
         if (isRun || from < Math.max(lowestOffset, unsureTo) || log.isErased(from)) {
           this.#suspects.set(lane, lease?.to ?? from + 1);
@@ -67,7 +75,10 @@ export class GoneHeads {
     return this.#suspects.size > 0;
   }
 
-  /** Returns the number of steps. If lanes remain, the group is woken again. */
+  /**
+   * Advances the lanes collected by `find` past their removed records, and returns the steps of work used. If the work
+   * budget or the entry's space runs out, the group is scheduled for another round.
+   */
   free(recordsOf: (source: Source) => SourceRecords): number {
     let steps = 0;
     for (const [lane, to] of this.#suspects) {
@@ -85,7 +96,8 @@ export class GoneHeads {
       if (isErased) forgetError(lane);
       if (lane.lease !== undefined) continue;
       steps += consumerLimits.stepsPerLease;
-      // Only waiting lanes need this check, because the next poll checks a ready lane anyway.
+      // Check the record only if the lane is waiting for a later attempt. If the lane can be leased now, the next poll
+      // detects the missing record anyway.
       if (isWaiting(lane)) {
         const records = recordsOf(source);
         const kind = isErased ? "gone" : records.recordAt(from, "front")?.kind;

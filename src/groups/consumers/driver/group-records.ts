@@ -62,7 +62,7 @@ export class GroupRecords implements RecordsOwner {
     return records?.problemOf(source);
   }
 
-  /** Calls back after each commit to the topic, until `unwatch`. Call it again when the topic has grown. */
+  /** Calls `listener` after each commit to the topic, until `unwatch`. Call it again after partitions are added. */
   watch(listener: () => void): void {
     const unsubscribes = this.#unsubscribes;
     while (unsubscribes.length < this.#group.partitions.length) {
@@ -88,7 +88,10 @@ export class GroupRecords implements RecordsOwner {
     );
   }
 
-  /** The remaining records of an earlier lease. Any of its records that no longer exist are below `lostBelow`. */
+  /**
+   * Reads the unfinished records of an existing lease again, for a retried poll. Records that no longer exist are
+   * omitted. `lostBelow` is the offset after the last such record, or 0 if there is none.
+   */
   async fetchLeased({
     source,
     from,
@@ -100,14 +103,16 @@ export class GroupRecords implements RecordsOwner {
     for (let offset = from, at = 0; offset < to; at++) {
       const found = await this.fetch(source, offset);
       if (found.kind === "record") records.push(found.record);
-      // Stop at an undeliverable record, because a result for a later record would finish it too.
+      // Stop at a record that is too large or unreadable. Results are cumulative, so a result for a later record would
+      // also finish this one, which the worker has not received.
       else if (found.kind !== "gone") break;
       const hole =
         found.kind === "gone" && later === undefined
           ? holeAt(this.of(source), offset, "front")
           : undefined;
       offset = later === undefined ? (hole?.to ?? offset + 1) : (later[at] ?? to);
-      // Gaps in a partition's run never held records, so they do not count as lost.
+      // With partition ordering, a lease covers a range of offsets that can include gaps. The lease never had records
+      // at those offsets, so they do not count as lost.
       const isGap = source.group.order === "partition" && hole?.isGap === true;
       if (found.kind === "gone" && !isGap) lostBelow = Math.min(offset, to);
     }

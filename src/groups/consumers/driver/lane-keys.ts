@@ -19,7 +19,8 @@ export class LaneKeys {
   }
 
   /**
-   * Operators need a description most when the disk or the archive fails, so a failed or slow read only omits the key.
+   * Returns the key of each lane, or null if its read fails or is too slow. Describing a group must still succeed then,
+   * because operators need it most when the disk or the archive is failing.
    */
   async read(lanes: readonly LanePosition[], subject: string): Promise<(string | null)[]> {
     const { topics, clock } = this.#deps;

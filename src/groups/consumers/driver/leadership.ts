@@ -51,15 +51,19 @@ export class Leadership {
   readonly #reporter: Reporter;
   readonly #backlog = new Backlog();
   readonly #commands = new RoundRobinQueue<Command>();
-  /** Calls and commands that wait for a commit or a barrier. */
+  /** Calls and commands that have been processed, and whose responses wait for a commit or a read barrier. */
   readonly #unconfirmed = new Set<readonly Pick<Call, "reject">[]>();
   /**
-   * Whether this leader has committed an entry. Until then, an entry of a previous leader can still be appended,
-   * because 0.4.0 servers forward it: it is rejected only once this server has taken its offset.
+   * Whether this leader has committed a state record, which fences off previous leaders. Until then, a previous
+   * leader's append can still succeed, because 0.4.0 servers forward it to the new leader. Afterwards its expected
+   * offset is outdated, so it is rejected.
    */
   #isFenced = false;
   #isBusy = false;
-  /** Defined while the groups have uncommitted changes: the reads that wait for their commit. */
+  /**
+   * Callbacks of `whenCommitted` that are waiting for the current round to commit. Undefined between rounds, when the
+   * state in memory is all committed and callbacks run immediately.
+   */
   #reads: (() => void)[] | undefined;
   #sweepAtMs = 0;
   #timer: { readonly atMs: number; readonly cancel: () => void } | undefined;
@@ -87,7 +91,10 @@ export class Leadership {
     this.#requestRound();
   }
 
-  /** Runs a change within a round, and resolves once it is committed. Commands are queued fairly per group `owner`. */
+  /**
+   * Calls `run` while the leader builds an entry, and resolves once its changes are committed. `owner` is the client
+   * that owns the affected group. Commands of different owners are served round robin.
+   */
   command<T>(run: () => T, owner = ""): Promise<T> {
     return new Promise((resolve, reject) => {
       if (this.#ended !== undefined) throw this.#ended;
@@ -180,7 +187,8 @@ export class Leadership {
     if (waitMs <= 0) {
       this.#requestRound();
     }
-    // Keep an earlier timer, because firing too early only causes an empty round.
+    // Replace the timer only if the new deadline is earlier. A timer that fires too early is harmless, because the
+    // round then finds no work.
     else if (atMs < (this.#timer?.atMs ?? Infinity)) {
       this.#timer?.cancel();
       const cancel = deps.clock.after(Math.ceil(waitMs), () => {
@@ -223,10 +231,11 @@ export class Leadership {
       for (const each of settles) each();
     };
     const mustFence = !this.#isFenced && log.exists && (round.hasCalls || command !== undefined);
-    // Force an entry if a topic change is pending: it commits after the change, so the next round sees the result.
+    // If a record was deferred because its topic is being changed, append an entry even if it is empty. That entry
+    // commits after the topic change, so the next round sees the changed topic.
     const { awaitsChange } = round.attachments;
-    // Without a fencing entry, a previous leader's late entry could add a pending record that this leader never
-    // releases.
+    // If any topic uses delays, a new leader appends an entry immediately to fence off its predecessor (see
+    // `#isFenced`). Otherwise a late append could add a pending record that this leader never indexes or releases.
     const hasDelays =
       changes.attachedBytes > 0 ||
       this.delays.hasResponses ||
@@ -254,7 +263,9 @@ export class Leadership {
     this.#runReads();
   }
 
-  /** A method, because the compiler would assume that an `await` changes no field. */
+  /**
+   * This is a method because TypeScript keeps its narrowing of `#ended` across an `await`, during which it can change.
+   */
   #hasEnded(): boolean {
     return this.#ended !== undefined;
   }
@@ -267,8 +278,9 @@ export class Leadership {
   }
 
   /**
-   * Without an entry, only a barrier shows that no other server has taken over. A deposed leader must not extend a
-   * lease that its successor lets expire. Further rounds need not wait for this.
+   * Calls `settle` once a read barrier has confirmed that this server is still the leader. This is needed if a round
+   * appends no entry. Otherwise a deposed leader could acknowledge a lease extension while its successor lets the lease
+   * expire. Later rounds do not wait for the barrier.
    */
   #confirm(settle: () => void): void {
     const { deps, session } = this.#options;
@@ -293,7 +305,8 @@ export class Leadership {
     restart(decidedAtMs + baseLimits.workTimeoutMs);
     return () => {
       const nowMs = deps.clock.monotonic();
-      // New leases needed no hold, because no round runs before their commit.
+      // After a slow commit, also restart the timers of the newly granted leases. They cannot have expired meanwhile,
+      // because leases expire only in a round, and no round runs during the commit.
       if (nowMs - decidedAtMs > limits.promptResponseMsMax) {
         for (const { token } of offered) tokens.push(token);
       }
@@ -329,7 +342,8 @@ export class Leadership {
       }
       return responseOf(leases.filter((lease) => lease.records.length > 0));
     };
-    // `close` may have rejected the call, which would then ignore a promise and leave its error unhandled.
+    // Do not pass the promise itself to `call.resolve`. If `close` has already rejected the call, the promise would be
+    // ignored, and its failure would become an unhandled rejection.
     return () => {
       respond()
         .finally(startLeases)
@@ -337,7 +351,11 @@ export class Leadership {
     };
   }
 
-  /** Commits unknown outcomes for lost records, because a later record's result would finish them, on any leader. */
+  /**
+   * Durably marks the outcomes below offset `below` as unknown, because leased records there no longer exist. The
+   * worker's result for a later record also finishes the missing ones. Without the mark, this leader or its successor
+   * would report them as successfully processed.
+   */
   async #storeUnknown(source: Source, below: number): Promise<void> {
     if (below === 0) return;
     await this.command(() => {
@@ -352,7 +370,10 @@ function settleOf({ run, resolve, reject }: Command): () => void {
   return () => (result instanceof ProglogError ? reject(result) : resolve(result));
 }
 
-/** Whether the response says anything about leases. An empty response to a poll promises nothing. */
+/**
+ * Whether the response acknowledges results or resends existing leases. The worker relies on such a response, so the
+ * server must first confirm that it is still the leader. An empty poll response needs no confirmation.
+ */
 function statesLeases({ call, repeated }: PendingResponse): boolean {
   return call.request.results.length > 0 || repeated !== undefined;
 }

@@ -8,18 +8,27 @@ export const pollsMax = 20_000;
 export const queuedCallsMax = 50_000;
 /** A poll with `waitMs` 0 still waits up to this long for reads in progress, so that it does not miss records. */
 export const pollGraceMs = 500;
-/** If a commit takes at most this long, its time counts against the new leases, which saves resetting their timers. */
+/**
+ * Lease timers start before the lease is committed. If the commit takes longer than this, they are restarted when the
+ * response is sent. After a faster commit, the worker loses too little time to justify that work.
+ */
 export const promptResponseMsMax = 100;
-/** A poll on a follower keeps its group in use for this time. A follower repeats the poll every second. */
+/**
+ * When a worker's poll waits on a follower, the follower repeats it to the leader every second. The leader treats the
+ * worker as still waiting for up to this long after each repeat.
+ */
 export const heldPollKnownMs = 2_000;
-/** The step budget per event loop turn, first for calls and then for groups. See `groupStepsPerTurn`. */
+/**
+ * The CPU budget of one round, in steps. A step is the work of examining one record (see `groupStepsPerTurn`).
+ * Processing worker calls and serving groups each get this budget.
+ */
 export const roundStepsMax = 20_000;
 /** The round-robin quantum: after this many steps or entry bytes, the next subject's calls or groups are served. */
 export const quantumSteps = 512;
 export const quantumEntryBytes: number = 16 * KiB;
-/** The cost of one call, or of one visit to a group, in steps. */
+/** The fixed cost, in steps, of processing one worker call or serving one group. */
 export const stepsPerCall = 16;
-/** The interval at which a server with active groups looks for deleted and grown topics. */
+/** The interval at which a server with active groups checks for deleted topics and added partitions. */
 export const consumerSweepMs = 1_000;
 /** An open transaction is reported to workers once it has blocked their group this long. Most end much sooner. */
 export const transactionWaitMsMin = 10_000;
@@ -35,8 +44,8 @@ export const deadTopicKeptMsMin: number = 14 * 24 * 3_600_000;
 /** The maximum size of one result's outputs in an entry, including framing. The rest of the entry is for the state. */
 export const resultOutputsBytesMax: number = 1728 * KiB;
 /**
- * The maximum size of a dead letter, including its origin and error. The second limit applies while large records are
- * not accepted.
+ * The maximum size of a dead letter, including the headers with its origin and error. `smallDeadLetterBytesMax` applies
+ * instead until all servers support large records.
  */
 export const deadLetterBytesMax: number = largeBatchBytesMax - 1 * KiB;
 export const smallDeadLetterBytesMax: number = resultOutputsBytesMax;
@@ -47,7 +56,7 @@ export const attachedEntryBytesMax: number = 1984 * KiB;
 /** An upper bound for the header of a batch plus its framing in an entry. */
 export const attachedBatchBytes = 96;
 
-/** The state is rewritten once its topic has grown by this much more than the size of the state. */
+/** The consumer state is rewritten once the bytes appended since the last rewrite exceed its size plus this margin. */
 export const stateRewriteEveryBytes: number = 4 * MiB;
 /** The approximate stored size of a group, of one of its partitions, or of a lane. */
 export const storedValueBytes = 64;
@@ -67,7 +76,7 @@ export const chunkRecordsMax = 4_096;
 export const chunkRecordBytes = 48;
 /** The size of a read that fetches the first record of a lane. */
 export const headReadBytes: number = 32 * KiB;
-/** The maximum number of concurrent reads across all groups. */
+/** The maximum number of concurrent log reads across all groups. */
 export const consumerReadsMax = 4;
 /** The bytes from the log's cache that are parsed within one round. The rest is parsed in a later turn. */
 export const roundParseBytes: number = 512 * KiB;
@@ -79,9 +88,9 @@ export const unfitKeyBytesMax: number = 64 * KiB;
 /** The maximum number of topics that have ever used delays or `dedupeId`. */
 export const delayedTopicsMax = 4_096;
 /**
- * All topics share `positionsMax` in-memory positions of pending records, plus `positionsMin` per topic. `markersMax`
- * limits the `dedupeId` markers. A position or marker takes 48 bytes. Tables double their size, so the large numbers
- * are just below powers of two.
+ * Limits for the leader's in-memory indexes. The number of indexed pending records is limited to `positionsMax` in
+ * total, plus `positionsMin` for each topic. `markersMax` limits the stored `dedupeId`s. Each item takes 48 bytes. The
+ * tables grow by doubling, so the two maximums are just below powers of two.
  */
 export const delays: Readonly<Record<"positionsMax" | "positionsMin" | "markersMax", number>> = {
   positionsMax: 250_000,
@@ -91,7 +100,10 @@ export const delays: Readonly<Record<"positionsMax" | "positionsMin" | "markersM
 /** How many topics can have due records in memory at a time, and the object overhead of one such record. */
 export const fetchingTopicsMax = 4;
 export const fetchedRecordBytes = 800;
-/** The reads of a backlog begin small and grow by this factor, so that its first records do not wait for thousands. */
+/**
+ * When many delayed records are due, the first read takes at most `fetchedRecordsFirst`, and each further read up to
+ * `fetchGrowth` times as many as the last. The earliest records are thus released without waiting for a large read.
+ */
 export const fetchedRecordsFirst = 256;
 export const fetchGrowth = 64;
 /** The size of one read of pending records. Records within `delayReadGapBytes` of each other share a read. */
@@ -101,18 +113,20 @@ export const delayReadGapBytes: number = 64 * KiB;
 export const delayRoundSteps = 2_000;
 export const stepsPerCron = 100;
 export const delayEntryBytes: number = 256 * KiB;
-/** An upper bound for the size of the floor record, which ends each batch of pending records. */
+/** An upper bound for the size of the "floor" record that ends each batch of pending records (see `encodeFloor`). */
 export const lastRecordBytes = 80;
-/** The pause after pending records could not be read, and after a schedule could not be evaluated. */
+/** The retry delays after failing to read pending records, and after failing to evaluate a cron expression. */
 export const delayRetryMs = 1_000;
 export const cronRetryMs: number = 10 * 60_000;
-/** The minimum memory charged for a pending record that is read in order to be rewritten. */
+/** Rescheduling or repairing a pending record loads it into memory. That memory is reserved in units of this size. */
 export const copiedPendingBytesMin: number = 8 * KiB;
 /** A listing's window, which holds the positions for its next pages, is evicted after this idle time. */
 export const listWindowIdleMs = 60_000;
 /** The maximum number of listing windows per topic. */
 export const listWindowsMax = 8;
-/** The number of schedules that the leader reads at a time when it checks them for repairs. */
+/**
+ * The number of cron schedules that the leader reads at a time when it checks them after an election or a clock change.
+ */
 export const reviewedSchedulesMax = 256;
 /** If the clock was ahead by more than this, an occurrence that ran early is repeated at its correct time. */
 export const smallClockStepMsMax: number = 3 * 3_600_000;

@@ -3,7 +3,7 @@ import type { LaneLimits } from "#groups/consumers/core";
 import type { Meter, Topics } from "#server/service";
 import type { delays } from "./limits.ts";
 
-/** Like `inflateBatch` of `compression`. */
+/** Decompresses the records of a batch. See `inflateBatch` in the `compression` module. */
 export type InflateBatch = (
   batch: Uint8Array,
   bytesMax: number,
@@ -28,9 +28,11 @@ export type OwnTopicChange =
 
 /** The progress of Kafka groups, for schedules with `overlap`. */
 export interface KafkaGroups {
-  /** Resolves when `behind` has its data, or when that data is unavailable for now. */
+  /**
+   * Resolves once the committed offsets that `behind` needs are loaded, or have turned out to be unavailable for now.
+   */
   loaded(): Promise<void>;
-  /** The name of a group that has committed a lower offset in the partition. */
+  /** Returns the name of a Kafka group whose committed offset in the partition is below `offset`, if there is one. */
   behind(
     of: { readonly topicId: number; readonly partition: number },
     offset: number,
@@ -48,7 +50,10 @@ export interface ConsumersOptions {
   readonly mayProduce: (subject: string, topic: string) => boolean;
   /** Calls back when the leader may have changed. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
-  /** Called before the first group with this name is created. During the call, `topicsOf` already reports the name. */
+  /**
+   * Whether a Kafka group uses this name. It is checked before the first proglog group with the name is created. The
+   * name is already reserved then (`topicsOf` reports it), so a Kafka client cannot take it during the check.
+   */
   readonly isKafkaGroup: (name: string) => Promise<boolean>;
   /** Suspends retention for a topic while a group is created. Default: it only calls `change`. */
   readonly pinning?: (<T>(topic: string, change: () => Promise<T>) => Promise<T>) | undefined;
@@ -58,7 +63,7 @@ export interface ConsumersOptions {
   readonly observer: Observer;
   /** Called after a round, unless another round follows immediately. */
   readonly onRest?: (() => void) | undefined;
-  /** For a test server: called when a client schedules a record with `at`. */
+  /** For a test server: called when a client schedules a record for an absolute time (the `at` option). */
   readonly onScheduledAt?: ((topic: string, atMs: number) => void) | undefined;
   /** Default: `systemRandom`. */
   readonly random?: Random | undefined;
@@ -66,7 +71,7 @@ export interface ConsumersOptions {
   readonly schedule?: ((task: () => void) => void) | undefined;
   /** Default: `inflateBatch`. */
   readonly inflate?: InflateBatch | undefined;
-  /** Counts the cached records. Default: the meter of the process. */
+  /** The memory meter to which the record cache is charged. Default: the process-wide meter. */
   readonly meter?: Meter | undefined;
   /** Default: `LANE_LIMITS`. */
   readonly laneLimits?: LaneLimits | undefined;

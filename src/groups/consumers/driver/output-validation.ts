@@ -1,5 +1,6 @@
 /**
- * Outputs are checked against schemas before their round, because the log would reject the entry that all groups share.
+ * Validates handler outputs against topic schemas before they are added to an entry. All groups share that entry, so if
+ * validation were left to the append, one invalid output would fail the changes of every group.
  */
 import { ProglogError, rejected, validatedParts } from "#base";
 import type { RecordInput, RecordValidator, ScheduleRequest, WorkResult } from "#base";

@@ -14,9 +14,9 @@ import type { RecordCache } from "./record-cache.ts";
 export interface RecordsOwner {
   readonly cache: RecordCache;
   readonly clock: Clock;
-  /** The subject in whose queue the records are read. */
+  /** The client to which reads are attributed for fair queueing. */
   readonly subject: string;
-  /** The size of a sequential read, by a cursor or the scanner. */
+  /** The number of bytes per read when the group reads the partition sequentially. */
   readonly readBytes: number;
   /** Signals that a lookup which had to wait should be retried after `afterMs`. */
   onRead(afterMs: number): void;
@@ -89,7 +89,7 @@ export class PartitionRecords implements SourceRecords {
     return this.keysAt(offset, purpose)?.recordAt(offset);
   }
 
-  /** Resolves when the current read of a lane's head has completed. */
+  /** Resolves when the read in progress for a lane's first record, if there is one, has completed. */
   async settled(): Promise<void> {
     await this.#reads.get("front");
   }

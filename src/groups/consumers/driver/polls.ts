@@ -7,7 +7,10 @@ import * as limits from "./limits.ts";
 
 interface Waiting {
   readonly group: Group;
-  /** Set when the call stays beyond its first round. It then counts against its subject's quota. */
+  /**
+   * The abort listener, set if the poll cannot be served immediately. From then on, the poll counts against its
+   * client's quota.
+   */
   onAbort: (() => void) | undefined;
 }
 

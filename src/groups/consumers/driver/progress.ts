@@ -34,8 +34,8 @@ export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProg
   waits.push(...unreadableWaitOf(group, groups.peek(group)?.records));
   waits.push(...groups.waits.deletionWaits(group, topics));
   const why = waits.length > 0 && { waits };
-  // A worker may exit at a lag of 0. Before an open transaction, the count can be too low, so the lag is at least 1
-  // until the cursors have reached the transaction.
+  // A worker may exit when its lag is 0, so 0 must be exact. If a partition has an open transaction, the records that
+  // precede it can be undercounted. Report at least 1 until the group's cursor has reached the transaction.
   const isUnsure = ({ partition, stableOffset, highWatermark }: PartitionReader): boolean =>
     stableOffset < highWatermark && (group.partitions[partition]?.cursor ?? 0) < stableOffset;
   const lagRecords = lagOf(topics, group) || Number(logs.some(isUnsure));
@@ -106,7 +106,8 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
       oldestAgeMs = Math.max(oldestAgeMs, ageOf(lane, wallMs));
     }
   }
-  // A group without workers has not counted deleted records yet, because its cursor has not passed them.
+  // Deleted records are counted as skipped only when the cursor passes them, and it does not move without workers. Add
+  // the deleted records that are still ahead of the cursor.
   for (const [partition, { lowestOffset }] of partitionsOf(topics, group).entries()) {
     skippedRecords += Math.max(0, lowestOffset - (group.partitions[partition]?.cursor ?? 0));
   }
@@ -167,7 +168,8 @@ export function descriptionOf(
   const lanes = shown.slice(0, lanesMax).map((lane) => laneOf(topics, lane, nowMs));
   const omittedLanes = shown.length - lanes.length;
   const letters = lettersOf(topics, group);
-  // The end of each range must be an offset at which a read can begin.
+  // Omit the ranges of redriven or discarded dead letters that end below the log start. A client must be able to start
+  // a read at the end of each range.
   const settled = settledIn(letters, group).filter(({ to }) => to >= (letters?.lowestOffset ?? 0));
   return Object.assign(summaryOf(groups, group), {
     partitions,
@@ -178,7 +180,7 @@ export function descriptionOf(
   });
 }
 
-/** The name of the topic that a source reads. */
+/** The name of the topic that `source` belongs to: either the group's own topic or its dead-letter topic. */
 export function topicOf({ group, partition }: Source): string {
   return partition === DEAD_LETTERS ? deadTopicOf(group) : group.topic;
 }
@@ -230,7 +232,7 @@ function workersOf(groups: ActiveGroups, group: Group): string[] {
   return [...workers];
 }
 
-/** Counts a lane's leased records. This can be less than `to - from`, because a run can have gaps. */
+/** Counts a lane's leased records. This can be less than `to - from`, because their offsets need not be consecutive. */
 function leasedIn(lane: Lane, to: number): number {
   const { from, source } = lane;
   const count = source.group.order === "key" ? 1 + (lane.laterBelow(to)?.length ?? 0) : lane.count;

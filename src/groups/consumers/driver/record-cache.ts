@@ -23,25 +23,28 @@ import type { Dependencies } from "./options.ts";
 /** The chunks of one partition, by offset and without overlaps. */
 interface Shelf {
   readonly log: PartitionReader;
-  /** `erasures` of the log before its chunks were read. */
+  /** The value of `log.erasures` before the chunks were read. If it has changed, they may contain removed records. */
   readonly erasures: number;
   readonly chunks: Chunk[];
 }
 
 /**
- * The records that groups are working on. Groups of the same topic share them. The least recently used chunks are
- * evicted first; all are evicted after an erasure or a round of compaction, or when the meter needs the memory.
+ * An LRU cache of the records that groups are processing, shared by all groups. An erasure or a compaction pass evicts
+ * all chunks of the affected partition. The whole cache is cleared when the memory meter reclaims its memory.
  */
 export class RecordCache {
   readonly #deps: Dependencies;
   readonly #bytesMax: number;
   readonly #shelves = new Map<PartitionReader, Shelf>();
-  /** The chunks in LRU order, each with the number of the sweep in which it was last used. */
+  /**
+   * The chunks in LRU order. `sweep` is the value of `#sweep` at a chunk's last use, so `#dropIdle` can find idle ones.
+   */
   readonly #uses = new Map<Chunk, { readonly shelf: Shelf; sweep: number }>();
   readonly #reads = new Semaphore(limits.consumerReadsMax);
   /**
-   * `#reads` and `#largeLock` are fair between subjects, but groups can have the same subject. So a read takes a slot
-   * of its group first. Another group then waits behind a few reads of this one, and not behind all its partitions.
+   * Per-group semaphores, which a read acquires before the shared `#reads` or `#largeLock`. The shared ones are fair
+   * between clients, but not between the groups of one client. Without this limit, a group could queue a read for each
+   * of its partitions ahead of that client's other groups.
    */
   readonly #groupSlots = new WeakMap<object, Record<"reads" | "largeLock", Semaphore>>();
   readonly #largeLock = new Semaphore(1);
@@ -78,8 +81,9 @@ export class RecordCache {
   }
 
   /**
-   * Reads the chunk containing `offset`, in the subject's queue. Rejects like `read` of the log and `inflateBatch`.
-   * `group` is any object that is the same for all partitions of a group.
+   * Reads the chunk containing `offset` into the cache. Errors from reading or decompressing are passed on. `subject`
+   * and `group` identify the client and the consumer group for fair queueing. `group` can be any object that is the
+   * same for all partitions of a group.
    */
   async load(
     log: PartitionReader,
@@ -98,12 +102,14 @@ export class RecordCache {
     if ((await withFetches(() => own.reads.run(small), subject)) === "done") return;
     const large = (): Promise<void> =>
       this.#largeLock.run(() => this.#loadLarge(log, offset, subject), subject);
-    // A batch fetched from the archive stays in memory only briefly, so fetch it only when it is next in its group.
+    // Take the group's lock before fetching from the archive. A fetched batch stays in memory only briefly, and could
+    // be evicted while this read waits behind the group's other large reads.
     await own.largeLock.run(() => withFetches(large, subject));
   }
 
   /**
-   * Returns "large" for a large batch. It then waits without holding a slot or memory, so small batches can proceed.
+   * Loads small batches into the cache. Returns "large" if the first batch decompresses to more than the limit. The
+   * caller then queues for `#loadLarge` without holding a read slot or memory, so it does not block small reads.
    */
   async #loadSmall(
     log: PartitionReader,
@@ -150,7 +156,10 @@ export class RecordCache {
     this.#clear();
   }
 
-  /** Opens the batches before the first large or unreadable one. Rejects if the very first batch is unreadable. */
+  /**
+   * Decompresses batches in order, stopping before one that is too large or unreadable. If the very first batch is too
+   * large, returns no batches. If it is unreadable, rejects.
+   */
   async #openSmall(
     batches: readonly Uint8Array[],
     readBytes: number,

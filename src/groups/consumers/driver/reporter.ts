@@ -5,7 +5,7 @@ import type { Dispatcher, Group, Outcome, Report } from "#groups/consumers/core"
 const OUTCOMES: readonly Outcome[] = ["done", "failed", "released", "expired", "dead", "skipped"];
 const byOutcome = labelsBy("outcome");
 
-/** The metrics and log events of consumers. The gauges of each group come from its summary. */
+/** Emits the metrics and log events of consumer groups. Per-group gauges are derived from `summaryOf` instead. */
 export class Reporter {
   readonly #observer: Observer;
   readonly #tables: readonly (readonly [TableUsage, Quota])[];
@@ -53,7 +53,7 @@ export class Reporter {
     }
   }
 
-  /** Clears the usage gauges, because this server no longer holds the tables. */
+  /** Clears the quota usage gauges, because this server no longer runs the consumer groups. */
   close(): void {
     for (const [usage] of this.#tables) usage.report(undefined);
   }

@@ -19,8 +19,8 @@ const OUTCOMES: readonly string[] = ["done", "fail", "reject", "release", "exten
 const ANY = Number.MAX_SAFE_INTEGER;
 
 /**
- * Throws `INVALID_ARGUMENT` for a call that is invalid or beyond a limit. A wrong lease or output does
- * not fail the call, but only its result.
+ * Throws `INVALID_ARGUMENT` if the request is malformed or exceeds a limit. Stale leases and invalid outputs are
+ * detected later, and cause only the affected result to be rejected.
  */
 export function checkWorkRequest(request: WorkRequest): void {
   const { topic, group, results, topicEpoch } = request;
@@ -138,7 +138,11 @@ function checkResult(result: WorkResult): void {
   }
 }
 
-/** Ignores a result that exceeds the limit by itself: it fails only its own record, unless its topics allow more. */
+/**
+ * Rejects a call whose results together have too many outputs or output bytes. A result that exceeds the limit by
+ * itself is left out of the sum. `placeOutputs` later fails only that result's record, or accepts the outputs if a
+ * destination topic allows larger records.
+ */
 function checkOutputsTotal(results: readonly WorkResult[]): void {
   let count = 0;
   let bytes = 0;

@@ -6,15 +6,16 @@ import type { StateLog } from "./state-log.ts";
 
 interface Rewrite {
   readonly steps: Generator<void, void>;
-  /** The offset of the state record that holds the rewrite's first step. */
+  /** The offset in the state topic at which the rewrite begins. Records below it are deleted afterwards. */
   from: number | undefined;
   isWritten: boolean;
   readonly isDeleted: Deferred<boolean>;
 }
 
 /**
- * Writes all values of the state again, a part in each entry, and then deletes the older records. So the
- * next leader has little to read, and the state needs no old segment.
+ * Compacts the consumer state topic: appends a full copy of the current state, spread over several entries, and then
+ * deletes all older records. The next leader then has little to replay, and the state no longer depends on old
+ * segments.
  */
 export class StateRewriter {
   readonly #core: Dispatcher;
@@ -44,7 +45,8 @@ export class StateRewriter {
   }
 
   /**
-   * Adds the next part of the rewrite to the entry. While `isRunning`, the entry must be written even if it is empty.
+   * Adds the next part of the state to the entry being built. While `isRunning` is true, the caller must append that
+   * entry even if it is empty, because the rewrite only finishes in `afterCommit`.
    */
   step(): void {
     const running = this.#running;

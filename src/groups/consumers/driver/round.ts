@@ -21,19 +21,25 @@ import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 
 /**
- * The calls and groups that are waiting for a round. Subjects are served round robin in both queues, and continue in
- * the next round where they stopped.
+ * The worker calls and the groups that are waiting to be processed by a `ConsumerRound`. Both queues serve
+ * authenticated clients round robin, and keep their place in the rotation from one round to the next.
  */
 export class Backlog {
   readonly calls: RoundRobinQueue<Call> = new RoundRobinQueue();
   /** The number of queued calls for each group, by `keyOf`. */
   readonly #counts = new UsageBySubject();
-  /** The groups that were awake at the start of a round, as a queue and as a set. */
+  /** The groups that have work and are waiting to be served. `queued` holds the same groups, to prevent duplicates. */
   readonly groups: RoundRobinQueue<Group> = new RoundRobinQueue();
   readonly queued: Set<Group> = new Set();
-  /** Set if calls filled the last entry before any group was served, so that groups go first in the next round. */
+  /**
+   * Whether the next round serves `groups` before `calls`. It is set when worker calls have filled a whole entry, so
+   * that a steady stream of calls cannot starve the groups.
+   */
   areGroupsFirst = false;
-  /** Delays and consumers take turns going first, so that neither can starve the other with large records. */
+  /**
+   * Whether delayed records are added to the entry before the consumer groups' changes. This alternates every round, so
+   * that neither side can starve the other by filling each entry with large records.
+   */
   areDelaysFirst = false;
 
   push(call: Call): void {
@@ -56,8 +62,9 @@ function keyOf(topic: string, group: string): string {
 }
 
 /**
- * The decisions for one entry, in one turn of the event loop: results first, then expiries, dead letters and leases.
- * Work that does not fit into the entry or the turn waits for the next round.
+ * A round builds one log entry for all groups, within one turn of the event loop. It normally applies the workers'
+ * results first, then expires leases, writes dead letters and grants new leases. Work that exceeds the entry's size
+ * limit or the CPU budget waits for the next round.
  */
 export class ConsumerRound {
   readonly attachments: Attachments;
@@ -67,7 +74,7 @@ export class ConsumerRound {
   readonly #delays: Delays;
   readonly #changes: Changes;
   readonly #nowMs: number;
-  /** The polls that have arrived for this round. */
+  /** The polls that were taken from the backlog in this round. */
   readonly #arrived: Call[] = [];
   /** The groups that have no work for further polls, and are not about to find any. */
   readonly #idle = new Set<Group>();
@@ -130,7 +137,8 @@ export class ConsumerRound {
     core.expire(this.#nowMs, (group, dueAtMs) => dueAtMs > untilMs && backlog.hasCallsFor(group));
     this.#steps = limits.roundStepsMax;
     const { awake } = core.context;
-    // A group that is woken again comes last, and is served again in the next round.
+    // Queue the groups that have work before serving any of them. A group that still has work after being served then
+    // waits for the next round, where it joins the back of the queue.
     for (const group of awake) {
       if (!queued.has(group)) groups.push(group.owner, group);
       queued.add(group);
@@ -147,7 +155,10 @@ export class ConsumerRound {
     }
   }
 
-  /** The work and the bytes of this round so far, in quanta. */
+  /**
+   * The cost incurred so far, in the unit of the round-robin queues. `quantumSteps` steps of work cost 1, and so do
+   * `quantumEntryBytes` added to the entry.
+   */
   get #used(): number {
     const { bytes, attachedBytes } = this.#changes;
     const steps = limits.roundStepsMax - this.#steps;
@@ -158,7 +169,7 @@ export class ConsumerRound {
     return this.#steps > 0 && this.#changes.hasCapacity;
   }
 
-  /** Returns false if the call, or the rest of its results, must wait for the next round. */
+  /** Applies a call's results and registers its poll. Returns false if some results must wait for the next round. */
   #admit(call: Call): boolean {
     this.hasCalls = true;
     this.#steps -= limits.stepsPerCall;
@@ -178,7 +189,10 @@ export class ConsumerRound {
     return true;
   }
 
-  /** Undefined for a call that only has results for a group that does not exist. */
+  /**
+   * Finds or creates the call's group, or returns the error with which to reject the call. Returns undefined if the
+   * group does not exist and the call only reports results.
+   */
   #groupFor({ request, topicId, cursors, caller }: Call): Group | ProglogError | undefined {
     const { core, deps } = this.#groups;
     const { group: name, topic, settings } = request;
@@ -214,7 +228,7 @@ export class ConsumerRound {
     );
   }
 
-  /** Returns false if the outputs need the next entry. */
+  /** Applies one result. Returns false, without applying it, if its outputs cannot be added to this round's entry. */
   #apply(group: Group, call: Call, result: WorkResult): boolean {
     const { outputs, lease } = result;
     this.#steps -= consumerLimits.stepsPerLease * (1 + (outputs?.length ?? 0));
@@ -282,7 +296,10 @@ export class ConsumerRound {
     this.#steps -= consumerLimits.groupStepsPerTurn - offer.steps + group.partitions.length;
   }
 
-  /** Adds new partitions. If they exceed the quota, polls fail, because they would miss records. */
+  /**
+   * Adds the topic's new partitions to the group. If that exceeds the partition quota, returns false and fails the
+   * waiting polls, because the workers would otherwise silently miss those partitions' records.
+   */
   #coversTopic(group: Group): boolean {
     const { core, deps, polls } = this.#groups;
     const count = deps.topics.withId(group.topicId)?.partitionCount ?? 0;

@@ -4,7 +4,7 @@ import type { ConsumerStart, TopicState } from "#base";
 import { inPartition, offsetsSince, partitionsFrom } from "#server/service";
 import type { ReadCaller, Topics } from "#server/service";
 
-/** An offset for each partition. */
+/** Resolves `from` to the offset at which a new group starts in each partition. */
 export async function cursorsOf(
   topics: Topics,
   { name: topic, id: topicId, partitionCount: length }: TopicState,

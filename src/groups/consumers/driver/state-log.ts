@@ -33,8 +33,9 @@ export class StateLog {
   /** The bytes appended since the last rewrite. Until the first rewrite, the loaded bytes count too. */
   readonly growth: StateGrowth;
   /**
-   * Used during loading: the latest record's timestamp, and the sum of all backward clock steps between records. Such a
-   * step comes from a wrong clock, and must not prolong the waits that began before it.
+   * Used while loading the state: the timestamp of the last record read, and the total by which timestamps have jumped
+   * backward. Such a jump means that a clock was wrong. Stored times are adjusted by it, so that a retry delay that
+   * began before the jump does not become longer.
    */
   #latestMs = 0;
   #setBackMs = 0;
@@ -94,7 +95,8 @@ export class StateLog {
   async #read(signal: AbortSignal): Promise<StoredGroups> {
     const stored: StoredGroups = new Map();
     const log = this.#deps.topics.partition({ topic: CONSUMERS_TOPIC, partition: 0 });
-    // A user's topic with this name has no state. The ports reject workers while it exists.
+    // A user-created topic with this name holds no consumer state. While it exists, worker calls are rejected before
+    // they reach this driver.
     if (log === undefined || !isInternalName(CONSUMERS_TOPIC, this.#deps.topics)) return stored;
     this.exists = true;
     const turn = (): Promise<void> => nextTurn(this.#deps);

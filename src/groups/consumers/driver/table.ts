@@ -55,7 +55,7 @@ export class OperatorTable implements ConsumerTable {
     return [...this.#groups.core.names].filter((name) => this.isStored(name));
   }
 
-  /** Whether a group with this name exists. A reservation does not count. */
+  /** Whether a group with this name exists. Returns false if the name has only been reserved with `reserve`. */
   isStored(name: string): boolean {
     return this.#storedTopicsOf(name).length > 0;
   }
@@ -185,7 +185,8 @@ export class OperatorTable implements ConsumerTable {
   async raiseLevel(): Promise<void> {
     const { changeTopic } = this.#groups.deps;
     if (this.#groups.hasControls) return;
-    // Wait for a round, because the state topic does not exist until the first group's entry is committed.
+    // The consumer state topic is created by the first group's entry, which may still be in flight. Run an empty
+    // command to wait for that commit before changing the topic's settings.
     await this.#leadership.command(() => undefined);
     await changeTopic({ kind: "set", name: CONSUMERS_TOPIC, settings: CONTROLS_SETTINGS });
   }
@@ -225,7 +226,8 @@ export class OperatorTable implements ConsumerTable {
   async skip(key: ConsumerKey, position: LanePosition): Promise<void> {
     const group = this.#find(key);
     const { source } = laneAt(group, position);
-    // Prepare the topic and read the record first, so that the dead letter is in the same entry as the change.
+    // Prepare the dead-letter topic and load the record into the cache first. The dead letter can then be written in
+    // the same entry that marks the record as skipped.
     await this.#groups.deadTopics.prepare(group);
     const records = await this.#change(key, (found) => this.#groups.use(found).records);
     await records.fetch(source, position.offset);

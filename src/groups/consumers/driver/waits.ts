@@ -1,4 +1,7 @@
-/** Explains why a group's records are not delivered. The messages never quote records, so erasure can ignore them. */
+/**
+ * Builds the messages that explain why a group is not receiving records. They never quote a record's content, so they
+ * need no cleanup when a record is erased.
+ */
 import type { GroupWait } from "#base";
 import { DEAD_LETTERS, hasCapacityForLane, isRedriveDue } from "#groups/consumers/core";
 import type { Group, Source } from "#groups/consumers/core";
@@ -16,7 +19,10 @@ export class Waits {
     { readonly wait: GroupWait; readonly untilMs: number }
   >();
 
-  /** The waits to report to workers, excluding those that occur in normal operation. `nowMs` is monotonic. */
+  /**
+   * Returns the reasons for stalled delivery that workers should see. Normal conditions, such as a briefly open
+   * transaction, are omitted. `nowMs` is monotonic.
+   */
   forWorkers(group: Group, logs: readonly PartitionReader[], nowMs: number): GroupWait[] {
     const stopped = logs.filter(
       (log) => this.#stoppedMs(group, log, nowMs) >= limits.transactionWaitMsMin,

@@ -2,8 +2,8 @@ import type { RequestId } from "./event.ts";
 import type { TopicPartitions } from "./modern/partitions.ts";
 
 /**
- * Replies use the field names of Kafka's responses, and only values that older protocol versions allow. The driver adds
- * topic names.
+ * The replies below use the field names of Kafka's responses. Their values are also valid in older protocol versions.
+ * They contain no topic names, which the driver adds.
  */
 
 export interface JoinReply {
@@ -62,7 +62,10 @@ export interface CommitReply {
   readonly kind: "commit";
   /** One for each partition of the request, in its order. */
   readonly errorCodes: readonly number[];
-  /** For a transaction: the entry with the accepted offsets, if there are any. */
+  /**
+   * For a transactional commit: the accepted offsets, encoded as an entry that the caller adds to the transaction.
+   * Absent if no offset was accepted.
+   */
   readonly entry?: Uint8Array;
 }
 

@@ -37,10 +37,10 @@ export interface PendingMember {
 /** The deadline of the rebalance: for JoinGroup in `preparing`, and then for SyncGroup. */
 export const PHASE = { kind: "phase" } as const;
 
-/** The time at which a modern group continues to compute its targets, or to append its changes. */
+/** The deadline at which a KIP-848 group resumes computing its target assignment, or appending its member changes. */
 export const RESUME = { kind: "resume" } as const;
 
-/** A request for offsets that waits until they are committed. */
+/** An OffsetCommit or OffsetDelete request whose response waits until its changes are committed to the log. */
 export interface WaitingOffsets {
   readonly kind: "commit" | "deleteOffsets";
   readonly request: RequestId;
@@ -51,7 +51,7 @@ export interface WaitingOffsets {
 /** A static member that has restarted, until its new id is committed. */
 export interface Replacement {
   readonly member: Member;
-  /** The member id that it replaces. */
+  /** The id that the member had before it restarted. */
   readonly previousId: string;
   readonly request: RequestId;
 }
@@ -91,16 +91,22 @@ export class GroupContext {
   > = new Deadlines();
   /** Set during an empty group's initial rebalance delay, which new members extend by up to `leftMs` in total. */
   initial: { leftMs: number; isAwaited: boolean } | undefined;
-  /** The token of the entry with the assignments of this generation, until it is committed. */
+  /** The token of the in-flight `AppendAction` that stores this generation's assignments, if there is one. */
   assigning: number | undefined;
   readonly appends: Map<number, Purpose> = new Map();
-  /** The bytes by which `waiting` and each entry of `appends` enlarge the table, and their sum. */
+  /**
+   * The bytes that uncommitted changes will add to the `GroupTable`. `waiting` is for the changes that are not appended
+   * yet, `byToken` is for each entry in flight, and `bytes` is the total.
+   */
   readonly reserved: { waiting: number; byToken: Map<number, number>; bytes: number } = {
     waiting: 0,
     byToken: new Map(),
     bytes: 0,
   };
-  /** The topic ids of in-flight offsets that enlarge the table. Cleared once no reservation remains. */
+  /**
+   * The ids of the topics for which uncommitted offsets have reserved space. Cleared when `reserved.bytes` returns to
+   * 0.
+   */
   comingTopicIds: readonly number[] = [];
   /** Offset changes that are queued behind the offsets entry in flight. */
   readonly waiting: {
@@ -108,7 +114,7 @@ export class GroupContext {
     requests: WaitingOffsets[];
     bytes: number;
   } = { changes: new Map(), requests: [], bytes: 0 };
-  /** Static member replacements that are queued behind the replacements entry in flight. */
+  /** Restarted static members whose new ids will be appended once the in-flight "replacements" entry completes. */
   replacements: Replacement[] = [];
   /** The token of the last entry that says that the group is empty, until it is committed. */
   emptying: number | undefined;
@@ -125,7 +131,10 @@ export class GroupContext {
     return (this.modern ?? this).members.size > 0;
   }
 
-  /** Whether changes of modern members are not committed yet. Entries about the whole group must not overtake them. */
+  /**
+   * Whether a KIP-848 group has member changes that are not committed yet. An entry that affects the whole group must
+   * not be appended ahead of them.
+   */
   get hasJournal(): boolean {
     return (this.modern?.journal.bytes ?? 0) > 0;
   }
@@ -134,7 +143,7 @@ export class GroupContext {
     this.actions.push({ kind: "reply", request, body });
   }
 
-  /** Counts bytes by which the next entry enlarges the table, until its outcome is known. */
+  /** Reserves the bytes that the next entry will add to the `GroupTable`, until that entry commits or fails. */
   reserve(bytes: number): void {
     this.reserved.waiting += bytes;
     this.reserved.bytes += bytes;
@@ -177,7 +186,10 @@ export class GroupContext {
     return this.members.get(memberId) ?? GROUP_ERROR.unknownMember;
   }
 
-  /** Renews the member's session. A member with a parked request has no deadline: the response starts a new one. */
+  /**
+   * Restarts the member's session timeout. Does nothing while the member waits for a JoinGroup or SyncGroup response (a
+   * "parked" request), because the timeout restarts when that response is sent.
+   */
   renew(member: Member): void {
     if (member.parked === undefined) {
       this.deadlines.set(member, this.nowMs + member.sessionTimeoutMs);

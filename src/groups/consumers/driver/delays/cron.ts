@@ -2,8 +2,9 @@ import type { Cron } from "croner";
 import { assert, ProglogError, rejected } from "#base";
 
 /**
- * The library would also accept a date, and `+`, which requires both the day of the month and the weekday to match. If
- * the two never coincide, its search blocks the server for hundreds of milliseconds.
+ * Matches characters that are not allowed in a cron expression. This excludes two extensions of the cron library:
+ * literal dates, and `+`, which requires both the day of the month and the weekday to match. If those never coincide,
+ * the library's search blocks the server for hundreds of milliseconds.
  */
 const FORBIDDEN = /[^\w\s*,/#?@-]/u;
 

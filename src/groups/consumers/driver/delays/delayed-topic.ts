@@ -19,12 +19,12 @@ export interface DelayHost {
   /** A topic holds a slot while it has due records in memory. */
   readonly fetches: Semaphore;
   readonly markerQuota: Quota;
-  /** The topic with the most markers. */
+  /** The topic that stores the most `dedupeId` markers. */
   readonly largestByMarkers: DelayedTopic | undefined;
   countPositions(change: number): void;
-  /** Signals that the topic has work for the next round. */
+  /** Queues the topic, so that the leader adds its due records to an upcoming entry. */
   wake(topic: DelayedTopic): void;
-  /** Applies `repairOf` to a schedule. */
+  /** Rewrites the cron schedule with this key, applying the corrections from `repairOf`. */
   repair(topic: DelayedTopic, key: Uint8Array): Promise<unknown>;
 }
 
@@ -36,14 +36,19 @@ export interface Fetched {
   readonly pending: Pending | undefined;
 }
 
-/** The pending records and the deduplication markers of one topic. It scans and reads between rounds. */
+/**
+ * Manages one topic's pending records (delayed records that are not released yet) and its `dedupeId` markers. All log
+ * reads run in the background, so that the due records are already in memory when the leader builds an entry.
+ */
 export class DelayedTopic {
   readonly source: Pick<TopicState, "id" | "name">;
   readonly owner: string;
   readonly records: PendingLog;
   readonly markers: PendingLog;
   readonly listing: Listing;
-  /** The due records, in release order. Call `advance` when the queue is empty. */
+  /**
+   * Due records that have been read into memory, earliest first. Once the queue is empty, call `advance` to read more.
+   */
   fetched: Deque<Fetched> = new Deque();
   readonly host: DelayHost;
   readonly #closing = new AbortController();
@@ -53,7 +58,10 @@ export class DelayedTopic {
   #fetchCountMax: number = limits.fetchedRecordsFirst;
   #cancelTimer: (() => void) | undefined;
   #failure: { readonly message: string; readonly retryAtMs: number } | undefined;
-  /** The clock of a previous leader may have been ahead, so each leader first reviews all schedules. */
+  /**
+   * Whether the due times of all cron schedules must be rechecked. Initially true, because the previous leader may have
+   * computed them with a clock that was ahead.
+   */
   #needsReview = true;
   #latestMs = 0;
 
@@ -100,7 +108,8 @@ export class DelayedTopic {
     if (waitMs <= 0) {
       this.#start("fetch", () => this.#fetch());
     }
-    // Longer waits need no timer, because each sweep calls this method again. That also corrects for clock jumps.
+    // Set a timer only if the record is due soon. The periodic `sweep` calls this method again and recomputes longer
+    // waits, which also corrects them after a clock jump.
     else if (waitMs <= 2 * limits.consumerSweepMs) {
       this.#cancelTimer = deps.clock.after(waitMs, () => this.advance());
     }

@@ -62,7 +62,10 @@ export class DelayedTopics implements DelayHost {
     return largest;
   }
 
-  /** No pending record is due before this time. The value is in the past while the due time is unknown. */
+  /**
+   * A lower bound for the time at which the next pending record is due. It is in the past while a topic is still
+   * loading.
+   */
   get nextAtMs(): number {
     let atMs = Infinity;
     for (const id of this.#sourceIds) {
@@ -80,7 +83,11 @@ export class DelayedTopics implements DelayHost {
     return source && this.#follow(source.id);
   }
 
-  /** Undefined if there is nothing to cancel or to store. The first use raises the log to `DELAYS_LEVEL`. */
+  /**
+   * Returns the request's `DelayedTopic`, creating its internal topic if needed. The first such topic raises the log's
+   * feature level to `DELAYS_LEVEL`. Returns undefined if the request only cancels records and the topic has never had
+   * a delayed record.
+   */
   async open(
     { topic: name, create = false, changes }: ScheduleRequest,
     { subject: creator, signal }: WorkCaller,
@@ -99,7 +106,10 @@ export class DelayedTopics implements DelayHost {
     return topic;
   }
 
-  /** Raises the log to `OVERLAP_LEVEL`, so that a server that would ignore `overlap` cannot become the leader. */
+  /**
+   * Raises the log's feature level to `OVERLAP_LEVEL`, so that an older server, which would ignore the `overlap`
+   * option, cannot become the leader.
+   */
   async allowOverlap({ source }: DelayedTopic): Promise<void> {
     const stored = this.#storedFor(source.id);
     if (stored === undefined || allowsOverlap(stored.settings)) return;
@@ -107,7 +117,10 @@ export class DelayedTopics implements DelayHost {
     await this.deps.changeTopic({ kind: "set", name, topicId, settings: OVERLAP_SETTINGS });
   }
 
-  /** Above the limit, the largest table shrinks, so a topic with few records keeps all of them in memory. */
+  /**
+   * Updates the number of pending records that are indexed in memory. While it exceeds the limit, positions are evicted
+   * from the largest timetable, so that topics with few pending records stay fully indexed.
+   */
   countPositions(change: number): void {
     const { positionsMax, positionsMin } = this.deps.delayLimits;
     this.#positions += change;
@@ -122,7 +135,10 @@ export class DelayedTopics implements DelayHost {
     }
   }
 
-  /** Handles deleted topics, retries failed work, and expires markers. */
+  /**
+   * Runs periodically. Deletes the pending records of deleted topics, retries failed reads, expires `dedupeId` markers,
+   * and updates the gauges.
+   */
   sweep(): void {
     const { changeTopic, clock, observer } = this.deps;
     const nowMs = clock.now();

@@ -1,14 +1,17 @@
 /**
- * Delayed records, schedules and deduplication on the leader. They are written in the rounds of consumers, so a
- * handler's delayed outputs share the entry of its result, and the expected offset of the state record fences deposed
- * leaders.
+ * Runs delayed records, cron schedules and deduplication on the leader. A delayed record is "pending" in an internal
+ * topic until it is due, and is then "released": appended to its destination topic.
  *
- *     plans.ts            what a change or a release writes
- *     delayed-topic.ts    when to scan and to read
- *     pending-log.ts      how to scan and to read
- *     lookups.ts          the record of an id
- *     listing.ts          pages of records
- *     occurrences.ts      `overlap`, and schedules after a wrong clock
+ * These writes share their entries with the consumer state (see `../round.ts`). A handler's delayed outputs therefore
+ * commit atomically with its result. Each entry also specifies the expected offset in the state topic, so a deposed
+ * leader's writes are rejected.
+ *
+ *     plans.ts            computes the records to append for each operation
+ *     delayed-topic.ts    decides when to scan the internal topic and when to read due records
+ *     pending-log.ts      performs those scans and reads
+ *     lookups.ts          finds a pending record by its id
+ *     listing.ts          lists pending records in pages
+ *     occurrences.ts      implements `overlap`, and repairs schedules after the clock was set back
  */
 import {
   changeOfOutput,
@@ -51,7 +54,10 @@ interface Decision {
   readonly topic: DelayedTopic;
   readonly subject: string;
   readonly steps: number;
-  /** Runs in a round, and again if the plan needs the next entry. Throws the reason to reject the call. */
+  /**
+   * Computes the records to append. It runs while the leader builds an entry, and runs again for the next entry if they
+   * do not fit. If it throws, the call is rejected with that error.
+   */
   readonly plan: () => Plan;
   /** Whether `plan` evaluates a cron expression, so that even a rejection can be slow. */
   readonly hasCron?: boolean;
@@ -69,7 +75,7 @@ interface Occurrence {
   readonly watch: Watch;
 }
 
-/** The topics of a worker's delayed outputs, or why they cannot have any. */
+/** Maps each destination topic of a call's delayed outputs to its `DelayedTopic`, or to the error from opening it. */
 export type OutputTopics = Map<string, DelayedTopic | ProglogError | undefined>;
 
 export class Delays implements PlanContext {
@@ -78,7 +84,10 @@ export class Delays implements PlanContext {
   readonly topics: DelayedTopics;
   keylessSerial = 0;
   readonly #requestRound: () => void;
-  /** Calls, and topics with due records or markers. Subjects are served round robin. */
+  /**
+   * Work that is waiting for an entry: client calls, and topics that have due records or expired `dedupeId` markers.
+   * Authenticated clients are served round robin.
+   */
   readonly #queue = new RoundRobinQueue<ScheduleCall | DelayedTopic>();
   readonly #awake = new Set<DelayedTopic>();
   readonly #callQuota = new Quota(limits.queuedCallsMax);
@@ -107,7 +116,10 @@ export class Delays implements PlanContext {
     return this.#queue.length > 0;
   }
 
-  /** Even a call with only duplicates needs an entry, to show that this server still leads. */
+  /**
+   * Whether any calls are waiting for the current entry to commit. If so, the entry must be appended even if all their
+   * records were duplicates, because the commit confirms that this server is still the leader.
+   */
   get hasResponses(): boolean {
     return this.#decided.length > 0;
   }
@@ -151,7 +163,7 @@ export class Delays implements PlanContext {
   /** Writes no entry, so it works even while the disk is full. */
   pending(name: string, id: string, { subject, signal }: WorkCaller): Promise<Found | undefined> {
     return this.#counted(subject, async () => {
-      // After the barrier, a deposed leader knows of its successor, and has closed the topic.
+      // Prevent a stale read: if this server was deposed, it finds out during the barrier, and the lookup below fails.
       await this.deps.topics.readBarrier(signal);
       const records = (await this.#existing(name))?.records;
       if (records === undefined) return undefined;
@@ -188,15 +200,16 @@ export class Delays implements PlanContext {
     });
   }
 
-  /** Resolves when the attachments are committed. They must fit into one entry. */
+  /** Appends the given records, which must fit into one entry. Resolves when they are committed. */
   async write(topic: DelayedTopic, attachments: readonly Attachment[]): Promise<void> {
     const plan = (): Plan => ({ attachments, results: [] });
     await this.#submit({ topic, subject: topic.owner, steps: attachments.length, plan });
   }
 
   /**
-   * Rejects if the worker should retry its call, or servers need an upgrade. Other problems fail only the records with
-   * such outputs.
+   * Opens or creates the internal topics that will store a call's delayed outputs. Rejects the whole call if the error
+   * is retryable, or if servers need an upgrade. Any other error is returned in the map, and fails only the records
+   * whose outputs go to that topic.
    */
   async openOutputs({ results }: WorkRequest, caller: WorkCaller): Promise<OutputTopics> {
     const opened: OutputTopics = new Map();
@@ -214,7 +227,7 @@ export class Delays implements PlanContext {
     return opened;
   }
 
-  /** Throws the reason to reject the output. */
+  /** Returns the records to append for a handler's delayed output. Throws if the output must be rejected. */
   planOutput(output: WorkOutput, delay: Delay, opened?: OutputTopics): readonly Attachment[] {
     const topic = opened?.get(output.topic) ?? this.topics.find(output.topic);
     if (topic instanceof ProglogError) throw topic;
@@ -223,7 +236,10 @@ export class Delays implements PlanContext {
     return planChanges(this, topic, [changeOfOutput(output, delay)]).attachments;
   }
 
-  /** Adds calls and releases to the entry of a round, and leaves most of the entry's capacity to the consumers. */
+  /**
+   * Adds queued scheduling changes and due records to the entry being built. Stops after `delayEntryBytes`, to leave
+   * most of the entry for consumer groups.
+   */
   run(entry: Attachments): void {
     const endBytes = entry.bytes + limits.delayEntryBytes;
     this.keylessSerial += 1;
@@ -242,7 +258,10 @@ export class Delays implements PlanContext {
     }
   }
 
-  /** `offsetOf` tells where an attachment of the entry was appended. */
+  /**
+   * Responds to the calls whose entry has just been committed. `offsetOf` returns the offset that a record in that
+   * entry was assigned.
+   */
   committed(offsetOf: (attachment: Attachment) => number | undefined): void {
     for (const occurrence of this.#occurrences.splice(0)) {
       this.#storeOffset(occurrence, offsetOf(occurrence.attachment));
@@ -252,18 +271,22 @@ export class Delays implements PlanContext {
     }
   }
 
-  /** The entry with the decided calls has failed with `cause`. Call it after `close`. */
+  /** Rejects the calls in the in-flight entry after its append has failed with `cause`. Call `close` first. */
   failed(cause: ProglogError): void {
     const { code, message, details } = this.topics.closed ?? cause;
     const isRejected = code === "NOT_LEADER" && cause.notAppended;
-    // Otherwise the calls' outcome is unknown, and clients would take `NOT_LEADER` to mean that nothing was appended.
+    // Clients take `NOT_LEADER` to mean that nothing was appended. If the entry may have been appended, report
+    // `UNAVAILABLE` instead.
     const error = isRejected
       ? new ProglogError(code, message, { details, notAppended: true })
       : new ProglogError(code === "NOT_LEADER" ? "UNAVAILABLE" : code, message, { details });
     for (const [call] of this.#decided.splice(0)) call.reject(error);
   }
 
-  /** The calls of an entry in flight wait for its outcome, which a deposed leader learns from its successor. */
+  /**
+   * Rejects the queued calls. Calls whose entry is already in flight are left to `committed` or `failed`, because even
+   * a deposed leader learns from its successor whether that entry was committed.
+   */
   close(error: ProglogError): void {
     for (const each of this.#queue) if ("plan" in each) each.reject(rejectionOf(error));
     this.topics.close(error);
@@ -276,7 +299,8 @@ export class Delays implements PlanContext {
     await checkScheduled(deps.topics, request, subject);
     if (this.topics.find(request.topic) === undefined) {
       await this.topics.checks.run(() => checkTimes(deps, changes), subject);
-      // If the topic has no delays, a cancellation succeeds without an entry, so the topic list must be up to date.
+      // If the topic has never had a delayed record, a cancellation succeeds without appending anything. The read
+      // barrier ensures that this decision is not based on a stale topic list.
       await deps.topics.readBarrier();
     }
     const topic = await this.topics.open(request, caller);
@@ -312,7 +336,9 @@ export class Delays implements PlanContext {
     }
   }
 
-  /** Runs steps that precede the write, so a failure is reported as having changed nothing. */
+  /**
+   * Runs the part of a call that comes before its append. Any error is marked `notAppended`, since nothing was written.
+   */
   async #before<T>(subject: string, steps: () => Promise<T>): Promise<T> {
     try {
       return await steps();
@@ -321,7 +347,7 @@ export class Delays implements PlanContext {
     }
   }
 
-  /** Resolves when the entry with the decision is committed. */
+  /** Queues a change, and resolves with its results once the entry that contains it is committed. */
   #submit(decision: Decision): Promise<readonly PlannedResult[]> {
     return new Promise((resolve, reject) => {
       if (this.topics.closed !== undefined) throw rejectionOf(this.topics.closed);
@@ -331,7 +357,10 @@ export class Delays implements PlanContext {
     });
   }
 
-  /** Undefined if the topic has never had a delayed record. That response has no entry, so it needs a read barrier. */
+  /**
+   * Returns undefined if the topic has never had a delayed record. The caller then responds without committing an
+   * entry, so a read barrier first ensures that this server's topic list is current.
+   */
   async #existing(name: string): Promise<DelayedTopic | undefined> {
     const { topics } = this.deps;
     if (this.topics.find(name) === undefined) await topics.readBarrier();
@@ -339,7 +368,10 @@ export class Delays implements PlanContext {
     return this.topics.find(name);
   }
 
-  /** Changes the key's pending record, using its state at the time of the round. Resolves with whether it existed. */
+  /**
+   * Cancels or rewrites the pending record with this key. `change` receives the version that is current when the entry
+   * is built, so concurrent updates are not lost. Resolves with whether the record was still pending.
+   */
   async #amend(
     topic: DelayedTopic,
     key: Uint8Array,
@@ -377,7 +409,11 @@ export class Delays implements PlanContext {
     }
   }
 
-  /** Starts watching a schedule before adding the attachments that replace it, so that the watch needs no read. */
+  /**
+   * Adds the records to the entry. If they release an occurrence of a schedule with `overlap`, `#storeOffset` must
+   * update that schedule after the commit. The watch starts first, so that it captures the schedule's new version and
+   * the update needs no log read.
+   */
   #add(entry: Attachments, topic: DelayedTopic, attachments: readonly Attachment[]): void {
     const [attachment] = attachments;
     if (attachment?.scheduleKey !== undefined) {
@@ -387,7 +423,10 @@ export class Delays implements PlanContext {
     entry.add(attachments);
   }
 
-  /** Stores an occurrence's offset in its schedule. If this fails, the next leader's review stores a range instead. */
+  /**
+   * Saves the offset of a just-committed occurrence in its schedule, for the next `overlap` check. A failure is
+   * ignored, because the next leader then saves an offset range that contains the occurrence (see `repairOf`).
+   */
   #storeOffset({ topic, attachment, watch }: Occurrence, offset: number | undefined): void {
     const plan = (): Plan => {
       const { found } = watch;
@@ -405,7 +444,10 @@ export class Delays implements PlanContext {
     this.#requestRound();
   }
 
-  /** Returns the number of steps used; undefined if the call needs the next entry. */
+  /**
+   * Adds a call's records to the entry, or rejects the call. Returns the steps of work used, or undefined if the
+   * records must wait for the next entry.
+   */
   #decide(call: ScheduleCall, entry: Attachments): number | undefined {
     const { topic, steps, hasCron } = call;
     let plan: Plan;
@@ -414,7 +456,8 @@ export class Delays implements PlanContext {
       plan = call.plan();
     } catch (caught) {
       call.reject(this.#rejection(caught, call.subject));
-      // Charge a whole round: to reject a date such as 30 February, the cron library searches 400 years.
+      // Rejecting a cron expression can be slow: for 30 February, the library searches 400 years. Count it as the
+      // round's whole work budget, so that further calls wait for the next round.
       return hasCron === true ? limits.delayRoundSteps : steps;
     }
     if (!entry.fit(plan.attachments)) return undefined;
@@ -423,7 +466,11 @@ export class Delays implements PlanContext {
     return steps;
   }
 
-  /** Releases up to one quantum of a topic's due records. The return value is as for `#decide`. */
+  /**
+   * Adds a topic's due records, and tombstones for its expired `dedupeId` markers, to the entry. Stops after about
+   * `quantumSteps` of each, so that other topics are served too. Returns the steps used, or undefined if the next
+   * record must wait for another entry.
+   */
   #release(topic: DelayedTopic, entry: Attachments, endBytes: number): number | undefined {
     if (!topic.exists) return 1;
     const { fetched, markers } = topic;

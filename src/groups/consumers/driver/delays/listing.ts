@@ -1,4 +1,4 @@
-/** Lists the pending records of a topic in pages, in the order of their release. */
+/** Lists a topic's pending records in pages, ordered by due time. */
 import { recordBytes, rejected, Semaphore } from "#base";
 import type { DelayedRecord, DelayedRecords, ListPendingRequest, PendingPage } from "#base";
 import { isBefore, NEVER } from "#groups/consumers/core";
@@ -38,7 +38,7 @@ export class Listing {
     this.#log = log;
   }
 
-  /** Lists only the positions that are in memory, so it never needs its own scan. */
+  /** Lists the pending records that are due first. It uses only the in-memory timetable, so it starts no extra scan. */
   async first(signal: AbortSignal | undefined): Promise<DelayedRecords> {
     const log = this.#log;
     await this.#prepare(signal);
@@ -60,7 +60,10 @@ export class Listing {
     };
   }
 
-  /** Committed positions, and where the next page begins. */
+  /**
+   * Returns the positions of the records on one page, and the start of the next page. Waits until those records are
+   * committed.
+   */
   async positions(
     { from: start, limit, onlySchedules }: PageQuery,
     signal?: AbortSignal,
@@ -77,7 +80,8 @@ export class Listing {
       const table = this.#tableAt(from, onlySchedules);
       return take(from, table ?? (await this.#log.windows.open(from, onlySchedules)));
     };
-    // The loop always advances `from`, because even a table that shrinks keeps its earliest positions.
+    // This loop terminates even under memory pressure: a table evicts only its latest positions, so each scan yields
+    // some positions and advances `from`.
     for (let from = start; positions.length <= limit && isBefore(from, NEVER);) {
       const table = this.#tableAt(from, onlySchedules);
       if (table !== undefined) from = take(from, table);
@@ -88,7 +92,7 @@ export class Listing {
     return { positions, next };
   }
 
-  /** A table in memory that has the positions starting at `from`. */
+  /** Returns an in-memory timetable that can serve a page starting at `from`, or undefined if a scan is needed. */
   #tableAt(from: Due, onlySchedules: boolean): Timetable | undefined {
     const log = this.#log;
     const table = onlySchedules ? log.schedules : log.table;

@@ -1,4 +1,7 @@
-/** Finds the pending record of an id, even if it is beyond the horizon of the timetable. */
+/**
+ * Finds a pending record by its id. The in-memory timetable indexes only the records that are due soonest, so a lookup
+ * may have to scan the partition.
+ */
 import { getU32, Semaphore, unlessAborted } from "#base";
 import type { RecordCursor, RecordInput } from "#base";
 import type { Position, Timetable } from "#groups/consumers/core";
@@ -31,8 +34,9 @@ export interface Found extends Pending {
 const WITHOUT_CONTENT: RecordInput = { value: null };
 
 /**
- * Tracks the last record of a key. A watch sees each write with its content, so a round can decide immediately, even if
- * the key has changed during the scan or the read.
+ * Tracks the latest record with a given key while a call is in progress. Each new write to the key is passed to the
+ * watch with its content. If the record is replaced during the lookup, the leader thus has the new version in memory,
+ * and needs no second read when it builds the entry.
  */
 export class Watch {
   readonly key: Uint8Array;
@@ -58,7 +62,8 @@ export class Watch {
   }
 
   /**
-   * Reads the record. This also detects that compaction has removed it, along with a tombstone that the scan missed.
+   * Reads the record at `last`, keeping either its metadata ("terms") or all of it. The read may find nothing: a scan
+   * can see a record just before compaction removes both the record and its tombstone. `found` is then undefined.
    */
   async read(part: "terms" | "whole"): Promise<void> {
     const { last } = this;
@@ -68,7 +73,7 @@ export class Watch {
   }
 }
 
-/** The watches of one partition. Watches that need a scan all share the next scan. */
+/** The key lookups in progress on one partition. All lookups that are waiting for a scan share the next one. */
 export class Lookups {
   readonly #log: Log;
   readonly #byHash = new Map<number, Set<Watch>>();
@@ -92,7 +97,10 @@ export class Lookups {
     if (watches?.size === 0) this.#byHash.delete(hashOf(watch.key));
   }
 
-  /** Determines `watch.last`. If `sought` is "schedule", a record that is not a schedule may be missed. */
+  /**
+   * Finds the latest record with the watched key, and stores its position in `watch.last`. Passing "schedule" as
+   * `sought` can avoid a scan of the partition, but may then miss a record that is not a cron schedule.
+   */
   async locate(watch: Watch, sought: "any" | "schedule", signal?: AbortSignal): Promise<void> {
     const log = this.#log;
     const { key } = watch;

@@ -23,7 +23,10 @@ export function previousOf(topic: Topic, { partition, record }: Attachment): Pre
   return { partition, from: readerOf(topic, partition).highWatermark, keyHash };
 }
 
-/** If the occurrence's offset was never stored, all records since `from` count as the occurrence. */
+/**
+ * Fills in `to` if the occurrence's exact offset was never stored. The range then extends to the partition's high
+ * watermark, because any record since `from` could be the occurrence.
+ */
 export function bounded(topic: Topic, previous: Previous): Required<Previous> {
   const { partition, from } = previous;
   return { to: Math.max(from + 1, readerOf(topic, partition).highWatermark), ...previous };
@@ -57,7 +60,10 @@ export function mayNeedRepair(
   return cron !== undefined && (fromMs > nowMs || isUnbounded(previous));
 }
 
-/** Returns a schedule's corrected time and terms, or undefined if it needs no repair. */
+/**
+ * Returns a cron schedule's corrected due time and metadata, or undefined if both are correct. It repairs a due time
+ * that was computed while the clock was ahead, and a last occurrence whose exact offset was never stored.
+ */
 export function repairOf(
   topic: Topic,
   atMs: number,
@@ -72,8 +78,11 @@ export function repairOf(
 }
 
 /**
- * Returns the correct next occurrence if a later one was chosen while the clock was ahead. After a small clock step, a
- * single occurrence in between counts as having run early, and is not repeated. Release 0.4.0 did not store `fromMs`.
+ * Corrects a schedule's due time `atMs` after the clock was set back. A time that was computed while the clock was
+ * ahead can skip occurrences. Returns the first skipped occurrence, or undefined if `atMs` should stay.
+ *
+ * If the clock moved only a little and just one occurrence is skipped, that occurrence is assumed to have run early,
+ * and is not repeated. Schedules from release 0.4.0 have no `fromMs`, so they are always checked.
  */
 function timeAfterSetBack(atMs: number, terms: Terms, nowMs: number): number | undefined {
   const { cron, timeZone, fromMs } = terms;

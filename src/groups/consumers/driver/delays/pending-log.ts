@@ -23,11 +23,11 @@ import { Windows } from "./windows.ts";
 export interface PendingLogOptions {
   readonly deps: Dependencies;
   readonly reader: PartitionReader;
-  /** Shared by all topics, whose owners are served round robin. */
+  /** Limits concurrent log reads across all topics. Waiting reads are served round robin by `owner`. */
   readonly reads: Semaphore;
   readonly owner: string;
   readonly signal: AbortSignal;
-  /** Called whenever the number of positions in memory changes. */
+  /** Called with the difference whenever the number of records indexed in memory changes. */
   readonly onResize: (change: number) => void;
 }
 
@@ -39,13 +39,22 @@ type Visit = (position: Written, isSchedule: boolean) => void;
 export class PendingLog implements AttachmentIndex {
   readonly reader: PartitionReader;
   table: Timetable = new Timetable(NEVER, 0);
-  /** A timetable of only the schedules. Only the first scan fills it. */
+  /**
+   * Like `table`, but it indexes only cron schedules. The first scan of the partition fills it and writes update it.
+   * Unlike `table`, it is not refilled by later scans.
+   */
   schedules: Timetable = new Timetable(NEVER, 0);
   readonly windows: Windows;
   readonly lookups: Lookups = new Lookups(this);
-  /** Written records that a scan may not be able to read yet. */
+  /**
+   * Records that this leader has added to an entry, but that may not be committed yet. Reads return only committed
+   * records, so scans take these from memory.
+   */
   uncommitted: Required<Written>[] = [];
-  /** Whether the floor (the lower bound of all pending records) has been loaded, so that records can be written. */
+  /**
+   * Whether the partition's floor record has been read, which states a time before which no pending record is due. No
+   * records may be written until then.
+   */
   isOpen = false;
   hasScanned = false;
   readonly #options: PendingLogOptions;
@@ -116,13 +125,13 @@ export class PendingLog implements AttachmentIndex {
     return !this.isOpen || this.table.needsScan(this.#options.deps.delayLimits.positionsMin / 2);
   }
 
-  /** Reads the floor, or scans once. */
+  /** The first call reads the floor record (see `isOpen`). Each later call scans the partition to refill `table`. */
   async load(): Promise<void> {
     await (this.isOpen ? this.#refill() : this.#open());
     this.notify();
   }
 
-  /** Waits for a condition that `load` or a commit brings about. */
+  /** Waits until `isOpen` and `isMet()` are both true. They are rechecked after each `load` and each commit. */
   async until(isMet: () => boolean, signal: AbortSignal | undefined): Promise<void> {
     while (!this.isOpen || !isMet()) {
       this.#options.signal.throwIfAborted();
@@ -168,9 +177,11 @@ export class PendingLog implements AttachmentIndex {
   }
 
   /**
-   * Visits all records in the order of their offsets, including the uncommitted ones, as long as `isNeeded` returns
-   * true. The position is valid only during the visit. If compaction removes a tombstone meanwhile, its record is gone
-   * too, so a read of that position finds nothing.
+   * Calls `visit` for each record in offset order, including uncommitted records, and stops early if `isNeeded` returns
+   * false. The position object is reused, so `visit` must not keep it.
+   *
+   * Concurrent compaction can make the scan see a record but miss its tombstone. That is safe: compaction has then
+   * removed the record too, so a later read of it finds nothing.
    */
   async scan(visit: Visit, isNeeded: () => boolean = () => true): Promise<void> {
     const { reader } = this;

@@ -1,4 +1,7 @@
-/** The records that a change or a release needs. Nothing takes effect before they are added to an entry. */
+/**
+ * Computes the records to append when a delayed record is scheduled, changed, cancelled or released to its topic. Such
+ * a plan takes effect only when the caller adds its records to an entry.
+ */
 import { limitError, ProglogError, rejected, withTraceLink } from "#base";
 import type { ScheduleChange, ScheduleResult } from "#base";
 import type { Dispatcher } from "#groups/consumers/core";
@@ -23,7 +26,7 @@ export interface PlanContext {
 }
 
 export interface PlannedResult extends ScheduleResult {
-  /** For a duplicate: the offset of the marker with the original result. */
+  /** For a duplicate: the offset of the `dedupeId` marker record that stores the first call's result. */
   readonly markerOffset?: number | undefined;
 }
 
@@ -41,7 +44,10 @@ interface DirectCall {
   readonly previousSchedules: PreviousSchedules;
 }
 
-/** Throws the reason to reject all changes. The markers must be loaded if a change has a `dedupeId`. */
+/**
+ * Plans all changes of one call, and throws if any of them must be rejected. If a change has a `dedupeId`,
+ * `topic.markers` must be fully loaded first.
+ */
 export function planChanges(
   context: PlanContext,
   topic: DelayedTopic,
@@ -67,7 +73,8 @@ export function planChanges(
     }
     const result = planChange(context, topic, change, nowMs, attachments, watch);
     firsts.set(dedupeId, result);
-    // Erasures do not cover markers, so a marker must not contain text from the client.
+    // Store the id only if the server generated it. Erasing a record does not erase its `dedupeId` marker, so the
+    // marker must not contain text from the client.
     const originalResult = [result.atMs, id === undefined ? result.id : ""] as const;
     attachments.push(markers.attachment(encodeMarker(key, nowMs + dedupeMs, originalResult)));
     return result;
@@ -82,8 +89,9 @@ export function planChanges(
 }
 
 /**
- * Names another topic only to a subject that may produce to it. An output has no subject, because its error is
- * stored where other clients read it.
+ * Builds the error for a full `dedupeId` table. It names the topic with the most ids only if that is the caller's
+ * topic, or the caller may produce to it. For a handler's output, `subject` is undefined and no other topic is named,
+ * because that error is stored where other clients can read it.
  */
 function tooManyMarkers(topic: DelayedTopic, subject: string | undefined): ProglogError {
   const { deps, markerQuota, largestByMarkers: largest = topic } = topic.host;
@@ -109,7 +117,10 @@ function timeOf(change: ScheduleChange, nowMs: number): number {
   throw rejected(`at is ${new Date(atMs).toISOString()}, which is more than 366 days from now`);
 }
 
-/** Rejects invalid times before a topic is created for the call. `cron` can be slow, so it gets a turn of its own. */
+/**
+ * Validates due times and cron expressions, so that an invalid call does not create a topic. Evaluating a cron
+ * expression can be slow, so it yields to the event loop first.
+ */
 export async function checkTimes(
   deps: Dependencies,
   all: readonly ScheduleChange[],
@@ -146,11 +157,13 @@ function planChange(
   const nextMs = timeOf(change, nowMs);
   if (change.atMs !== undefined) context.deps.onScheduledAt(source.name, nextMs);
   const atMs = existing !== undefined && existing.atMs <= nowMs ? existing.atMs : nextMs;
-  // A replacement needs a tombstone too: otherwise erasing it would revive the previous record.
+  // Write a tombstone even if a new record with the same id follows. Otherwise, if the new record were erased later,
+  // the record that it replaced would become pending again.
   if (change.id !== undefined) into.push(records.tombstone(key));
   if (record !== undefined) {
     const fromMs = cron === undefined ? undefined : nowMs;
-    // Schedules are sent again at each start, so the new one waits for the last occurrence of the one it replaces.
+    // Keep the replaced schedule's reference to its last occurrence. Applications resend their schedules at startup,
+    // and the `overlap` check must still detect that this occurrence is unfinished.
     const previous = watch?.found?.terms.previous;
     const terms = { id, partition, cron, timeZone, fromMs, overlap, previous };
     into.push(records.attachment(encodePending(key, atMs, { terms, record })));
@@ -159,8 +172,9 @@ function planChange(
 }
 
 /**
- * Returns no attachments if the record was replaced or cancelled during its read. The topic's rules are not applied
- * again: like any acknowledged record, a delayed record stays valid when the rules change.
+ * Returns the records to append in order to release a due record to its topic. Returns none if the record was replaced
+ * or cancelled while it was being read. The record is not validated again: it was already acknowledged, so later
+ * changes to the topic's settings must not reject it.
  */
 export function planRelease(
   context: PlanContext,
@@ -241,7 +255,8 @@ export function planOffset(
 
 export function planRepair({ deps }: PlanContext, topic: DelayedTopic, found: Found): Attachment[] {
   const { position, record, terms } = found;
-  // Skip the repair if the current entry has a new version of the schedule, because its occurrence may be uncommitted.
+  // Skip the repair if the entry being built has already rewritten the schedule. That entry may also append an
+  // occurrence, which the repair would overlook because it uses only committed offsets.
   if (position.offset >= topic.records.reader.highWatermark) return [];
   const repair = repairOf(topic, position.atMs, terms, Math.ceil(deps.clock.now()));
   if (repair === undefined) return [];

@@ -1,4 +1,7 @@
-/** The records of a topic of pending records. `docs/internals/delays.md` has their format. */
+/**
+ * Encodes and decodes the records of the internal topics that store delayed records. `docs/internals/delays.md`
+ * describes the format.
+ */
 import { hash } from "node:crypto";
 import { VarintReader } from "#base";
 import type { RecordCursor, RecordInput } from "#base";
@@ -13,7 +16,10 @@ export interface Terms {
   readonly timeZone?: string | undefined;
   /** Why the leader could not release the record when it was due. */
   readonly problem?: string | undefined;
-  /** The leader's time when it chose the next occurrence; 0 if a client has chosen it. */
+  /**
+   * The leader's clock time when it computed the schedule's due time. A value in the future shows that the clock was
+   * ahead. It is 0 if a client set the due time with `reschedule`.
+   */
   readonly fromMs?: number | undefined;
   /** This and `previous` need `OVERLAP_LEVEL`. */
   readonly overlap?: string | undefined;
@@ -24,7 +30,10 @@ export interface Terms {
 export interface Previous {
   readonly partition: number;
   readonly from: number;
-  /** Absent until an entry after the occurrence's own has stored it. */
+  /**
+   * The exclusive end of the range. It is absent at first: the occurrence's offset is known only after its entry is
+   * appended, so a later entry stores it.
+   */
   readonly to?: number;
   /** The hash of the occurrence's key, which selects its lane in each group. */
   readonly keyHash: number;
@@ -39,7 +48,10 @@ type StoredTerms = readonly [Terms, timestampMs: number, isNull: boolean];
 
 const FLOOR_KEY = Uint8Array.of(0);
 const decoder = new TextDecoder();
-/** Quotation marks inside JSON strings are escaped, so these bytes cannot occur in an encoded id. */
+/**
+ * A record is a schedule if its JSON metadata contains these bytes. A client's id cannot cause a false match, because
+ * quotation marks inside JSON strings are escaped.
+ */
 const CRON_MEMBER = Buffer.from(',"cron":');
 const headerReader = new VarintReader(FLOOR_KEY, 0, 0);
 
@@ -88,7 +100,7 @@ export function isScheduleAt(cursor: RecordCursor): boolean {
   const nameBytes = headerReader.read();
   headerReader.at += nameBytes;
   const termsBytes = headerReader.read();
-  // Otherwise `headerReader` would keep the buffer of a read in memory.
+  // Drop the reference to the read buffer, so that the shared `headerReader` does not keep it in memory.
   headerReader.bytes = FLOOR_KEY;
   return hasCron(cursor.bytes, headerReader.at, headerReader.at + termsBytes);
 }
@@ -103,7 +115,10 @@ function hasCron(bytes: Uint8Array, start: number, end: number): boolean {
   return false;
 }
 
-/** The key that a pending record will have when released. Also null for other kinds of records. */
+/**
+ * Returns the key that the client gave a pending record. Returns null if it has none, or if the cursor is at another
+ * kind of record, such as a tombstone.
+ */
 export function keyOfPending(cursor: RecordCursor): Uint8Array | null {
   return cursor.headers()[1]?.value ?? null;
 }

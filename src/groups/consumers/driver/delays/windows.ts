@@ -1,4 +1,8 @@
-/** The positions for pages beyond the horizon. Listings that are far apart each have their own window. */
+/**
+ * The main timetable indexes only the pending records that are due soonest. To list later ones, the leader scans the
+ * partition into a "window": a temporary timetable that starts at the requested page and also serves the following
+ * pages. Clients that list distant time ranges get separate windows.
+ */
 import { isBefore, Timetable } from "#groups/consumers/core";
 import type { Due, Position } from "#groups/consumers/core";
 import * as limits from "../limits.ts";
@@ -39,13 +43,16 @@ export class Windows {
     for (const window of this.#all) window.table.write(position, isIn(window, position, hasCron));
   }
 
-  /** A table that has the positions starting at `from`. */
+  /** Returns the table of a window that can serve a page starting at `from`, if there is one. */
   find(from: Due, onlySchedules: boolean): Timetable | undefined {
     return this.#all.findLast((each) => each.onlySchedules === onlySchedules && covers(each, from))
       ?.table;
   }
 
-  /** Ignores a table that belongs to no window. */
+  /**
+   * Marks the window that owns `table` as recently used, and saves where its next page starts. Does nothing if `table`
+   * is not a window's.
+   */
   markUsed(table: Timetable, next: Due): void {
     const window = this.#all.find((each) => each.table === table);
     if (window === undefined) return;
@@ -54,11 +61,11 @@ export class Windows {
     this.#all = [...this.#all.filter((each) => each !== window), window];
   }
 
-  /** Fills a new window by scanning. Calls must not overlap. */
+  /** Scans the partition to build a window that starts at `from`. Must not be called concurrently. */
   async open(from: Due, onlySchedules: boolean): Promise<Timetable> {
     const table = new Timetable(from, this.#deps.random.u32());
     const window: Window = { table, from, onlySchedules, next: from, usedAtMs: Infinity };
-    // Drop the windows that their readers have moved past, because windows share memory and the new one needs it.
+    // All windows share a memory limit. Make room by dropping those whose client has already paged past their end.
     const needed = this.#all.filter((each) => each.table.isComplete || covers(each, each.next));
     this.#all = [...needed, window].slice(-limits.listWindowsMax);
     try {

@@ -32,7 +32,7 @@ export interface JobCaller extends ReadCaller {
 interface Tracked {
   readonly log: PartitionReader;
   readonly offset: number;
-  /** Set by a read. */
+  /** The parts of the record that lookups need, or "gone" if it no longer exists. Undefined until it has been read. */
   content?:
     | "gone"
     | { readonly keyHash: number; readonly attempts: number; readonly error: string }
@@ -45,7 +45,10 @@ interface Tracked {
 }
 
 export interface Job extends Tracked {
-  /** The group epoch and dead-letter topic id for which the group-dependent fields were computed. */
+  /**
+   * The group epoch and the dead-letter topic id at the last lookup. If either changes, the cached `letter` and
+   * `lettersEnd` are stale and are cleared.
+   */
   basis?: string;
   isPassed?: boolean;
   letter?: Tracked | undefined;
@@ -116,7 +119,10 @@ export class JobView {
     return { state: "waiting", mayHaveEnded };
   }
 
-  /** Undefined if the source has passed the record, whatever the outcome. */
+  /**
+   * Returns the state of a record that the group has not finished, or a read that is needed to determine it. Returns
+   * undefined if the group is done with the record, whether it succeeded, was skipped or became a dead letter.
+   */
   #unlessPassed(source: Source, record: Tracked): Finding | Read | undefined {
     const { log, offset, content } = record;
     const { group, lanes } = source;
@@ -150,7 +156,8 @@ export class JobView {
   #withoutLetter({ outcomes }: Source, record: Tracked): Finding | Read {
     const { log, offset, content } = record;
     if (offset < outcomes.unknownBelow) return UNKNOWN;
-    // Compaction and aborted transactions leave gaps, which a group passes without counting them as skipped.
+    // The offset may be a gap left by compaction or an aborted transaction. Groups pass gaps without counting them as
+    // skipped. If the partition can have gaps, check that the record exists before reporting it as finished.
     if (log.isCompacted !== true && log.hasHiddenOffsets !== true) return FINISHED;
     if (content === undefined) return this.#readOf(record);
     return content === "gone" ? UNKNOWN : FINISHED;
@@ -171,7 +178,8 @@ export class JobView {
       (isInRedrive ? this.#unlessPassed(dead, letter) : undefined) ??
       this.#unlessIndexed(index, letter);
     if (open !== undefined) return open;
-    // The job may have failed again, and its newer dead letter may be among the missing ones.
+    // The redriven job may have failed again. If the dead-letter topic has a gap after this offset, the job's newer
+    // dead letter may have been in that gap, so the outcome is unknown.
     const mayHaveDied = offset < index.completeFrom && offset < dead.outcomes.deadBelow;
     return mayHaveDied ? UNKNOWN : this.#withoutLetter(dead, letter);
   }

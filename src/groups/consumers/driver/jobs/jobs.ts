@@ -10,7 +10,7 @@ import { LetterIndexes } from "./letter-index.ts";
 
 type WhenCommitted = <T>(read: () => T) => Promise<T>;
 
-/** A call that waits for any of its jobs. */
+/** A `waitFor` call that is blocked until one of its jobs may have ended. */
 interface Wait {
   readonly findings: readonly Finding[];
   readonly end: (error?: ProglogError) => void;
@@ -144,7 +144,8 @@ export class Jobs {
       const cancelTimer = this.#groups.deps.clock.after(Math.ceil(waitMs), () => end());
       const release = onAbort(signal, end);
       this.#waits.add(wait);
-      // There may have been a commit during the reads of the lookup.
+      // A job may have ended while the lookup was reading records. This wait was not registered at that time, so
+      // schedule the check that it missed.
       if (findings.some(mayHaveEnded)) this.committed();
     });
   }

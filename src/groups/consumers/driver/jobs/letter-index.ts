@@ -1,10 +1,11 @@
 /**
- * Finds a group's dead letters by their origin. The index is only in memory: a leader reads each letter once, when a
- * lookup first needs it.
+ * Maps the position of a failed record (its "origin") to its dead letter. The index is only in memory: a leader reads
+ * each dead letter once, when a lookup first needs it.
  *
- * A missing letter must not make its job look successful, regardless of what removed it. So each letter states the
- * `deadBelow` of its partition, which is above the origins of all earlier letters. After a hole in the queue, the next
- * letter of each partition thus gives the offset below which outcomes are unknown.
+ * A finished job without a dead letter is reported as successful, so the index must allow for dead letters that were
+ * removed. Each dead letter therefore stores `deadBelow`, an offset above the origins of all earlier dead letters from
+ * its partition. After a gap in the dead-letter topic, the index takes that offset from each partition's next dead
+ * letter. Jobs below it that have no dead letter are reported as unknown.
  */
 import { firstIndexWhere, ProglogError } from "#base";
 import type { RecordHeader } from "#base";
@@ -15,22 +16,22 @@ import * as limits from "../limits.ts";
 import type { RecordCache } from "../record-cache.ts";
 import { readChunk } from "./read-chunk.ts";
 
-/** The letters of one partition, sorted by origin. */
+/** The dead letters that came from one partition, sorted by the offsets of their original records (`origins`). */
 interface PartitionLetters {
   readonly origins: number[];
-  /** The offset of the latest letter for each origin. */
+  /** For each element of `origins`, the offset of that record's latest dead letter. */
   readonly letters: number[];
   unknownBelow: number;
-  /** The offset of the last letter; −1 before the first. */
+  /** The offset in the dead-letter topic of this partition's last indexed dead letter, or -1 if there is none. */
   last: number;
 }
 
 export class LetterIndex {
   readonly log: PartitionReader;
   readonly epoch: number;
-  /** The letters below this offset have been read. */
+  /** The next offset to read in the dead-letter topic. */
   end = 0;
-  /** No letter is missing from this offset up to `end`. */
+  /** Every dead letter from this offset up to `end` could be read. Earlier ones may have been deleted or erased. */
   completeFrom = 0;
   size = 0;
   readonly #group: Group;
@@ -43,13 +44,17 @@ export class LetterIndex {
     this.epoch = group.epoch;
   }
 
-  /** The offset of a record's latest dead letter. The record must be below its partition's `deadBelow`. */
+  /**
+   * Returns the offset of a record's latest dead letter, "none" if it has none, or "unknown" if its dead letter may
+   * have been removed. `offset` must be below the partition's `Outcomes.deadBelow`.
+   */
   find(partition: number, offset: number): number | "none" | "unknown" {
     const known = this.#partitions.get(partition);
     if (known === undefined) return "unknown";
     const at = positionIn(known.origins, offset);
     if (known.origins[at] === offset) return known.letters[at] as number;
-    // Above all known origins, a dead letter may also be missing, for example if a restore lost the end of the queue.
+    // The record's dead letter may be missing if a gap follows the partition's last indexed one. The same holds if the
+    // record is above all indexed origins, for example because a restore lost the end of the dead-letter topic.
     const mayBeMissing = known.last < this.completeFrom || at === known.origins.length;
     return mayBeMissing || offset < known.unknownBelow ? "unknown" : "none";
   }
@@ -93,7 +98,8 @@ export class LetterIndex {
       last: -1,
     };
     this.#partitions.set(partition, known);
-    // The first dead letter also counts as following a hole, because the whole queue may have been deleted before it.
+    // Dead letters may be missing between this one and the partition's previous one, so earlier outcomes are unknown.
+    // This also applies to the first one found, because the dead-letter topic may have been deleted and recreated.
     if (known.last < this.completeFrom) {
       known.unknownBelow = Math.max(known.unknownBelow, trail.deadBelow);
     }
@@ -132,7 +138,10 @@ export class LetterIndexes {
     return index;
   }
 
-  /** Call this when an index has grown. Throws `UNAVAILABLE` if `grown` itself was evicted, which stops its reads. */
+  /**
+   * Evicts the least recently used indexes until the total size is within the limit. Call it after adding to the index
+   * `grown`. Throws `UNAVAILABLE` if that index was evicted, so that the caller stops filling it.
+   */
   trim(grown: LetterIndex): void {
     let size = 0;
     let isKept = false;

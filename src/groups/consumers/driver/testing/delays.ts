@@ -1,4 +1,4 @@
-/** Delayed records of the rig's topics. */
+/** Test helpers that schedule delayed records on a `Rig` and wait for their release. */
 import { delayedTopicOf } from "#base";
 import type { ScheduleChange, ScheduleResult } from "#base";
 import { findPartition } from "#server/service";
