@@ -28,10 +28,13 @@ export interface GroupAdminOptions {
   readonly kafka: GroupService;
   readonly consumers: ConsumerControl;
   readonly fence: RemovalFence;
-  /** The retention holds, keyed by topic name. */
+  /** For each topic name, the unfinished record that is blocking retention, if any. */
   readonly holds: () => ReadonlyMap<string, RetentionHold>;
   readonly decodeAssignment: DecodeAssignment;
-  /** Whether this server checks permissions. If so, a command without `access` gets no record contents. */
+  /**
+   * Whether this server checks permissions. If so, responses omit record contents unless the command comes with the
+   * client's permissions (`access`).
+   */
   readonly hasGate: boolean;
 }
 
@@ -43,7 +46,10 @@ interface Listed {
   readonly name: string;
   readonly source: GroupSource;
   readonly value: number;
-  /** The figures that the group was sorted by. The response repeats them, because the next page begins after them. */
+  /**
+   * The statistics by which the group was sorted. The response must return these values rather than fresh ones, because
+   * the client uses them as the cursor for the next page.
+   */
   readonly summary: GroupSummary | undefined;
 }
 
@@ -100,7 +106,8 @@ export class GroupAdmin {
         const summary = sorted ?? (await source.summary(name));
         if (summary !== undefined) groups.push(summary);
       }
-      // If groups were deleted meanwhile, there may be more groups after the last one that was found.
+      // If a group was deleted after it was selected, the extra candidate takes its place in this page. All candidates
+      // are then used up, but there may still be another page.
       const more = taken < found.length || (found.length > count && groups.length > 0);
       if (!areCurrent()) throw notCoordinating();
       return {
@@ -158,7 +165,8 @@ export class GroupAdmin {
     work: (sources: Sources) => Promise<Result>,
   ): Promise<Result> {
     const { topics, kafka, consumers, fence, decodeAssignment, hasGate } = this.#options;
-    // Searches must end before a forwarding server times out, so that offsets do not change after it reports a timeout.
+    // Timestamp searches must end before a follower that forwarded the command times out. Otherwise a reset could
+    // change offsets after the client has received a timeout error.
     const searchEndMs = performance.now() + baseLimits.controlTimeoutMs * SEARCH_TIME_FRACTION;
     // Confirm leadership first, because a deposed leader may lack the latest commits.
     await topics.readBarrier();

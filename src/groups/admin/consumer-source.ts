@@ -24,8 +24,9 @@ import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
 type LaneKeys = ReadonlyMap<GroupLane, string | undefined>;
 
 /**
- * Native consumer groups. Each pair of group name and topic is a separate group, so a client can see and change the
- * groups on the topics for which it has permission. Another client cannot hide them by using the same name.
+ * Handles admin commands for native consumer groups. Each pair of group name and topic is a separate group, and
+ * permissions are checked per topic. A client therefore keeps access to its group even if another client uses the same
+ * group name on a topic that the first client may not use.
  */
 export class ConsumerSource implements GroupSource {
   readonly kind = "consumer";
@@ -256,7 +257,9 @@ export class ConsumerSource implements GroupSource {
     return { group, topic: found };
   }
 
-  /** The group's topics that the client may use. If there are none, throws and logs any denial. */
+  /**
+   * Returns the group's topics that the client may use. Throws if there are none. A permission denial is also logged.
+   */
   #permittedTopics(name: string): readonly string[] {
     const visible = this.#visibleTopics(name);
     const decisive = visible.length > 0 ? visible : [...this.#table.topicsOf(name)];
@@ -298,7 +301,7 @@ function topicOf(group: ConsumerDescription, keys: LaneKeys, budget: ResponseBud
     const key = keys.get(lane);
     return key === undefined ? lane : { ...lane, key };
   });
-  // Lanes use the budget before workers, because they show what is wrong.
+  // If the response is too large, omit workers before lanes, because the lanes show why the group is stuck.
   const lanes = budget.take(named, ({ worker, error, key = null }) => [worker, error, key]);
   return {
     topic: group.topic,

@@ -26,7 +26,10 @@ export type GroupCommand = Exclude<keyof Methods, "list" | "readers">;
 export interface CommandContext {
   readonly topics: Topics;
   readonly fence: RemovalFence;
-  /** Undefined if every client has all permissions, or if a follower has already authorized the operator. */
+  /**
+   * The client's permissions. Undefined if no check is needed: either all clients have all permissions, or the follower
+   * that forwarded the command has already authorized the operator.
+   */
   readonly access: CallAccess | undefined;
   /** Whether the client may see the records of a topic, which the permission for its groups does not imply. */
   readonly mayConsume: (topic: string) => boolean;
@@ -60,7 +63,10 @@ export interface GroupSource extends GroupCommands {
 /** The size of one element of a response, excluding its strings. */
 export const ELEMENT_BYTES = 32;
 
-/** A byte budget of half a response. Lists use it up in the order of the calls to `take`. */
+/**
+ * Limits the total size of the lists in a response to half of `groupResponseBytesMax`. Lists that are passed to `take`
+ * first have priority.
+ */
 export class ResponseBudget {
   /** The number of elements that did not fit. */
   omitted = 0;

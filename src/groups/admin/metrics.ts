@@ -46,9 +46,11 @@ interface Sample {
 type Largest = Readonly<Record<Gauge, Firsts<Sample>>>;
 
 /**
- * The gauges for each group and topic. There may be 100,000 committed offsets, so they are summed up in
- * steps. Each gauge has series only for its own largest values, so that a large lag of some groups does
- * not hide the dead letters of another one.
+ * Reports gauges per group and topic. There may be 100,000 committed offsets, so an update is spread over several event
+ * loop turns.
+ *
+ * The number of series is limited, so each gauge reports only its largest values. The gauges are ranked separately, so
+ * a group with many dead letters is reported even if other groups have a larger lag.
  */
 export class GroupMetrics {
   readonly #options: GroupMetricsOptions;

@@ -54,7 +54,8 @@ export class ProgressReader {
       visited.add(key);
       visit(progress);
     };
-    // The table keeps the assignments during a rebalance, so the lag does not drop meanwhile.
+    // Assigned partitions count towards the lag even without a committed offset. The group table keeps the old
+    // assignments during a rebalance, so the reported lag does not dip while partitions are reassigned.
     const isConsumer = this.#table.protocolType(groupId) === CONSUMER;
     const members = isConsumer ? this.#table.group(groupId)?.members : undefined;
     for (const { id, assignment } of members ?? []) {
@@ -114,7 +115,10 @@ export class ProgressReader {
     return { topic, partition, committed, end, lagRecords, member, problem: null };
   }
 
-  /** Prefers the topic list, because opening a reader for each of 100,000 partitions would keep them all in memory. */
+  /**
+   * Returns a partition's offset range. Takes it from the topic list if possible, because partition readers stay in
+   * memory once opened, and there may be 100,000 partitions.
+   */
   #rangeOf(
     topic: string,
     partition: number,

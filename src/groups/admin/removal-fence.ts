@@ -1,9 +1,9 @@
 import { UsageBySubject } from "#base";
 
 /**
- * Serializes retention with the changes that make records unfinished again: resets, redrives and new groups. Such a
- * change pins its topic from before it reads the offsets until its commit. Retention skips pinned topics, and never
- * waits.
+ * Prevents retention from deleting records that a concurrent reset, redrive or new group is about to need. Such a
+ * change *pins* its topic before it reads the topic's offsets, and unpins it after committing. Retention skips pinned
+ * topics instead of waiting for them.
  */
 export class RemovalFence {
   readonly #pins = new UsageBySubject();
@@ -14,7 +14,10 @@ export class RemovalFence {
     return this.#pins.of(topic) > 0;
   }
 
-  /** Runs `change` after a removal that is in flight, so that it sees the new lowest offsets. */
+  /**
+   * Runs `change` with the topic pinned. If retention is already deleting records of the topic, waits for that first,
+   * so that `change` sees the new lowest offsets.
+   */
   async pinning<T>(topic: string, change: () => Promise<T>): Promise<T> {
     this.#pins.add(topic, 1);
     try {
@@ -25,7 +28,10 @@ export class RemovalFence {
     }
   }
 
-  /** Registers an in-flight removal. Call it in the event loop turn that checked the pins and proposed the removal. */
+  /**
+   * Registers a deletion that retention has proposed, so that `pinning` waits for it. Check `isPinned`, propose the
+   * deletion and call this in the same event loop turn. Otherwise a change could start in between.
+   */
   async removing(topics: ReadonlySet<string>, removal: Promise<void>): Promise<void> {
     this.#removal = { topics, ended: Promise.allSettled([removal]) };
     try {

@@ -29,7 +29,8 @@ export async function offsetsAt(
       const { topicId, partition } = log;
       return { topicId, partition, offset: await offsetAt(log, to, command, turns) };
     });
-    // Report the error of the first partition that failed, because callers retry as long as the message changes.
+    // Report errors in partition order, not in completion order. A timeout error names its partition, and callers treat
+    // a changed message as progress and keep retrying.
     await Promise.allSettled(searches);
     for (const search of searches) offsets.push(await search);
     const { topic, partition } = some.at(-1) as PartitionReader;

@@ -42,7 +42,8 @@ export class GroupRetentionGuard implements RetentionGuard {
         }
         const progressOf = lookupIn(workers, kafka.table);
         const rewound = rewoundTopicIds(kafka);
-        // Report no groups for a pinned or rewound topic, because a topic without groups keeps all its records.
+        // If a group's position in a topic may be about to move back, retention must not delete from that topic. Report
+        // it as having no groups, because retention keeps all records of such a topic.
         const settledOf: ProgressLookup = (topic, partition) =>
           fence.isPinned(topic.name) || rewound.has(topic.id) ? [] : progressOf(topic, partition);
         return fence.removing(topics, propose(settledOf));
@@ -56,8 +57,8 @@ export class GroupRetentionGuard implements RetentionGuard {
   ): Promise<T> {
     const { consumers, kafka } = this.#options;
     if (consumers.damage !== undefined) throw consumers.damage;
-    // Fail instead of waiting for the groups to load, because loading can block on the archive. `kafka.use` below loads
-    // groups only if this server has no Kafka port.
+    // Fail instead of waiting for the groups to load, because loading can block on the archive. The exception is a
+    // server without a Kafka port: it has no running coordinator, so `kafka.use` below loads Kafka groups on demand.
     const workers = consumers.table;
     const isLoading = kafka.running !== undefined && kafka.running.table === undefined;
     if (workers === undefined || isLoading) {
@@ -79,8 +80,9 @@ function lookupIn(
 }
 
 /**
- * A group holds back retention in all partitions once it has committed in any, because its members may not have reached
- * the others yet.
+ * Adds each Kafka group's progress in the partition to `all`. A group that has committed only in other partitions of
+ * the topic counts as being at offset 0. Its members may not have reached this partition yet, so retention must keep
+ * the records.
  */
 function addKafkaGroups(
   all: GroupProgress[],

@@ -16,19 +16,21 @@
  * lease    serial · its from − from · its to − from · [worker · request id · lease ms · endless u8]
  * ```
  *
- * Lanes belong to the source before them. A lease without a worker inherits the previous lease's worker.
+ * A lane item belongs to the preceding source item. A lease that omits its worker has the previous lease's worker.
  *
- * Controls belong to the group before them. A group without them is not paused and has no choice, so a log below
- * `CONTROLS_LEVEL` never has this item, nor a run.
+ * A controls item belongs to the preceding group item. It is omitted if the group is not paused and has no `Choice` of
+ * dead letters. A log below the feature level `CONTROLS_LEVEL` never contains a controls item or a `run` field.
  *
- * The retry policies of leases are in a header of the record, where 0.3.0 ignores them. For each lease with a worker,
- * they have attempts · least delay · longest delay; −1 is a value that was not stated, and −2 is no limit.
+ * Retry policies are stored in a record header, which release 0.3.0 ignores. For each lease that names a worker, the
+ * header holds attempts · minimum delay · maximum delay. −1 means unspecified, and −2 means unlimited.
  *
- * The outcomes are in another header, which 0.6.0 ignores. For each source, they have unknown below · dead below ·
- * generation · discarded ranges. A source without them was written by an older leader, so they need no feature level.
+ * `Outcomes` are stored in another header, which release 0.6.0 ignores. For each source, it holds unknown below · dead
+ * below · generation · discarded ranges. It needs no feature level, because a missing header shows that an older leader
+ * wrote the source.
  *
- * An error can quote a record, and must be erased with it. So a lane has `ERROR_APART` in its place, and a further
- * record repeats the lane with the text. Without that record, only the text is missing.
+ * An error text can quote the failed record, and must be erased with it. The lane item therefore holds the placeholder
+ * `ERROR_APART`, and a separate state record repeats the lane with the real text. Erasing that state record loses only
+ * the text.
  */
 import { FieldReader, FieldWriter, ProglogError } from "#base";
 import type { ConsumerOrder } from "#base";
@@ -50,7 +52,10 @@ import type {
 } from "./values.ts";
 
 const VERSION = 1;
-/** Stored in place of an error that has a record of its own. Leaders of 0.3.0 show this text. */
+/**
+ * The placeholder for a lane's error text, which is stored in a separate state record. A leader that runs release 0.3.0
+ * shows the placeholder to users.
+ */
 export const ERROR_APART = "the text of the error is not available";
 const ITEM = { group: 1, deleted: 2, source: 3, lane: 4, closed: 5, controls: 6 } as const;
 const FLAG = { front: 1, doomed: 2, trouble: 4, lease: 8, probe: 16, grant: 32, run: 64 } as const;
@@ -64,7 +69,7 @@ const ORDERS: readonly ConsumerOrder[] = ["key", "partition", "none"];
 export const SOURCE_BYTES_MAX = 50;
 export const RANGE_BYTES_MAX = 16;
 export const DELETED_BYTES_MAX = 9;
-/** The version, the key and the framing of the record with an error. */
+/** The overhead of the separate state record that holds a lane's error text: its version, key and framing. */
 const ERROR_RECORD_BYTES_MAX = 64;
 
 export function groupBytesMax({ name, topic, owner, choice }: GroupValue): number {
@@ -73,7 +78,8 @@ export function groupBytesMax({ name, topic, owner, choice }: GroupValue): numbe
 
 export function laneBytesMax({ error, lease, from, leasedTo, count }: LaneValue): number {
   const { worker = "", requestId = "" } = lease?.grant ?? {};
-  // The varint of an offset delta never has more bytes than the delta's value.
+  // Leased offsets are stored as varint deltas. A delta of n takes at most n bytes, so all deltas together take at most
+  // `leasedTo - from` bytes.
   const runBytes =
     leasedTo > from + 1
       ? 2 + Math.min(leasedTo - from, 8 * count, 8 * baseLimits.runRecordsMax)
@@ -332,8 +338,8 @@ function replaySource(
   written: Outcomes | undefined,
   { isError = false }: ReplayOptions,
 ): StoredSource {
-  // If the group is unknown, its record was deleted after a rewrite, which stores all its values again later in the
-  // log.
+  // The group can be unknown if the state record that defined it was deleted after a state rewrite. Ignoring this
+  // source is then safe, because the rewrite stored the group's full state later in the log.
   const sources = groups.get(fields.varint())?.sources;
   const value: SourceValue = {
     partition: fields.varint(),

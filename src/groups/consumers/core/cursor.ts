@@ -1,4 +1,4 @@
-/** The cursor of a source passes each record once, and gives it to the lane of its key. */
+/** Advances a source's cursor, which visits each record once and adds it to the lane for its key. */
 import { addRecord, countSkipped, hasCapacityForLane, laneKeyOf, openLane } from "./lanes.ts";
 import * as limits from "./limits.ts";
 import { sizeOf } from "./ranges.ts";
@@ -13,8 +13,8 @@ export interface Budget {
 }
 
 /**
- * Advances until a record opens a lane, and returns that lane, which is in no list yet. Otherwise
- * returns why it has stopped.
+ * Advances the cursor until a record needs a new lane, and returns that lane. The caller must add it to a list. If no
+ * lane was opened, returns the reason why the cursor stopped.
  */
 export function advance(
   source: Source,
@@ -23,7 +23,8 @@ export function advance(
 ): Lane | "end" | "reading" | "paused" {
   const { group, lanes } = source;
   const { changes, nowMs } = group.context;
-  // In the order `partition`, the cursor advances as the runs of the single lane are leased.
+  // With `order: "partition"`, a source has only one lane. While that lane is open, `Offer` advances the cursor as it
+  // leases the records.
   if (group.order === "partition" && lanes.size > 0) return "end";
   const { lowest, end } = records;
   skipTo(source, Math.min(lowest, end));
@@ -58,7 +59,10 @@ export function advance(
   return "end";
 }
 
-/** Moves the cursor past offsets without a record. Lost records count as skipped; gaps do not. */
+/**
+ * Moves the cursor past offsets that have no record. Deleted or erased records count as skipped. Gaps, such as those
+ * left by compaction or aborted transactions, do not.
+ */
 function skipTo(source: Source, offset: number, range?: KeyRange): void {
   if (offset <= source.cursor) return;
   const gaps =

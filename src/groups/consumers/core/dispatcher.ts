@@ -28,15 +28,15 @@ export interface Moment {
   readonly nowMs: number;
   readonly wallMs: number;
   readonly offset: number;
-  /** See `Clock.skippedMs`. */
+  /** How far a test server has fast-forwarded its clock. See `Clock.skippedMs`. */
   readonly skippedMs?: number | undefined;
 }
 
 export interface StateRecord {
   readonly record: Uint8Array;
-  /** The retry policies of the record's leases, to be stored with it. */
+  /** The encoded retry policies of the leases in `record`, to be stored in a record header. */
   readonly policies: Uint8Array | undefined;
-  /** The outcomes of the record's sources, to be stored with it. */
+  /** The encoded `Outcomes` of each source in `record`, to be stored in a record header. */
   readonly outcomes?: Uint8Array | undefined;
 }
 
@@ -48,14 +48,15 @@ export interface StoredError extends StateRecord {
 
 /** The state records that the driver must commit before it responds. */
 export interface StateEntry extends StateRecord {
-  /** The error records, which are appended after `record`. */
+  /** Extra state records that each hold one lane's error text. They are appended after `record`. */
   readonly errors: readonly StoredError[];
   readonly reports: ReadonlyMap<Group, Report>;
 }
 
 /**
- * The table of all groups. The driver calls `begin`, makes changes while `changes.hasCapacity`, and commits
- * the result of `takeEntry`. If that fails, it discards this object and reads the stored groups again.
+ * Holds the state of all groups. For each log entry, the driver calls `begin`, makes changes while
+ * `changes.hasCapacity` is true, and commits the result of `takeEntry`. If the commit fails, this object may no longer
+ * match the log, so the driver discards it and reloads the groups.
  */
 export class Dispatcher {
   readonly context: Context;
@@ -66,7 +67,8 @@ export class Dispatcher {
   /** The groups that read each topic. */
   readonly #readers = new Map<string, Set<Group>>();
   /**
-   * The errors that this leader has stored. Each is stored only once, because every copy needs its own erasure range.
+   * The error text that this leader last stored for each lane, to avoid storing it twice. An error can quote its record
+   * and must be erased with it, and each stored copy would need an erasure range of its own.
    */
   readonly #storedErrors = new WeakMap<Lane, { readonly from: number; readonly error: string }>();
   #lastId = 0;
@@ -114,8 +116,8 @@ export class Dispatcher {
   }
 
   /**
-   * Time that a test server skips counts towards waits and rate limits. Leases keep their remaining time, because
-   * handlers do not run during the skip.
+   * Handles a test server fast-forwarding its clock. The skipped time shortens retry delays and adds rate limit credit.
+   * Leases keep their remaining time, because handlers had no chance to run.
    */
   #skip(skipMs: number): void {
     const { timers, nowMs, wallMs } = this.context;
@@ -146,7 +148,7 @@ export class Dispatcher {
     let count = 0;
     for (const { value, sources } of stored.values()) {
       const group = this.#add(value);
-      // The previous leader may just have used up the rate limit credit.
+      // Start without rate limit credit, because the previous leader may have just spent it all.
       group.rateUsedUntilMs = this.context.nowMs;
       const partitions = sources.size - (sources.has(DEAD_LETTERS) ? 1 : 0);
       this.#addSources(group, new Array<number>(partitions).fill(0));
@@ -207,7 +209,7 @@ export class Dispatcher {
     context.changes.bytes += DELETED_BYTES_MAX;
   }
 
-  /** Moves cursors, and forgets the lanes of their sources. The new epoch voids all tokens. */
+  /** Moves the given sources to new cursors and drops their lanes. The new epoch invalidates all lease tokens. */
   reset(
     group: Group,
     cursors: ReadonlyMap<Source, number>,
@@ -217,7 +219,8 @@ export class Dispatcher {
     assert(group.leaseCount === 0, "a group with leases is not reset");
     const movesLetters = cursors.has(group.dead) || group.dead.lanes.size > 0;
     for (const source of group.sources) {
-      // Lane keys depend on the order, so an order change restarts each source at its lowest unfinished offset.
+      // The ordering mode determines which lane a record belongs to. If the mode changes, the lanes must be rebuilt, so
+      // each source without a new cursor restarts at its lowest unfinished offset.
       const cursor = cursors.get(source) ?? (order === group.order ? undefined : lowestOf(source));
       if (cursor === undefined) continue;
       const moves = movesLetters || cursor !== source.cursor || source.lanes.size > 0;
@@ -229,7 +232,10 @@ export class Dispatcher {
     this.context.changes.group(group);
   }
 
-  /** Lets the group read the dead letters from `lowest` up to `end`. Returns how many of them are new. */
+  /**
+   * Redelivers the dead letters in [`lowest`, `end`) to the group. Returns the number of them that had not already been
+   * redriven or discarded.
+   */
   redrive(group: Group, topicId: number, lowest: number, end: number): number {
     const { dead } = group;
     if (dead.redriveTopicId !== topicId) this.forgetRedrive(group);
@@ -268,8 +274,8 @@ export class Dispatcher {
   }
 
   /**
-   * Ends the leases and waits that are due by `untilMs`, as far as the entry has capacity. A lease for which
-   * `mayBeExtended` returns true is left for a later call.
+   * Expires the leases and retry delays that are due by `untilMs`, and stops early if the entry is full. A lease for
+   * which `mayBeExtended` returns true is left for a later call.
    */
   expire(untilMs: number, mayBeExtended?: (group: Group, dueAtMs: number) => boolean): void {
     const { timers, changes } = this.context;
@@ -297,8 +303,8 @@ export class Dispatcher {
   }
 
   /**
-   * Stores all values again, and yields whenever the entry reaches `rewriteStepBytes`. Once the last step is committed,
-   * the records before the first step's entry are no longer needed.
+   * Writes the complete state of all groups to the log again. Yields whenever the current entry reaches
+   * `rewriteStepBytes`. Once the last entry is committed, the state records from before the rewrite can be deleted.
    */
   *rewrite(): Generator<void, void> {
     const isFull = (): boolean =>
@@ -315,7 +321,7 @@ export class Dispatcher {
     }
   }
 
-  /** The changes since the last entry. Its record can be empty. */
+  /** Encodes and clears the changes made since the previous call. The returned `record` can be empty. */
   takeEntry(): StateEntry {
     const { changes } = this.context;
     this.context.changes = new Changes();
@@ -399,14 +405,19 @@ function dropLanes(source: Source): void {
   }
 }
 
-/** An older leader stores no outcomes, so nothing is known about the records that it may have passed. */
+/**
+ * Restores the `Outcomes` of each source. Releases up to 0.6.0 do not store them. If such a leader wrote the source,
+ * all records below its cursor get an unknown outcome, because any of them may have been skipped.
+ */
 function restoreOutcomes(group: Group, stored: StoredGroup["sources"]): void {
   const { dead, epoch } = group;
   const letterOutcomes = stored.get(DEAD_LETTERS)?.outcomes;
   dead.outcomes = letterOutcomes ?? outcomesFrom(settledOf(group).at(-1)?.to ?? 0, epoch);
   for (const source of group.partitions) {
     source.outcomes = stored.get(source.partition)?.outcomes ?? outcomesFrom(source.cursor, epoch);
-    // An older leader's redrives copy the headers of dead letters, which then understate `deadBelow`.
+    // When a redriven record fails again, a leader of 0.6.0 or earlier copies the old headers to the new dead letter.
+    // The `deadBelow` in those headers is then too low to show which dead letters may be missing, so treat the outcomes
+    // below the partition's `deadBelow` as unknown.
     if (letterOutcomes === undefined && dead.redriveTo > 0) {
       markUnknown(source.outcomes, source.outcomes.deadBelow);
       group.hasDerivedOutcomes = true;

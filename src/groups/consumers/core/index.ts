@@ -9,8 +9,8 @@
  *
  * Invariants:
  *
- * - A record is finished if it is below the cursor, and its key has no lane or it is below the lane's `from`. So
- *   finished records and idle keys have no state, and a lane has the same size for any number of records.
+ * - A record below the cursor is finished, unless its key has a lane whose `from` is at or below the record's offset.
+ *   Finished records and idle keys therefore need no state, and a lane's stored size does not grow with its backlog.
  * - A lane has at most one lease, which begins at its first unfinished record.
  * - A record is finished once: as done, as a dead letter, or as skipped if it no longer exists.
  * - The entries of `takeEntry`, read by `replay`, give a new leader the same lanes and leases.

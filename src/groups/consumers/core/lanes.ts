@@ -37,7 +37,8 @@ export function hasCapacityForLane({ laneCount, context, owner }: Group): boolea
 export function openLane(source: Source, key: number, offset: number): Lane {
   const { group } = source;
   const lane = new Lane(source, key, offset);
-  // The cursor may have moved back over offsets of earlier leases, so late results of those leases must be ignored.
+  // A selective redrive can move the cursor back to offsets that earlier leases covered. Mark all those leases as
+  // ended, so that their late results cannot finish this lane's records.
   if (source === group.dead && group.choice !== undefined) {
     lane.endedSerial = group.context.serial - 1;
   }
@@ -103,7 +104,7 @@ export function keepOffset(lane: Lane, offset: number): void {
   lane.source.group.context.offsetsKept += 1;
 }
 
-/** Finishes the lane's records below `to`, which must be above its head. Call `requeue` afterwards. */
+/** Finishes the lane's records below `to`, which must be greater than `lane.from`. Call `requeue` afterwards. */
 export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipped"): void {
   const { source, from } = lane;
   const { group } = source;
@@ -131,7 +132,8 @@ export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipp
   group.slow.delete(lane);
   if (!lane.isSuspect) lane.suspectTo = 0;
   context.changes.lane(lane);
-  // Do not rely on `countSkipped` for this mark: in the order `partition`, `count` is an estimate and can be 0.
+  // `countSkipped` also calls `markUnknown`, but not if `count` is 0. With `order: "partition"`, `count` is an
+  // estimate, and can be 0 even though a record was skipped.
   if (outcome === "skipped") markUnknown(source.outcomes, to);
   if (outcome === "dead") source.outcomes.deadBelow = Math.max(source.outcomes.deadBelow, to);
   if (outcome === "skipped") countSkipped(source, count, { from, to });
@@ -147,8 +149,9 @@ function forgetBelow({ later, source }: Lane, to: number): number {
 }
 
 /**
- * Counts the lane's records below `to`. In the order `partition`, a lane holds all records from its head to the cursor,
- * but does not store where the gaps are. The count is therefore an estimate, unless `to` reaches the cursor.
+ * Counts the lane's records below `to`, for `order: "partition"`. Such a lane covers all offsets from `from` to the
+ * cursor, but does not track which of them are gaps. The result is therefore an estimate, unless `to` reaches the
+ * cursor.
  */
 function recordsBelow({ from, count, source }: Lane, to: number, least: number): number {
   if (to >= source.cursor) return count;
@@ -156,10 +159,11 @@ function recordsBelow({ from, count, source }: Lane, to: number, least: number):
   return Math.min(count - 1, Math.max(least, estimate));
 }
 
-/** Moves the head of a lane in the order `partition` past a hole. Call `requeue` afterwards. */
+/** Advances a lane past a range of missing records. Only for `order: "partition"`. Call `requeue` afterwards. */
 export function passHole(lane: Lane, { to, isGap }: Hole): void {
   const { cursor, group } = lane.source;
-  // A head with failures was a real record, not a gap, and the next record must not inherit those failures.
+  // If the lane has failures, its first offset held a real record, even if that offset is now a gap. Finish that record
+  // as skipped, which resets the failure counts. Otherwise the next record would inherit them.
   if (!isGap || to >= cursor || lane.failures + lane.expiredProbes > 0) {
     finish(lane, Math.min(to, cursor), "skipped");
     return;
@@ -168,7 +172,10 @@ export function passHole(lane: Lane, { to, isGap }: Hole): void {
   group.context.changes.lane(lane);
 }
 
-/** Skips a first record that no longer exists. The next record does not inherit its backoff. */
+/**
+ * Skips the lane's first record because it is no longer in the log. Clears that record's backoff, so that the next
+ * record is not delayed.
+ */
 export function skipHead(lane: Lane, records: SourceRecords): void {
   lane.notBeforeMs = 0;
   if (lane.source.group.order === "partition") passHole(lane, holeAt(records, lane.from, "front"));
@@ -199,7 +206,7 @@ export function isPostponed({
   return notBeforeMs > 0 && !isDoomed && (wasPostponed || failures + expiredProbes === 0);
 }
 
-/** Whether only its timer keeps the lane from its next attempt. */
+/** Whether the lane is only waiting for its retry delay to elapse. */
 export function waitsForAttempt({ lease, list, notBeforeMs }: Lane): boolean {
   return lease === undefined && list === undefined && notBeforeMs > 0;
 }

@@ -50,7 +50,9 @@ export function beginLease(lane: Lane, lease: LaneLease): void {
   holder.aloneUntilMs = group.context.nowMs + grant.leaseMs;
 }
 
-/** An extension is not stored, because the next leader restarts every lease timer. */
+/**
+ * Restarts the lease's timer. This is not written to the log, because a new leader restarts all lease timers anyway.
+ */
 export function extendLease(lane: Lane, { grant }: LaneLease): void {
   const { context, slow } = lane.source.group;
   context.timers.set(lane, context.nowMs + grant.leaseMs);
@@ -58,7 +60,7 @@ export function extendLease(lane: Lane, { grant }: LaneLease): void {
   if (context.nowMs - lane.runsSinceMs >= slowMs) slow.add(lane);
 }
 
-/** Call `requeue` afterwards. */
+/** Ends the lane's lease, if it has one. Call `requeue` afterwards, so that the lane can be leased again or closed. */
 export function endLease(lane: Lane): void {
   if (lane.lease === undefined) return;
   const { grant } = lane.lease;
@@ -84,9 +86,11 @@ function countLease({ holders }: Group, worker: string, more: number): void {
 }
 
 /**
- * Parks a lane if its key has both a redriven dead letter and other records, and the key's other lane must go first.
- * The dead letter follows the records from before the redrive. It precedes later records, because a busy key would
- * otherwise starve it.
+ * Preserves per-key order during a redrive, when a key can have both a dead-letter lane and a normal lane (its twin).
+ * If the other lane must go first, moves this lane to `Group.parked` and returns true.
+ *
+ * A dead letter is delivered after the records that were appended before the redrive. It is delivered before newer
+ * records, because a steady stream of them would otherwise delay it forever.
  */
 export function parkIfTwinned(lane: Lane): boolean {
   const { key, source } = lane;

@@ -6,7 +6,7 @@ export const consumerPartitionsMax = 100_000;
 /** The maximum number of lanes in total, and per group. At the limit, the records of further keys wait. */
 export const lanesMax = 200_000;
 export const groupLanesMax = 20_000;
-/** A group can always have this many lanes, even if other groups have filled the table. */
+/** A group can always open this many lanes, even if other groups have used up `lanesMax`. */
 export const groupLanesMin = 16;
 /** The interval at which a group that has reached a lane limit checks for free capacity. */
 export const laneCapacityCheckMs = 1_000;
@@ -16,8 +16,8 @@ export const laneOffsetsMax = 1_024;
 export const lanesOffsetsMax = 2_000_000;
 
 /**
- * If a subject has more lanes than this, its error texts are truncated to `shortErrorBytesMax`, so that an outage does
- * not fill the memory with them.
+ * If one owner's groups have more lanes than this, their error texts are truncated to `shortErrorBytesMax`. Otherwise
+ * an outage that makes every handler fail would fill the leader's memory with error texts.
  */
 export const longErrorLanesMax = 2_000;
 export const shortErrorBytesMax = 256;
@@ -47,14 +47,23 @@ export const sharedJitterOffsets = 64;
 /** The pause before records that could not be read are read again. */
 export const unreadableRetryMs = 5_000;
 
-/** Unused rate limit credit accumulates for this time, which is the interval at which followers repeat polls. */
+/**
+ * Unused rate limit credit accumulates for at most this long. This matches the interval at which followers resend
+ * waiting polls to the leader.
+ */
 export const rateBurstMs = 250;
-/** A poll for a batch waits for this much rate limit credit. Otherwise each batch would have a single record. */
+/**
+ * In batch mode, a rate-limited poll waits until this many ms of credit have accumulated. Otherwise it would return as
+ * soon as one record is allowed, and every batch would hold a single record.
+ */
 export const rateBatchMs = 100;
 
-/** Above this size, an entry takes no further changes. One more change still fits into a record. */
+/**
+ * Once an entry reaches this size, no further state changes are added to it. The last change can overshoot, so this
+ * value leaves room for one change below the record size limit.
+ */
 export const stateEntryBytes: number = 768 * KiB;
-/** The bytes of each entry that a rewrite of the state may use. */
+/** A full rewrite of the group state is spread over several log entries, and uses this many bytes of each. */
 export const rewriteStepBytes: number = 128 * KiB;
 /** The work budget of one group per event loop turn. Looking at one record is one step. */
 export const groupStepsPerTurn = 8_192;
@@ -67,12 +76,12 @@ export const leasedRecordOverheadBytes = 48;
 export const leasedHeaderOverheadBytes = 16;
 
 /**
- * The size of the sample of hashes from which the number of a topic's pending records is estimated, with an error of
- * about 4%.
+ * The maximum number of key hashes sampled to estimate how many delayed records a topic has pending. This size gives an
+ * error of about 4%.
  */
 export const delaySampleMax = 1_024;
 /**
- * The number of ranges of discarded dead letters that a group remembers. Jobs in earlier ranges have an unknown
- * outcome.
+ * The maximum number of offset ranges of discarded dead letters that a group stores. Beyond that, the lowest ranges are
+ * dropped, and their jobs are reported with an unknown outcome.
  */
 export const discardedRangesMax = 64;

@@ -35,7 +35,10 @@ export interface Leased {
   readonly attempt: number;
   readonly from: number;
   readonly to: number;
-  /** In the response to a retried call: the offsets after `from`, if other keys have records between them. */
+  /**
+   * The leased offsets after `from`. Set only for a retried call with `order: "key"`, where the range can also contain
+   * records of other keys.
+   */
   readonly later?: readonly number[] | undefined;
 }
 
@@ -46,8 +49,8 @@ export interface Offered extends Leased {
 type Head = Extract<Found, { kind: "record" }>;
 
 /**
- * The work of one group in one turn of the event loop. Lanes that are ready go first. A cursor advances
- * only if there are none, so that a group has no more lanes than its workers need.
+ * Grants one group's leases during one event loop turn. Lanes that are ready are leased first. A cursor advances to
+ * open new lanes only if none is ready, so that a group has no more lanes than its workers need.
  */
 export class Offer implements Budget {
   steps: number = limits.groupStepsPerTurn;
@@ -60,7 +63,7 @@ export class Offer implements Budget {
   /** The sources whose cursors may advance; the last one is next. */
   #sources: Source[] | undefined;
   #isPassReading = false;
-  /** True if the dead letters are not in `#sources` yet, because other records go first. */
+  /** Whether redriven dead letters are left out of `#sources` until the cursors have read the pre-redrive records. */
   #defersLetters = false;
 
   constructor(group: Group, recordsOf: (source: Source) => SourceRecords) {
@@ -71,7 +74,8 @@ export class Offer implements Budget {
     if (dead.cursor < dead.redriveTo || dead.lanes.size > 0) {
       for (const source of group.partitions) source.endAtRedrive ??= recordsOf(source).end;
     }
-    // Scan even if the cursors find enough work. Otherwise a lane that is behind would wait for the end of the topic.
+    // Always run one scan step. `#nextLane` scans only when no cursor can advance, so lanes that need the scanner would
+    // otherwise wait until the group reaches the end of the topic.
     this.#scan();
   }
 
@@ -118,7 +122,10 @@ export class Offer implements Budget {
     return offered;
   }
 
-  /** Advances the cursors by up to `records` records. Otherwise each new lane would be leased with a single record. */
+  /**
+   * Advances the cursors by up to `records` records before leasing, so that a lane can collect several records of its
+   * key. Otherwise each new lane would be leased as soon as it opens, with a single record.
+   */
   #lookAhead(records: number): void {
     const { ready, pass, context } = this.#group;
     if (ready.first !== undefined || pass.first !== undefined) return;
@@ -126,7 +133,8 @@ export class Offer implements Budget {
     const saved = this.steps - Math.min(records, baseLimits.runRecordsMax, this.steps >> 1);
     this.steps -= saved;
     while (this.steps > 0 && context.changes.hasCapacity) if (!this.#advance()) break;
-    // Restore the budget and the source list, so that a cursor paused by the smaller budget can continue.
+    // The look-ahead ran on a reduced step budget. Add the reserved steps back and rebuild the source list, so that a
+    // cursor that stopped only because of the reduced budget can continue.
     this.steps += saved;
     this.isBusy = isBusy;
     this.#sources = undefined;
@@ -140,8 +148,9 @@ export class Offer implements Budget {
   }
 
   /**
-   * After a cache miss, starts a *pass*: all leasable lanes are served in log order, so that each batch is read only
-   * once. Later lanes cannot join, so no lane waits for more than two passes.
+   * Starts a *pass* if any lane's first record missed the cache. A pass serves all leasable lanes in offset order, so
+   * that each batch is read from the log only once. Lanes that become ready later are not added to a running pass, so
+   * no lane waits for more than two passes.
    */
   #beginPass(): void {
     const { pass, unread, ready } = this.#group;
@@ -155,7 +164,10 @@ export class Offer implements Budget {
     this.steps -= Math.min(lanes.length, limits.groupStepsPerTurn / 4);
   }
 
-  /** The pass reads only what a poll needs next: records that are read ahead would be evicted again. */
+  /**
+   * Returns the next lane in `Group.pass` if its first record is in memory, and otherwise starts reading that record.
+   * There is no read-ahead, because prefetched records would be evicted from the cache before a poll needs them.
+   */
   #nextOfPass(): Lane | undefined {
     const lane = this.#group.pass.first;
     if (lane === undefined || this.#isPassReading) return undefined;
@@ -165,7 +177,8 @@ export class Offer implements Budget {
   }
 
   /**
-   * Runs one scan step. Alternates between the oldest and newest starved lane, so a long scan cannot delay them all.
+   * Runs one scan step for a lane whose first record is unknown. Alternates between the oldest and the newest such
+   * lane, so that one long scan cannot delay all the others. Returns whether a step was run.
    */
   #scan(): boolean {
     const group = this.#group;
@@ -174,7 +187,8 @@ export class Offer implements Budget {
     for (const lane of group.scansNewest ? [last, first] : [first, last]) {
       const budget = { steps: 0 };
       if (!scanFor(lane, this.#recordsOf(lane.source), budget)) continue;
-      // A scan step can exceed a whole turn's budget, so its cost is capped to leave steps for leases.
+      // One scan can cost more than the whole budget for this turn. Charge at most a quarter of the budget, so that the
+      // group can still grant leases. `budget.steps` is negative here.
       this.steps += Math.max(budget.steps, -limits.groupStepsPerTurn / 4);
       group.scansNewest = lane === first;
       return true;
@@ -188,7 +202,8 @@ export class Offer implements Budget {
     const next = this.#nextOfPass();
     if (next !== undefined) return next;
     const { ready, unread } = this.#group;
-    // No read of the pass is in progress, so nothing else would wake the group for the next pass.
+    // The lanes in `unread` are served by the next `Offer`. A completed read normally wakes the group for that, but the
+    // current pass has no read in flight, so wake the group explicitly.
     if (!this.#isPassReading && unread.first !== undefined) {
       this.isBusy = true;
       this.#group.wake();
@@ -217,7 +232,8 @@ export class Offer implements Budget {
     const lane = advance(source, this.#recordsOf(source), this);
     if (typeof lane === "string") {
       if (lane !== "end") this.isBusy = true;
-      // A partition with a long backlog of one key must not keep the others waiting.
+      // The cursor used up the budget without opening a lane. Start with the next partition next time, so that one
+      // key's long backlog cannot starve the other partitions.
       if (lane === "paused") group.visitedPartition += 1;
       sources.pop();
       return true;
@@ -250,7 +266,8 @@ export class Offer implements Budget {
     if (found?.kind === "record") return found;
     if (found === undefined) {
       this.isBusy = true;
-      // A suspect lane stays in `probes`: a worker has been drained for the probe, and waits for it.
+      // Keep a suspect lane in `probes` while its record is read. A worker is being kept idle to process that record
+      // alone, and is waiting for it.
       if (!lane.isSuspect) group.unread.push(lane);
     } else if (found.kind === "gone") {
       skipHead(lane, records);
@@ -265,9 +282,13 @@ export class Offer implements Budget {
     return undefined;
   }
 
-  /** Adds the next records of the key, as far as they are in memory. */
+  /**
+   * Adds the key's next records to `run`, the list of records to be leased together. Stops at the first record that is
+   * not in memory. Returns the number of bytes added.
+   */
   #extendKeyRun(lane: Lane, run: LeasedRecord[], recordsMax: number, bytesMax: number): number {
-    // Lease a failed record alone: it is likely to fail again, and the rest of the run would only be released.
+    // Lease a previously failed record alone. It is likely to fail again, and the worker would then return the
+    // following records unprocessed.
     if (lane.later === undefined || lane.failures > 0) return 0;
     const records = this.#recordsOf(lane.source);
     let bytes = 0;
@@ -282,7 +303,8 @@ export class Offer implements Budget {
   }
 
   /**
-   * Adds the next records to the run, even across gaps. Stops before a lost record, which must be counted as skipped.
+   * Adds the partition's next records to `run`, the list of records to be leased together, and returns the bytes added.
+   * Continues across offset gaps, but stops before a deleted or erased record, which must be counted as skipped.
    */
   #extendRun(lane: Lane, run: LeasedRecord[], recordsMax: number, bytesMax: number): number {
     const { source, from } = lane;

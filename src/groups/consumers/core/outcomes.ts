@@ -1,6 +1,7 @@
 /**
- * A finished record has no state, so its outcome follows by exclusion: its handler has succeeded, unless it has a dead
- * letter or is below `unknownBelow`. Any code that moves past a record in another way must therefore raise that offset.
+ * Nothing is stored per finished record, so its outcome is inferred: the record succeeded, unless it has a dead letter
+ * or its offset is below `unknownBelow`. Any code that skips a record must therefore raise `unknownBelow`. Otherwise
+ * the record would be reported as successful.
  */
 import { hashNumbers } from "#base";
 import * as limits from "./limits.ts";
@@ -8,8 +9,8 @@ import { unionOf } from "./ranges.ts";
 import type { Outcomes, Ranges } from "./values.ts";
 
 /**
- * The initial outcomes of a source that starts at `cursor`. Dead letters expose the generation, so it must not reveal
- * the epoch.
+ * Returns the initial outcomes of a source that starts at `cursor`. The generation is a truncated hash of the epoch:
+ * clients can read it in dead-letter headers, and must not learn the epoch, which signs lease tokens.
  */
 export function outcomesFrom(cursor: number, epoch: number): Outcomes {
   return {
@@ -20,7 +21,10 @@ export function outcomesFrom(cursor: number, epoch: number): Outcomes {
   };
 }
 
-/** Needs no entry of its own: the mark is stored with the change that skips the records. */
+/**
+ * Notes that records below the given offset may have been skipped, so they must not be reported as successful. This
+ * triggers no write: the new value is stored along with the change that skips the records.
+ */
 export function markUnknown(outcomes: Outcomes, below: number): void {
   outcomes.unknownBelow = Math.max(outcomes.unknownBelow, below);
 }

@@ -1,14 +1,14 @@
 /**
- * A record whose leases keep expiring may be crashing its worker's process. To distinguish it from the records that
- * only shared that process, the process handles it alone, as a *probe*. Other records wait for the probe for at most
- * one lease duration, because a handler can run indefinitely.
+ * A record whose leases keep expiring may be crashing the worker's process. A crash also expires the leases of all
+ * other records in that process, so the suspect record is retried alone, as a *probe*. The process gets no other
+ * records during the probe. That pause lasts at most one lease duration, because a handler can run indefinitely.
  */
 import { processOf } from "./leases.ts";
 import * as limits from "./limits.ts";
 import type { Group } from "./state.ts";
 import type { GrantValue } from "./values.ts";
 
-/** Whether a poll gets the usual leases, a probe, or nothing. */
+/** Decides whether a poll gets normal leases, gets one suspect record to process alone (a probe), or must wait. */
 export function roleOf(
   group: Group,
   { worker, leaseMs }: GrantValue,
@@ -17,7 +17,8 @@ export function roleOf(
   const process = processOf(group, worker);
   const holder = holders.get(process);
   const waitUntil = (atMs: number): "waits" => {
-    // The end of a lease wakes only its own group, so check periodically if other groups share the process.
+    // The poll may be waiting for a lease that this process holds in another group. When that lease ends, only the
+    // other group is woken, so this group must check again periodically.
     const isShared =
       holder === undefined ||
       holder.leases !== group.holders.get(worker) ||
@@ -33,7 +34,8 @@ export function roleOf(
   } else if (holder === undefined) {
     return "probes";
   } else if ((holder.probe?.source.group ?? group) === group) {
-    // Replace an overdue drain, because the process being drained may have stopped.
+    // Choose a process to drain: it gets no new leases, so that it can run the probe alone. Replace the previous choice
+    // if it is a full lease duration past its deadline, because that process may have exited.
     if (group.drain === undefined || nowMs >= group.drain.untilMs + leaseMs) {
       endDrain(group);
       group.drain = { process, untilMs: nowMs + leaseMs };

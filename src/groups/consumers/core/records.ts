@@ -25,7 +25,10 @@ export type Found =
   | { readonly kind: "gone" }
   | { readonly kind: "unreadable"; readonly error: ProglogError };
 
-/** What a read is for. Each purpose has one read at a time, so that none waits for another. `peek` starts none. */
+/**
+ * Why a record is looked up: to advance the cursor, for the scanner, or to get a lane's first record (`front`). Each
+ * purpose can have its own log read in flight, so they do not block each other. `peek` only checks the cache.
+ */
 export type Purpose = "cursor" | "scan" | "front" | "peek";
 
 /** A lookup returns undefined if it must wait. The driver wakes the group when it should ask again. */
@@ -45,7 +48,10 @@ export interface Hole {
   readonly isGap: boolean;
 }
 
-/** The hole that begins at an offset whose record is gone, as far as it is in memory. */
+/**
+ * Returns the range of missing records that starts at `offset`. Only cached data is examined, so the actual range may
+ * be longer.
+ */
 export function holeAt(records: SourceRecords, offset: number, purpose: Purpose): Hole {
   const range = offset < records.lowest ? undefined : records.keysAt(offset, purpose);
   const next = range && (range.offsets[indexAt(range, offset)] ?? range.to);

@@ -1,4 +1,4 @@
-/** Which dead letters a group handles again, and when. */
+/** Selects the dead letters that a redrive delivers to the group again, and decides when delivery may start. */
 import { firstIndexWhere, limitError, ProglogError, rejected } from "#base";
 import type { GroupRange } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
@@ -25,14 +25,20 @@ export function settledOf({ choice, dead }: Group): Ranges {
   return choice?.settled ?? unionOf({ from: 0, to: dead.redriveTo });
 }
 
-/** The offsets from the cursor up to `to` that a source is to read. */
+/**
+ * Returns the offset ranges that the source still has to read below `to`. In a selective redrive, these include only
+ * the selected dead letters.
+ */
 export function wantedBelow(source: Source, to: number): Ranges {
   const { choice, dead } = source.group;
   const chosen = source === dead ? choice?.redriven : undefined;
   return within(chosen ?? [{ from: 0, to }], source.cursor, to);
 }
 
-/** Redrives and discards letters, and returns those that were not settled before. Throws before any change. */
+/**
+ * Redrives and discards the requested dead letters, ignoring those that were already redriven or discarded. Returns the
+ * ranges that were affected. If it throws, nothing has changed.
+ */
 export function chooseLetters(
   group: Group,
   { topicId, lowest, end }: Letters,
@@ -48,7 +54,8 @@ export function chooseLetters(
     throw rejected("a dead letter cannot be both redriven and discarded");
   }
   const first = redrive[0]?.from;
-  // If there are no lanes, the cursor can move back, because the dead letters that it has passed then become gaps.
+  // Redriving a dead letter below the cursor moves the cursor back, which is allowed only if no lanes are open.
+  // Finished dead letters are not delivered again: they are left out of the new selection, so they read as gaps.
   if (first !== undefined && first < dead.cursor && dead.lanes.size > 0) {
     throw behindRedrive(group, first);
   }
@@ -75,7 +82,10 @@ export function setChoice(group: Group, choice: Choice | undefined): void {
   group.choice = choice;
 }
 
-/** A change that merges all settled ranges is exempt from the quota, because that is how a user frees capacity. */
+/**
+ * Throws if `choice` has too many offset ranges. A change that merges all redriven and discarded ranges into one is
+ * exempt from the owner's quota, because that is how a user gets back under the quota.
+ */
 function checkCapacity(group: Group, choice: Choice): void {
   const { context, owner, name } = group;
   const more = rangesIn(choice) - rangesIn(group.choice);
@@ -100,7 +110,10 @@ function behindRedrive({ name }: Group, offset: number): ProglogError {
   );
 }
 
-/** Whether the cursors have passed the records that go before the redriven letters. */
+/**
+ * Whether the group may start reading redriven dead letters. If the group is ordered, each partition's cursor must
+ * first reach `endAtRedrive`, because the records from before the redrive are delivered first.
+ */
 export function isRedriveDue({ order, partitions }: Group): boolean {
   return (
     order === "none" || partitions.every(({ cursor, endAtRedrive = 0 }) => cursor >= endAtRedrive)

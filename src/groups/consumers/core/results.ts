@@ -90,9 +90,9 @@ function continueAfter(lane: Lane, lease: LaneLease, offset: number): void {
 }
 
 /**
- * Applies a result whose lease has ended: a retry, or a result that arrives after the expiry. Records that it reports
- * as done are finished; otherwise a handler that always blocks for too long would never succeed. If another worker has
- * leased the lane since, that lease continues, because its handler may still be running.
+ * Applies a result for a lease that has already ended, because the call is a retry or the lease has expired. Records
+ * reported as done are still finished. Otherwise a handler that always outlasts its lease would never succeed. If
+ * another worker has since leased the lane, it keeps its lease, because its handler may still be running.
  */
 function applyLate(
   lane: Lane | undefined,
@@ -101,10 +101,12 @@ function applyLate(
   hasBadOutputs: boolean,
 ): Verdict {
   const isDone = outcome === "done";
-  // Only the final `done` is accepted silently. After any other result, the worker would keep using the ended lease.
+  // A `done` for the lease's last record needs no rejection, because the worker has finished with the lease. Any other
+  // result must report that the lease has ended, or the worker would keep using it.
   const isLast = isDone && offset + 1 === token.to;
   if (lane === undefined || offset < lane.from) return isLast ? ACCEPTED : ENDED;
-  // After a failure within a run, a later `done` must not finish the failed record.
+  // A `done` also finishes all earlier records of its lease. Reject it if the lease was ended explicitly, for example
+  // by a failure, because it would mark the failed record as done.
   if (token.serial <= lane.endedSerial || offset >= lane.leasedTo) return ENDED;
   const isFirstDone = isDone && !hasBadOutputs;
   const to = isFirstDone ? offset + 1 : offset;
@@ -128,7 +130,8 @@ function giveBack(
 ): void {
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
-  // The handler has returned, so this record does not crash the process.
+  // If the handler ran and returned, the record is no longer suspected of crashing the process. A release without a
+  // delay does not prove that the handler ran.
   const hasRun = outcome !== "release" || delayMs !== undefined;
   if (hasRun && lane.suspectTo === lane.from + 1) lane.suspectTo = 0;
   if (outcome === "release") {
@@ -164,7 +167,10 @@ export function expire(lane: Lane, { to, isProbe, grant }: LaneLease): void {
   requeue(lane);
 }
 
-/** Fails a first record that is too large for a response. The record is never skipped, because it still exists. */
+/**
+ * Records a failure for the lane's first record, which is too large for a response. The record still exists, so it is
+ * never skipped: it becomes a dead letter, or blocks the lane if attempts are unlimited.
+ */
 export function rejectHead(lane: Lane, reason: string, policy: RetryPolicy): void {
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
@@ -181,7 +187,7 @@ export function rejectHead(lane: Lane, reason: string, policy: RetryPolicy): voi
   requeue(lane);
 }
 
-/** Marks the first record to become a dead letter, even if it is leased. */
+/** Schedules the lane's first record to be written to the dead-letter topic. If it is leased, the lease ends. */
 export function doom(lane: Lane, reason: string): void {
   const { context } = lane.source.group;
   endLease(lane);
@@ -195,7 +201,7 @@ export function doom(lane: Lane, reason: string): void {
   requeue(lane);
 }
 
-/** The jitter is a hash, because the core has no randomness. */
+/** Returns the backoff with jitter. The jitter comes from a hash, because the core must be deterministic. */
 function retryDelayMs(lane: Lane, failures: number, policy: RetryPolicy): number {
   const doubled = backoffMs(failures, policy.delayMsMin, policy.delayMsMax);
   const { group, partition } = lane.source;

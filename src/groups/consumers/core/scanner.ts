@@ -1,6 +1,7 @@
 /**
- * Finds the records of lanes that are behind: lanes with more records than they remember, and lanes of
- * an earlier leader, of which only the number of records is stored.
+ * Scans the log for the records of lanes that are *behind*, meaning that some of their record offsets are not in
+ * memory. This happens when a lane exceeds the limit on cached offsets. It also happens after a leader change, because
+ * the stored state has each lane's record count, but not all its offsets.
  */
 import type { Budget } from "./cursor.ts";
 import { countSkipped, requeue, remember } from "./lanes.ts";
@@ -9,12 +10,13 @@ import type { KeyRange, SourceRecords } from "./records.ts";
 import type { Lane, Source } from "./state.ts";
 
 /**
- * Scans one range of records for a lane whose head is unknown. All other lanes that are behind within that range catch
- * up too. Returns false if the records are not in memory.
+ * Searches one range of the log for the lane's first record. Also collects the offsets that other lanes are missing in
+ * that range. Returns false if the range is not in memory yet.
  */
 export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boolean {
   const { source } = lane;
-  // Mark the outcomes now, because a lane can pass missing records long before `dropMissing` counts them.
+  // Mark the outcomes of deleted records as unknown now. The lane can advance past them long before `dropMissing` runs,
+  // and they would be reported as successful in the meantime.
   if (lane.scanFrom < records.lowest) markUnknown(source.outcomes, records.lowest);
   lane.scanFrom = Math.max(lane.scanFrom, records.lowest);
   budget.steps -= 1;
@@ -29,13 +31,16 @@ export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boo
   return true;
 }
 
-/** Marks the outcomes of missing records as unknown, for all lanes that the scan of a range serves. */
+/**
+ * Raises `unknownBelow` past any deleted or erased records that this scan step passes, so that they are not reported as
+ * successful. The step can advance every lane in `behind`, so all of them are checked.
+ */
 function markMissing({ behind, cursor, outcomes }: Source, range: KeyRange, lowest: number): void {
   for (const { scanFrom } of behind) if (scanFrom < lowest) markUnknown(outcomes, lowest);
   const { from, to, offsets } = range;
   const gaps = range.gapsBelow(to) - range.gapsBelow(from);
   if (offsets.length + gaps === to - from) return;
-  // The contiguous records at the end of the range keep their known outcomes.
+  // Raise `unknownBelow` only to just past the last missing offset, so that later records keep a known outcome.
   let end = to;
   for (let at = offsets.length - 1; offsets[at] === end - 1; at--) end -= 1;
   markUnknown(outcomes, Math.min(end, cursor));
@@ -50,7 +55,7 @@ function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: num
     const offset = offsets[at] as number;
     if (offset >= end) break;
     const lane = source.lanes.get(keys[at] as number);
-    // A record without a key has a lane of its own, which is never behind.
+    // A keyless record matches no lane here. It needs no scan, because it is the only record in its lane.
     if (lane === undefined || lane.known >= lane.count || offset < lane.scanFrom) continue;
     if (!isServed(lane) || full.has(lane)) continue;
     const hadHead = lane.hasHead;
@@ -67,7 +72,10 @@ function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: num
   }
 }
 
-/** The records that the scan has not found were removed or erased after the cursor had counted them. */
+/**
+ * Counts the lane's records that a completed scan did not find as skipped. They were deleted or erased after the cursor
+ * added them to the lane.
+ */
 function dropMissing(lane: Lane): void {
   const { source } = lane;
   const missing = lane.count - lane.known;

@@ -30,7 +30,10 @@ export interface LaneLease extends LeaseValue {
 /** A process that has leases. */
 export interface Holder {
   leases: number;
-  /** While the process has this probe, it gets no other leases, until `aloneUntilMs` at the latest. */
+  /**
+   * The suspect lane that this process is handling alone. The process gets no other leases until this lease ends or
+   * `aloneUntilMs` passes.
+   */
   probe: Lane | undefined;
   aloneUntilMs: number;
 }
@@ -38,15 +41,15 @@ export interface Holder {
 /** What can happen to a record. */
 export type Outcome = "done" | "failed" | "released" | "expired" | "dead" | "skipped";
 
-/** A group's outcome counts for one entry. */
+/** The number of a group's records that had each outcome in one log entry. */
 export interface Report extends Record<Outcome, number> {
-  /** Why a record that cannot be delivered blocks its lane. */
+  /** The error text if a record is too large to deliver, and blocks its lane because attempts are unlimited. */
   held: string | undefined;
 }
 
 /**
- * A queue of unfinished records. An open lane either has a timer, because it is leased or waiting for its next attempt,
- * or is in one of its group's lists.
+ * A queue of unfinished records that must be processed in order. While an open lane is leased or waiting for a retry,
+ * it has a timer. Otherwise it is in one of its group's lists, such as `ready`.
  */
 export class Lane implements LaneValue {
   readonly source: Source;
@@ -66,16 +69,19 @@ export class Lane implements LaneValue {
   isDoomed = false;
   lease: LaneLease | undefined = undefined;
 
-  /** The offsets of the next records after the head. Not used in the order `partition`. */
+  /** The cached offsets of the records after the lane's first record. Not used with `order: "partition"`. */
   later: Deque<number> | undefined = undefined;
   /** The monotonic time since which a worker has had the first record. */
   runsSinceMs = 0;
   /**
-   * Whether the latest result postponed the first record. Not stored: the next leader knows only whether the record has
-   * ever failed.
+   * Whether the handler postponed the first record in its latest result. This is not stored, so a new leader treats a
+   * waiting record as postponed only if it has never failed.
    */
   wasPostponed = false;
-  /** Where the scanner resumes while the lane is behind. The lane's offsets below this one are all known. */
+  /**
+   * The offset at which the scanner resumes its search for this lane's records. The offsets of the lane's earlier
+   * records are already in memory. Used only while the lane is in `Source.behind`.
+   */
   scanFrom = 0;
   list: List<Lane> | undefined = undefined;
   previous: Lane | undefined = undefined;
@@ -124,13 +130,13 @@ export class Source implements SourceValue {
   outcomes: Outcomes;
 
   readonly lanes: Map<number, Lane> = new Map();
-  /** The lanes that do not know the offsets of all their records. */
+  /** The lanes for which some record offsets are not in memory. The scanner finds those offsets in the log. */
   readonly behind: Set<Lane> = new Set();
-  /** The sum of the lanes' `count`. */
+  /** The number of unfinished records in this source's lanes: the sum of their `count` fields. */
   pending = 0;
   /**
-   * Records below this offset go before the redriven letters of their keys. It is not stored: the next leader uses the
-   * partition's end offset at that time.
+   * The partition's end offset when the redrive began. Records below it are delivered before any redriven dead letter
+   * with the same key. This offset is not stored: a new leader uses the partition's current end offset instead.
    */
   endAtRedrive: number | undefined = undefined;
 
@@ -162,41 +168,57 @@ export class Group implements GroupValue {
   /** Whether a cursor has stopped because a lane limit was reached. */
   lacksLane = false;
   /**
-   * Whether the partitions' outcomes were derived from the absence of stored outcomes for `dead`. If so, the next
-   * change must store all sources together.
+   * Whether `restoreOutcomes` raised the partitions' `unknownBelow` because the dead-letter source had no stored
+   * outcomes. If so, the next change must store all sources together. If it stored only the dead-letter source, the
+   * next leader would neither find the raised offsets nor derive them again.
    */
   hasDerivedOutcomes = false;
-  /** The first record of the latest skip, until the driver has looked at it. */
+  /**
+   * The position at which the group most recently skipped missing records. The driver reads and clears it, to warn
+   * workers if unfinished records were deleted.
+   */
   lastSkip: { readonly source: Source; readonly offset: number } | undefined = undefined;
   /** The leased lanes whose handlers are slow. */
   readonly slow: Set<Lane> = new Set();
 
-  /** Lanes that can be leased, in the usual way and as probes. */
+  /** Lanes that can be leased now. Those in `probes` are suspected of crashing workers; see `probes.ts`. */
   readonly ready: List<Lane> = new List();
   readonly probes: List<Lane> = new List();
-  /** Lanes that are served in the order of the log, while their records are read. */
+  /** Lanes sorted by offset after a cache miss, so that their records are read sequentially. See `Offer.#beginPass`. */
   readonly pass: List<Lane> = new List();
-  /** Lanes whose first record was not in memory. They wait for the next pass. */
+  /** Lanes whose first record missed the cache. They move to `pass` once that list is empty. */
   readonly unread: List<Lane> = new List();
-  /** Lanes whose first record the scanner must find. */
+  /** Lanes that cannot be leased until the scanner has found the offset of their first record. */
   readonly starved: List<Lane> = new List();
   readonly doomed: List<Lane> = new List();
-  /** By key: lanes that wait, because a redrive has made a second lane for their key. */
+  /**
+   * Lanes that wait for another lane with the same key, indexed by that key. During a redrive, a key can have a lane of
+   * dead letters as well as a normal lane. See `parkIfTwinned`.
+   */
   readonly parked: Map<number, List<Lane>> = new Map();
 
   /** Keyed by `requestKey`. */
   readonly grants: Map<string, Grant> = new Map();
   /** The lease count of each worker that holds any leases. */
   readonly holders: Map<string, number> = new Map();
-  /** The process that gets no further leases, so that it can take a probe. */
+  /**
+   * The worker process that gets no new leases until `untilMs`, so that it becomes idle and can process a suspect
+   * record alone. See `probes.ts`.
+   */
   drain: { readonly process: string; readonly untilMs: number } | undefined = undefined;
-  /** The source whose cursor advances next, and the number of lanes that it has opened in this visit. */
+  /**
+   * Round-robin state: the partition whose cursor advances next, and the number of lanes that it has opened since it
+   * was selected.
+   */
   visitedPartition = 0;
   visitLanes = 0;
   scansNewest = false;
   /** When the group's timer fires, in monotonic time; Infinity if none is set. */
   wakeAtMs: number = Infinity;
-  /** The records leased so far have used the rate limit credit up to this monotonic time. */
+  /**
+   * The rate limiter's state, as a monotonic time. Each leased record advances it by 1 / `ratePerSecond` seconds. The
+   * time that has elapsed since then is the credit for further records.
+   */
   rateUsedUntilMs: number = -Infinity;
   /** The monotonic time until which the rate limit last made a poll wait. */
   rateAllowsAtMs: number = -Infinity;
@@ -236,11 +258,17 @@ export class Group implements GroupValue {
 
 export interface SourceChange {
   isCleared: boolean;
-  /** In the order of their first change, so a closed lane precedes the next one with its key. */
+  /**
+   * The changed lanes, in the order of their first change. If a lane closes and a new one opens for the same key,
+   * replay therefore removes the old lane before it adds the new one.
+   */
   lanes: Lane[];
 }
 
-/** The changes that the next entry must store. Register a change after making it, so that its new size is counted. */
+/**
+ * Collects the state changes that the next log entry must store. Modify an object first and register it here
+ * afterwards, so that `bytes` counts its new size.
+ */
 export class Changes {
   readonly deleted: number[] = [];
   readonly groups: Set<Group> = new Set();
@@ -255,7 +283,10 @@ export class Changes {
     return this.bytes + this.attachedBytes < limits.stateEntryBytes;
   }
 
-  /** Stores the group with all its sources, because the records before a rewrite can be missing. */
+  /**
+   * Adds the group and all its sources to the next entry. The sources are included because their earlier state records
+   * can be deleted after a state rewrite.
+   */
   group(group: Group): void {
     this.groups.add(group);
     this.bytes += groupBytesMax(group);
@@ -321,7 +352,7 @@ export class Context {
   /** The monotonic time, for timers, and the wall-clock time, for stored timestamps. */
   nowMs = 0;
   wallMs = 0;
-  /** The number of the next entry, from 1. */
+  /** The serial number of the next entry: the offset of its state record, plus one. */
   serial = 1;
   changes: Changes = new Changes();
   readonly timers: Deadlines<Lane | Group> = new Deadlines();
@@ -329,7 +360,10 @@ export class Context {
   readonly awake: Set<Group> = new Set();
   readonly lanes: Quota = new Quota(limits.lanesMax);
   readonly letterRanges: Quota = new Quota(limits.allLetterRangesMax);
-  /** Both maps are keyed by `processOf`. */
+  /**
+   * The worker processes that hold leases, and those that a group is draining (see `Group.drain`). Both maps are keyed
+   * by `processOf`.
+   */
   readonly holders: Map<string, Holder> = new Map();
   readonly draining: Map<string, Group> = new Map();
   /** The total number of offsets in the `later` queues of all lanes. */

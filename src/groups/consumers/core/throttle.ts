@@ -1,6 +1,6 @@
 /**
- * Group-wide rate and concurrency limits. Each poll carries the limits, so nothing is stored: the next leader counts
- * the stored leases, and begins without credit.
+ * Enforces group-wide rate and concurrency limits. Each poll carries the limits, so they are not stored. A new leader
+ * derives the current concurrency from the stored leases, and starts with no rate limit credit.
  */
 import type { WorkRequest, WorkSettings } from "#base";
 import * as limits from "./limits.ts";
@@ -9,7 +9,10 @@ import type { Group } from "./state.ts";
 export type Throttle = Pick<WorkRequest, "maxLeases" | "maxRecords"> &
   Pick<WorkSettings, "ratePerSecond" | "groupConcurrency">;
 
-/** How many leases the poll may get. Sets no timer, because the end of a lease wakes the group. */
+/**
+ * Returns the number of leases that the concurrency limit allows for this poll. A blocked poll needs no timer, because
+ * the group is woken whenever a lease ends.
+ */
 export function leasesAllowed(group: Group, poll: Throttle): number {
   const { maxLeases, maxRecords, groupConcurrency = Infinity } = poll;
   if (maxRecords === undefined) return Math.min(maxLeases, groupConcurrency - group.leaseCount);

@@ -5,7 +5,7 @@
 const DIGITS = "0123456789abcdefghijklmnopqrstuv";
 const RADIX = 32;
 const DIGIT_BITS = 5;
-/** A number is written in two halves of this many digits, which fit into bit operations. */
+/** Bitwise operators work on only 32 bits, so each number is split into two halves of this many digits. */
 const HALF_DIGITS = 6;
 const HALF = RADIX ** HALF_DIGITS;
 const DOT = ".".charCodeAt(0);

@@ -1,7 +1,10 @@
 /**
- * The token of a lease. It describes the lease, so that a result can count after the lease has expired. Its last part
- * is a hash with the group's epoch, which workers do not know. That rejects tokens that were changed or belong to
- * another group. It does not protect against a client that may lease the records.
+ * Encodes and verifies lease tokens. A token contains the lease's lane and offsets, so the leader can apply a result
+ * even after the lease has expired.
+ *
+ * A token ends with a hash of its fields and the group's epoch, which is never sent to workers. The hash detects tokens
+ * that were modified or belong to another group. It is not a defence against a client that has permission to lease the
+ * records.
  */
 import { hashNumbers } from "#base";
 import { readNumbers, writeNumbers } from "./token-text.ts";

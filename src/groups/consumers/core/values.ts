@@ -9,25 +9,28 @@ export interface GroupValue {
   readonly name: string;
   readonly topic: string;
   readonly topicId: number;
-  /** The subject whose quota the group counts against. */
+  /** The authenticated client whose quota the group counts against. */
   readonly owner: string;
   readonly order: ConsumerOrder;
-  /** A random number that changes with each reset. It signs lease tokens. */
+  /** A random number that is hashed into each lease token. A reset changes it, which invalidates all earlier tokens. */
   readonly epoch: number;
-  /** This and `choice` need `CONTROLS_LEVEL`. */
+  /** Storing `isPaused` or `choice` requires the feature level `CONTROLS_LEVEL`. */
   readonly isPaused?: boolean;
-  /** If absent, exactly the dead letters below `redriveTo` are redriven. */
+  /**
+   * Set once selected dead letters are redriven or discarded. If absent, a redrive covers exactly the dead letters
+   * below `redriveTo`.
+   */
   readonly choice?: Choice | undefined;
 }
 
 /** Ranges in ascending order that are not empty, adjacent or overlapping. */
 export type Ranges = readonly GroupRange[];
 
-/** Offsets of dead letters. */
+/** The dead letters that an operator has selected to redrive or discard, as offsets in the dead-letter topic. */
 export interface Choice {
   /** The offsets that were redriven or discarded. No later redrive includes them. */
   readonly settled: Ranges;
-  /** The offsets of the latest redrive, which treats all other offsets as gaps. */
+  /** The offsets selected for the latest redrive. The cursor treats all other dead letters as gaps. */
   readonly redriven: Ranges;
 }
 
@@ -45,18 +48,27 @@ export interface SourceValue {
   readonly cursor: number;
   /** The number of records that were removed or erased before they were finished. */
   readonly skipped: number;
-  /** For dead letters: the id of their topic, and the end of the latest redrive. Otherwise 0. */
+  /**
+   * The id of the dead-letter topic, and the offset at which the latest redrive ends. Both are 0 unless this is the
+   * `DEAD_LETTERS` source.
+   */
   readonly redriveTopicId: number;
   readonly redriveTo: number;
 }
 
-/** Determines the outcomes of a source's finished records, without state per record. See `outcomes.ts`. */
+/**
+ * Per-source bookkeeping from which the leader infers whether a finished record succeeded, so that it need not store an
+ * outcome for each record. See `outcomes.ts`.
+ */
 export interface Outcomes {
-  /** A finished record below this offset may have been skipped. */
+  /** A finished record below this offset may have been skipped, so it cannot be assumed to have succeeded. */
   unknownBelow: number;
-  /** No record from this offset on has become a dead letter in this generation. */
+  /** All records that were dead-lettered during the current `generation` are below this offset. */
   deadBelow: number;
-  /** Changes for a new group and after a reset, when earlier dead letters no longer indicate an outcome. */
+  /**
+   * Saved in each dead letter. It changes when the group is recreated or reset, so that dead letters from before that
+   * point are not mistaken for a record's current outcome.
+   */
   readonly generation: number;
   /** For dead letters: the discarded offsets. */
   discarded: Ranges;
@@ -74,7 +86,10 @@ export interface GrantValue {
 }
 
 export interface LeaseValue {
-  /** The number of the entry with the lease. A lane gets at most one lease in an entry. */
+  /**
+   * The `Context.serial` of the entry that granted the lease. It identifies the lease within its lane, because a lane
+   * gets at most one lease per entry.
+   */
   readonly serial: number;
   readonly from: number;
   readonly to: number;
@@ -83,7 +98,10 @@ export interface LeaseValue {
 }
 
 export interface LaneValue {
-  /** The hash of the records' key; 0 in the order `partition`; `-1 - offset` for a record without order. */
+  /**
+   * Identifies the lane within its source. With `order: "key"`, this is the hash of the record key. With
+   * `order: "partition"`, it is 0. A record that needs no ordering has its own lane, identified by `-1 - offset`.
+   */
   readonly key: number;
   /** The lane's records below this offset are finished. */
   readonly from: number;
@@ -94,13 +112,17 @@ export interface LaneValue {
   /** The lane's records from this offset on were never leased. */
   readonly leasedTo: number;
   /**
-   * In the order `key`: the offsets of the lane's records between `from` and `leasedTo`, if there are any. They are
-   * stored because a result can finish them before the scanner has run. This needs `CONTROLS_LEVEL`.
+   * With `order: "key"`: the offsets of the lane's records after `from` and below `leasedTo`, if any. They are stored
+   * because a new leader can receive results for them before its scanner has found them. Storing them requires the
+   * feature level `CONTROLS_LEVEL`.
    */
   readonly leasedLater?: readonly number[] | undefined;
-  /** The lane's records below this offset are leased as probes. */
+  /** The lane's records below this offset are suspected of crashing workers, and are leased alone. See `probes.ts`. */
   readonly suspectTo: number;
-  /** Leases up to this serial were ended explicitly rather than by expiry, so their late results do not count. */
+  /**
+   * Late results are rejected for leases whose `serial` is at most this value. It is set when a lease is ended
+   * explicitly, for example by a failure. An expiry does not set it, so an expired lease's results still count.
+   */
   readonly endedSerial: number;
   /** When the first record was first leased, in ms since 1970; 0 if it was not. */
   readonly sinceMs: number;

@@ -19,13 +19,16 @@ export interface ActiveGroup {
   /** The time of each worker's latest call; the oldest first. */
   readonly workers: Map<string, number>;
   usedAtMs: number;
-  /** When the topic for dead letters may be prepared again; Infinity while that is in progress. */
+  /** The earliest time for the next attempt to set up the dead-letter topic. Infinity during an attempt. */
   createAtMs: number;
-  /** The latest poll that waits on a follower, until its worker calls again. */
+  /**
+   * The most recent forwarded poll, which is assumed to be waiting on its follower until `untilMs`. The worker's next
+   * call replaces or clears it.
+   */
   heldPoll: { readonly worker: string; readonly untilMs: number } | undefined;
 }
 
-/** Connects the groups of the core with their topics, polls and workers. An idle group has no state here. */
+/** Tracks the topic readers, waiting polls and workers of each group in the core. An idle group has no state here. */
 export class ActiveGroups {
   readonly core: Dispatcher;
   readonly polls: Polls = new Polls();
@@ -34,10 +37,10 @@ export class ActiveGroups {
   readonly counters: Counters;
   readonly deadTopics: DeadTopics;
   readonly deps: Dependencies;
-  /** Asks for a round. */
+  /** Schedules a `Round`, which applies the pending work and commits it as one log entry. */
   readonly onChange: () => void;
   readonly #active = new Map<Group, ActiveGroup>();
-  /** Counts the listed workers per group owner. */
+  /** Limits the total size of the `ActiveGroup.workers` maps. Each worker counts against its group's owner. */
   readonly #listed = new Quota(limits.workersListedMax);
   readonly #gone = new WeakMap<Group, GoneHeads>();
 
@@ -50,12 +53,15 @@ export class ActiveGroups {
     this.deadTopics = new DeadTopics(core, deps);
   }
 
-  /** Whether a sweep has nothing to look at. */
+  /** Whether no group is in use and no timer is set, in which case the periodic `sweep` is not needed. */
   get isEmpty(): boolean {
     return this.#active.size === 0 && this.core.context.timers.firstAtMs === Infinity;
   }
 
-  /** Whether the state may use the features that need `CONTROLS_LEVEL`. */
+  /**
+   * Whether the state topic has reached the feature level `CONTROLS_LEVEL`, which pausing a group requires, for
+   * example.
+   */
   get hasControls(): boolean {
     return allowsControls(this.deps.topics.named(CONSUMERS_TOPIC)?.settings ?? {});
   }
@@ -85,8 +91,8 @@ export class ActiveGroups {
     }
     const wasListed = workers.delete(worker);
     if (wasListed) this.#listed.add(group.owner, -1);
-    // Do not list a worker that is closing. It ends its poll with a call without results, and may report its last
-    // results afterwards.
+    // Keep a worker that is shutting down off the worker list. Such a worker cancels its poll with a call that has no
+    // results and requests no leases. If it then reports its last results, that call must not add it again.
     if (maxLeases === 0 && (!wasListed || request.results.length === 0)) return;
     if (worker === "" || !this.#listed.admits(group.owner, 1)) return;
     workers.set(worker, usedAtMs);
@@ -108,7 +114,7 @@ export class ActiveGroups {
     });
   }
 
-  /** The group, unless its topic is deleted. Changes nothing. */
+  /** Returns the group, or undefined if it or its topic does not exist. Unlike `refresh`, this has no side effects. */
   find(name: string, topic: string): Group | undefined {
     const group = this.core.get(name, topic);
     return group !== undefined && this.hasTopic(group) ? group : undefined;
@@ -119,7 +125,8 @@ export class ActiveGroups {
     if (!isDerivedName(topic)) return undefined;
     const parts = topic.split(".");
     const name = parts.at(-2) ?? "";
-    // The topic part is replaced by a hash only in names of the maximum length, so shorter names can be parsed.
+    // The name has the form `<topic>.<group>.dead`. If it has the maximum length, `<topic>` may have been shortened
+    // with a hash, so compare it with each candidate group's dead-letter topic instead of parsing it.
     if (topic.length < topicNameCharsMax) return this.find(name, parts.slice(0, -2).join("."));
     return [...this.core.named(name)].find(
       (group) => deadTopicOf(group) === topic && this.hasTopic(group),
@@ -131,8 +138,9 @@ export class ActiveGroups {
   }
 
   /**
-   * Updates the group if its topic or dead-letter topic was deleted. Progress does not carry over to a recreated topic,
-   * which has a new id. Returns whether the group still exists. Call it within a round.
+   * Deletes the group if its topic was deleted, and abandons its redrive if its dead-letter topic was deleted. A
+   * recreated topic has a new id, so progress does not carry over. Returns whether the group still exists. Call it only
+   * while a `Round` is building its log entry.
    */
   refresh(group: Group): boolean {
     if (group.isDeleted) return false;
@@ -155,14 +163,20 @@ export class ActiveGroups {
     this.deadTopics.follow(group);
   }
 
-  /** Wakes the groups that may wait for a record which no longer exists. Call it within a round. */
+  /**
+   * Wakes each group in which a lane may be blocked by a record that no longer exists, so that `freeGone` can unblock
+   * it. Call it only while a `Round` is building its log entry.
+   */
   findGone(): void {
     for (const group of this.core.all()) {
       if (group.laneCount > 0 && this.#goneIn(group).find(group.sources)) group.wake();
     }
   }
 
-  /** Frees the lanes whose first record no longer exists, and returns the number of steps. Call it after `refresh`. */
+  /**
+   * Unblocks the lanes whose first record no longer exists. Returns the cost in steps of the group's work budget. Call
+   * it after `refresh`.
+   */
   freeGone(group: Group): number {
     const gone = group.laneCount === 0 ? undefined : this.#goneIn(group);
     if (gone?.find(group.sources) !== true) return 0;
@@ -175,7 +189,10 @@ export class ActiveGroups {
     return gone;
   }
 
-  /** Checks for deleted topics and new partitions, for which there are no events. Call it within a round. */
+  /**
+   * Checks for deleted topics and new partitions, because the driver is not notified of them. Call it only while a
+   * `Round` is building its log entry.
+   */
   sweep(nowMs: number): void {
     const { core, polls } = this;
     for (const group of core.all()) if (core.context.changes.hasCapacity) this.refresh(group);

@@ -33,13 +33,16 @@ export interface GroupActivity extends GroupName {
 
 /** All times are in ms since 1970. */
 export interface Activity {
-  /** Whether a round is scheduled or running. If so, the groups may have uncommitted changes. */
+  /**
+   * Whether the leader is about to build a log entry, or is building or committing one (see `Round`). If so, the groups
+   * may have uncommitted changes.
+   */
   readonly isBusy: boolean;
   /** No delayed record is due before this time. */
   readonly releaseAtMs: number;
   /** The groups with workers. */
   readonly groups: readonly GroupActivity[];
-  /** The expected groups whose topics exist, and that no worker has created yet. */
+  /** The groups that the test server's workers are about to create: the topic exists, but the group does not yet. */
   readonly starting: readonly GroupName[];
 }
 
@@ -61,7 +64,10 @@ export function activityOf(
   return { groups: Array.from(found, (group) => groupActivityOf(groups, group)), starting };
 }
 
-/** Counts a worker between two polls, but not one that has exited, even though it stays listed for much longer. */
+/**
+ * Whether the group has a lease, a waiting poll, or a very recent call, which indicates a worker between two polls. The
+ * worker list alone is not enough, because a worker stays on it long after it has exited.
+ */
 function hasWorkers(groups: ActiveGroups, group: Group): boolean {
   if (group.leaseCount > 0 || groups.pollCountOf(group) > 0) return true;
   const sinceMs = groups.deps.clock.monotonic() - limits.heldPollKnownMs;

@@ -1,4 +1,7 @@
-/** The outputs and dead letters that are appended in one entry with the state. */
+/**
+ * Attachments are records, such as handler outputs and dead letters, that are appended in the same log entry as the
+ * group state, so that both commit atomically.
+ */
 import {
   BatchBuilder,
   batchLimitOf,
@@ -31,19 +34,25 @@ import { checkRange, exceedsCall } from "./request.ts";
 export interface Attachment extends AppendTarget {
   readonly record: RecordInput;
   readonly index?: AttachmentIndex;
-  /** Set if the record is an occurrence of a schedule: the key of that schedule, which must store the offset. */
+  /**
+   * If a schedule produced this record: the schedule's key. After the commit, the record's offset is saved in that
+   * schedule for its next `overlap` check.
+   */
   readonly scheduleKey?: Uint8Array;
 }
 
-/** Tracks the records of a partition that is written only by rounds. */
+/**
+ * An in-memory index of an internal partition, such as a topic's delayed records. That partition is written only
+ * through attachments, so the index sees every new record.
+ */
 export interface AttachmentIndex {
   add(record: RecordInput): void;
-  /** Returns the record to append after an entry's other records in this partition. */
+  /** Returns a trailer record, which is appended after all other records that an entry writes to this partition. */
   lastRecord(): RecordInput;
 }
 
 export class Attachments {
-  /** Whether an attachment was deferred because its topic is being changed. */
+  /** Whether an attachment must wait for a later entry, because its topic is being deleted or gaining partitions. */
   awaitsChange = false;
   readonly #changes: Changes;
   readonly #topics: Topics;
@@ -67,8 +76,8 @@ export class Attachments {
   }
 
   /**
-   * Whether the attachments can go into this entry. They cannot while their topic is being deleted or enlarged: the log
-   * would reject the entry, which all groups share.
+   * Whether the attachments can be added to this entry. Returns false while a target topic is being deleted or gaining
+   * partitions, because the log would reject the whole entry, including the changes of other groups.
    */
   fit(attachments: readonly Attachment[]): boolean {
     if (attachments.some(({ topic }) => this.#topics.isChanging?.(topic) === true)) {
@@ -77,7 +86,8 @@ export class Attachments {
     }
     const { bytes, attachedBytes } = this.#changes;
     const ownBytes = entryBytesOf(attachments);
-    // Oversized attachments are exempt from the limit: they are added on top of a normal entry, which is then full.
+    // Attachments above `resultOutputsBytesMax` might not fit into any entry, so this check ignores their size. They
+    // are added on top of a normal-sized entry, which is then full.
     const countedBytes = ownBytes > limits.resultOutputsBytesMax ? 0 : ownBytes;
     return bytes + attachedBytes + countedBytes <= limits.attachedEntryBytesMax;
   }
@@ -131,9 +141,9 @@ export class Attachments {
 }
 
 /**
- * The outputs of a result with their partitions, or why they cannot be appended. This must find every reason for which
- * the log would reject them, because that fails the entry that all groups share. `keylessSerial` chooses the partition
- * for records without a key.
+ * Validates a result's output records and assigns their partitions, or returns an error. The validation must catch
+ * everything that the log would reject: all groups share one entry, so one bad output would fail the append for all of
+ * them. `keylessSerial` selects the partition for records without a key.
  */
 export function placeOutputs(
   topics: Topics,
@@ -181,7 +191,8 @@ export function placeRecord(topics: Topics, output: WorkOutput, keylessSerial: n
     output.partition ?? (key === undefined ? keylessSerial % count : partitionOfKey(key, count));
   checkRange("its partition", partition, 0, Number.MAX_SAFE_INTEGER);
   if (partition >= count) throw unknownPartition({ topic, partition }, count);
-  // The log checks the partition count again, so that no mistake puts a key into the wrong partition.
+  // If the key determined the partition, include the partition count that was used. The log verifies it on append, so a
+  // stale count cannot put the key into the wrong partition.
   const isByKey = output.partition === undefined && key !== undefined;
   return isByKey
     ? { topic, partition, partitionCount: count, record }

@@ -29,7 +29,7 @@ export interface PendingResponse {
   readonly call: Call;
   readonly group: Group | undefined;
   readonly offered: readonly Offered[];
-  /** The leases of an earlier call with the same id. */
+  /** If this call is a retry: the leases already granted under its request id, which are returned again. */
   readonly repeated?: readonly Leased[] | undefined;
 }
 

@@ -53,7 +53,7 @@ export class Chunk implements KeyRange {
   /** The records that are too large to deliver, keyed by offset. They are not in `#bytes`. */
   #unfit: Map<number, Found> | undefined;
   #unfitBytes = 0;
-  /** The end of each gap, and the number of offsets in all gaps up to there. */
+  /** For each gap: its end offset, and the total length of this gap and all earlier ones. */
   readonly #gapEnds: number[] = [];
   readonly #gapSums: number[] = [];
 
@@ -160,7 +160,10 @@ export class Chunk implements KeyRange {
   }
 }
 
-/** The server decodes all headers of a record in one step, so only a record with few headers may be large. */
+/**
+ * Returns the maximum size at which this record can be delivered. A record with many headers gets a lower limit,
+ * because the server decodes all its headers without yielding to the event loop.
+ */
 function responseLimitOf({ headerCount }: RecordCursor): number {
   return headerCount > 2 * baseLimits.recordHeadersMax
     ? baseLimits.workRecordsBytesMax

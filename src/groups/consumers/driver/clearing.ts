@@ -13,7 +13,8 @@ import { partitionsOf } from "./progress.ts";
 
 export async function clearWork(leadership: Leadership): Promise<void> {
   const { groups, delays } = leadership;
-  // The groups are reset first, because the result of a valid lease can add delayed records.
+  // Reset the groups first, which invalidates their leases. Otherwise a worker's result could add new delayed records
+  // after the existing ones have been dropped.
   await Promise.all(
     Array.from(groups.core.all(), (group) => leadership.command(() => skipToEnd(groups, group))),
   );
@@ -26,7 +27,10 @@ export async function clearWork(leadership: Leadership): Promise<void> {
   }
 }
 
-/** The new epoch makes the leader reject late results, together with their outputs. */
+/**
+ * Resets the group to the end of its topic. The reset changes the group's epoch, so the leader rejects the results and
+ * outputs of handlers that are still running.
+ */
 function skipToEnd(groups: ActiveGroups, group: Group): void {
   if (!groups.refresh(group)) return;
   const { core, deps } = groups;

@@ -153,7 +153,8 @@ export class Consumers implements ConsumerControl, WorkControl {
     const release = table.reserve(request);
     const create = async (): Promise<WorkResponse> => {
       const { topics, isKafkaGroup } = this.#deps;
-      // The cursors are determined first, so that "end" means the end when the call arrived.
+      // Resolve the starting offsets before the checks below, so that `from: "end"` does not skip records that are
+      // appended while those checks run.
       const cursors = await cursorsOf(topics, topic, request.settings.from ?? "start", caller);
       if (!table.isStored(request.group) && (await isKafkaGroup(request.group))) {
         throw takenByKafka(request.group);
@@ -169,7 +170,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     }
   }
 
-  /** Rejects like `loaded`. */
+  /** Waits until the groups are loaded. Rejects if this server is not the leader, or if loading fails. */
   async jobs(signal?: AbortSignal): Promise<Jobs> {
     return (this.#current ?? (await this.#state.loaded(signal))).leadership.jobs;
   }
@@ -186,7 +187,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     return (await this.#delays(caller)).schedule(request, caller);
   }
 
-  /** The whole pending record with an id; null if there is none. */
+  /** Returns the delayed record or schedule with this id, including its contents, or null if it is not pending. */
   async pending(topic: string, id: string, caller: WorkCaller): Promise<PendingMessage | null> {
     const found = await (await this.#delays(caller)).pending(topic, id, caller);
     if (found === undefined) return null;
@@ -202,7 +203,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     return (await this.#delays(caller)).tryCancel(topic, id, caller);
   }
 
-  /** Resolves and fails like `tryCancel`. */
+  /** Resolves with whether the record was pending. After an error without `notAppended`, the outcome is unknown. */
   async reschedule(
     topic: string,
     request: RescheduleRequest,
@@ -211,13 +212,19 @@ export class Consumers implements ConsumerControl, WorkControl {
     return (await this.#delays(caller)).reschedule(topic, request, caller);
   }
 
-  /** The next pending records of a topic. After an election, it waits for a scan. */
+  /**
+   * Lists the topic's delayed records that are due next. A new leader must first scan the stored delayed records, and
+   * this call waits for that scan.
+   */
   async delayed(name: string, signal?: AbortSignal): Promise<DelayedRecords> {
     const topic = await this.#listed(name, signal);
     return topic?.listing.first(signal) ?? { count: 0, approximate: false, records: [] };
   }
 
-  /** A page beyond the positions that the leader holds in memory may need its own scan. */
+  /**
+   * Lists one page of a topic's delayed records. The leader indexes only the earliest ones in memory, so a later page
+   * may require a scan of the stored records.
+   */
   async pendingPage(
     name: string,
     request: ListPendingRequest,
@@ -230,8 +237,8 @@ export class Consumers implements ConsumerControl, WorkControl {
   }
 
   /**
-   * Rewrites the state at the end of the log, so that it no longer depends on old segments. Resolves with true if the
-   * rewrite succeeded or there is no state.
+   * Appends a full copy of the group state to the log, so that the state records in old segments are no longer needed.
+   * Resolves with true if the rewrite succeeded or there is no state.
    */
   async rewrite(): Promise<boolean> {
     try {
@@ -243,20 +250,22 @@ export class Consumers implements ConsumerControl, WorkControl {
   }
 
   /**
-   * Unblocks the keys whose records were erased. Resolves once every entry built before this call is committed, so that
-   * no copy of an erased record is still in flight.
+   * Unblocks the keys that are waiting on erased records. Resolves once all entries built before this call are
+   * committed, because those entries could contain a copy of an erased record.
    */
   async settle(): Promise<void> {
     const { leadership } = this.#current ?? (await this.#state.loaded());
     await leadership.command(() => leadership.groups.findGone());
   }
 
-  /** Undefined unless this server leads and has read the state. */
+  /**
+   * Reports the remaining work to a test server. Undefined unless this server is the leader and has loaded the groups.
+   */
   activity(expected: readonly GroupName[]): Activity | undefined {
     return this.#current?.leadership.activity(expected);
   }
 
-  /** For a test server: drops leases, retries, delayed records and the windows of `dedupeId`. */
+  /** For a test server: drops leases, retries and delayed records, and ends all `dedupeId` deduplication windows. */
   async clear(): Promise<void> {
     await clearWork((await this.#state.loaded()).leadership);
   }
@@ -354,7 +363,10 @@ export class Consumers implements ConsumerControl, WorkControl {
   }
 }
 
-/** Converts race errors to `UNAVAILABLE`. Otherwise a worker would blame its own call or its topic, and stop. */
+/**
+ * Converts errors caused by a concurrent change to the log into the retryable `UNAVAILABLE`. With the original code, a
+ * worker would conclude that its own request or topic is invalid, and stop.
+ */
 function forWorkers(error: ProglogError): ProglogError {
   const isRace = ["OFFSET_MISMATCH", "OFFSET_OUT_OF_RANGE", "UNKNOWN_LOG"].includes(error.code);
   if (!isRace) return error;

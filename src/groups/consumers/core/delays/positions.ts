@@ -1,14 +1,14 @@
 import { getU32, putU32 } from "#base";
 
-/** Pending records are released in the order of their times, and then of their offsets. */
+/** The sort key of a delayed record. Records are delivered in order of due time, with ties broken by offset. */
 export interface Due {
   readonly atMs: number;
   readonly offset: number;
 }
 
-/** A stored record without its content. */
+/** The index entry for a delayed record: its due time, offset, key and size, but not its contents. */
 export interface Position extends Due {
-  /** The first `KEY_BYTES` bytes of a hash. */
+  /** The record's storage key, which is a hash truncated to `KEY_BYTES` bytes. */
   readonly key: Uint8Array;
   /** 0 for a tombstone. */
   readonly sizeBytes: number;
@@ -95,7 +95,7 @@ export class Positions {
     if (rows > ROWS_MIN && this.size < rows / 3) this.#resize(rows / 2);
   }
 
-  /** The earliest positions in their order, up to the first one that is not wanted. */
+  /** Returns positions in order of due time, until `isWanted` returns false. */
   earliest(isWanted: (position: Position, count: number) => boolean): Position[] {
     const found: Position[] = [];
     const { size } = this;
@@ -109,7 +109,7 @@ export class Positions {
     return found;
   }
 
-  /** The `count` earliest positions at or after `start`, in order. Visits each row once. */
+  /** Returns the `count` earliest positions at or after `start`, in order. This takes one scan of the whole heap. */
   from(start: Due, count: number): Position[] {
     let rows: number[] = [];
     let latest: number | undefined;
@@ -126,7 +126,8 @@ export class Positions {
 
   /** Keeps only the rows for which `stays` returns true. `stays` may call `at` and `dueAt` for its row. */
   retain(stays: (row: number) => boolean): void {
-    // The parent of a removed row can move into its position, and is then tested there.
+    // Removing a row reorders the heap, which can move its untested parent to the same index. The inner loop therefore
+    // tests that index again.
     for (let row = this.size - 1; row >= 0; row--) {
       while (row < this.size && !stays(row)) this.remove(row);
     }

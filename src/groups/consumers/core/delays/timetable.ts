@@ -5,16 +5,21 @@ import type { Due, Position } from "./positions.ts";
 
 export const NEVER: Due = { atMs: Infinity, offset: 0 };
 
-/** `shrink` keeps this fraction of the positions, and estimates the cut from `PIVOT_SAMPLES` of them. */
+/**
+ * `shrink` keeps about this fraction of the positions. It estimates the cutoff time from a sample of `PIVOT_SAMPLES`
+ * positions.
+ */
 const KEPT_FRACTION = 7 / 8;
 const PIVOT_SAMPLES = 64;
 
 /**
- * The earliest pending records of a partition in which each record supersedes earlier records with its key.
+ * An in-memory index of the delayed records that are due soonest. They are stored in a partition in which each record
+ * supersedes earlier records with the same key.
  *
- * Before the *horizon*, the timetable holds exactly the pending records. A *scan* of the whole partition moves the
- * horizon: it collects the positions from there up to the *limit*, which is lowered when memory is short. The collected
- * positions are not trusted until the scan ends, because a later record may replace them.
+ * The *horizon* is the due time up to which the index is exact: it holds every pending record before that time. To
+ * advance the horizon, a *scan* reads the whole partition and collects the records that are due between the horizon and
+ * the *limit*. The limit starts at infinity, and is lowered when memory is short. The collected records are not used
+ * until the scan ends, because a record at a later offset may supersede them.
  */
 export class Timetable {
   readonly #positions: Positions;
@@ -22,7 +27,10 @@ export class Timetable {
   #limit: Due;
   /** The number of positions when the horizon last moved. */
   #fullSize = 0;
-  /** A sample of the pending records beyond the limit: their key hashes, scaled to [0, 1), below `#sampledFraction`. */
+  /**
+   * A sample for estimating the number of pending records beyond `#limit`. Each such record's key hash is scaled to [0,
+   * 1), and is kept here if it is below `#sampledFraction`.
+   */
   readonly #sample = new Set<number>();
   #sampledFraction = 1;
   #countBeforeScan: number | undefined;
@@ -55,7 +63,7 @@ export class Timetable {
     return this.#countBeforeScan ?? this.size + this.#sample.size / this.#sampledFraction;
   }
 
-  /** The next record to release, if that is known. */
+  /** The pending record that is due first. Undefined if there is none before the horizon. */
   get first(): Due | undefined {
     const first = this.size > 0 ? this.#positions.dueAt(0) : NEVER;
     return this.#isTrusted(first) ? first : undefined;
@@ -66,8 +74,8 @@ export class Timetable {
   }
 
   /**
-   * A scan starts when fewer than half of the positions, or fewer than `sizeMin`, remain. Starting early keeps releases
-   * from having to wait for it.
+   * Whether a scan should refill the timetable. An incomplete timetable is refilled when it falls below half of
+   * `#fullSize`, or below `sizeMin`. Refilling before it is empty means that due records need not wait for the scan.
    */
   needsScan(sizeMin: number): boolean {
     const isUnfinished = this.#countBeforeScan !== undefined;
@@ -81,24 +89,27 @@ export class Timetable {
     return this.#isTrusted(position ?? NEVER) ? position : undefined;
   }
 
-  /** The earliest positions before the horizon, up to the first one that is not wanted. */
+  /** Returns positions in order of due time. Stops at the horizon, or when `isWanted` returns false. */
   earliest(isWanted: (position: Position, count: number) => boolean): Position[] {
     return this.#positions.earliest(
       (each, count) => this.#isTrusted(each) && isWanted(each, count),
     );
   }
 
-  /** Up to `count` positions from `start` on, without those at or beyond the horizon. */
+  /** Returns up to `count` positions that are at or after `start` and before the horizon. */
   from(start: Due, count: number): Position[] {
     return this.#positions.from(start, count).filter((each) => this.#isTrusted(each));
   }
 
-  /** Called for each new record when the leader adds it to an entry. An unwanted record counts as a tombstone. */
+  /**
+   * Call this for each new record when the leader adds it to a log entry. If `isWanted` is false, the record acts as a
+   * tombstone: it removes the previous record with its key, and is not indexed itself.
+   */
   write(position: Position, isWanted = true): void {
     if (this.#supersedes(position) && isWanted) this.#add(position);
   }
 
-  /** Discards what an unfinished scan has collected. */
+  /** Starts a scan, and discards any positions collected by an earlier scan that did not finish. */
   beginScan(): void {
     if (this.#limit !== this.#horizon) this.#cut(this.#horizon);
     this.#countBeforeScan = this.count;
@@ -107,7 +118,7 @@ export class Timetable {
     this.#sampledFraction = 1;
   }
 
-  /** A scan calls this for every record in the order of offsets, including the uncommitted ones. */
+  /** Processes one record of a scan. Call it for every record in offset order, including uncommitted records. */
   scan(position: Position, isWanted = true): void {
     if (this.#supersedes(position) && isWanted && !isBefore(position, this.#horizon)) {
       this.#add(position);
@@ -139,7 +150,10 @@ export class Timetable {
     return isBefore(due, this.#horizon);
   }
 
-  /** Removes the key's previous record. Returns false, and keeps that record, if it is not older than this one. */
+  /**
+   * Removes any older record with the same key, and returns true. If the timetable already holds this record or a newer
+   * one for the key, changes nothing and returns false.
+   */
   #supersedes({ key, offset }: Position): boolean {
     const row = this.#positions.find(key);
     if (row >= 0 && this.#positions.dueAt(row).offset >= offset) return false;
@@ -166,7 +180,11 @@ export class Timetable {
     });
   }
 
-  /** Counts by adaptive sampling. Unlike a counter, the sample stays correct even if a cancelled id was not pending. */
+  /**
+   * Adds a record beyond the limit to the estimated count, using adaptive sampling. A plain counter would drift,
+   * because a cancellation does not show whether its id was pending. Removing an absent hash from the sample is
+   * harmless.
+   */
   #count({ key }: Position): void {
     const hash = fractionOf(key);
     if (hash >= this.#sampledFraction || this.#sample.add(hash).size <= limits.delaySampleMax) {

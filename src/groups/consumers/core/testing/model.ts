@@ -194,7 +194,8 @@ export class Model {
   #rewrite(): void {
     const fixture = this.#fixture;
     const from = fixture.log.length;
-    // Entries written before the rewrite reaches the group refer to state records that the rewrite then deletes.
+    // Write an entry after the rewrite starts, but before it stores the group. Replay must tolerate this entry, even
+    // though the earlier state records that define its group will have been deleted.
     this.#lease();
     Array.from(fixture.core.rewrite());
     this.#commit();
@@ -229,7 +230,10 @@ function pendingOf({ lanes }: Source): number {
   return [...lanes.values()].reduce((sum, { count }) => sum + count, 0);
 }
 
-/** Omits `from` and `hasHead`, because the scanner's updates to them are not stored immediately. */
+/**
+ * Serializes lanes, to compare the stored state with the state in memory. Omits `from` and `hasHead`, because the
+ * scanner updates them in memory without storing them immediately.
+ */
 function textsOf(lanes: Iterable<LaneValue>): string[] {
   return Array.from(lanes, (lane) => {
     const { key, count, leasedTo, suspectTo, endedSerial, sinceMs, lease } = lane;
