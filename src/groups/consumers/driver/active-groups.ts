@@ -37,7 +37,7 @@ export class ActiveGroups {
   readonly counters: Counters;
   readonly deadTopics: DeadTopics;
   readonly deps: Dependencies;
-  /** Schedules a `Round`, which applies the pending work and commits it as one log entry. */
+  /** Schedules a `ConsumerRound`, which applies the pending work and commits it as one log entry. */
   readonly onChange: () => void;
   readonly #active = new Map<Group, ActiveGroup>();
   /** Limits the total size of the `ActiveGroup.workers` maps. Each worker counts against its group's owner. */
@@ -140,7 +140,7 @@ export class ActiveGroups {
   /**
    * Deletes the group if its topic was deleted, and abandons its redrive if its dead-letter topic was deleted. A
    * recreated topic has a new id, so progress does not carry over. Returns whether the group still exists. Call it only
-   * while a `Round` is building its log entry.
+   * while a `ConsumerRound` is building its log entry.
    */
   refresh(group: Group): boolean {
     if (group.isDeleted) return false;
@@ -165,7 +165,7 @@ export class ActiveGroups {
 
   /**
    * Wakes each group in which a lane may be blocked by a record that no longer exists, so that `freeGone` can unblock
-   * it. Call it only while a `Round` is building its log entry.
+   * it. Call it only while a `ConsumerRound` is building its log entry.
    */
   findGone(): void {
     for (const group of this.core.all()) {
@@ -191,7 +191,7 @@ export class ActiveGroups {
 
   /**
    * Checks for deleted topics and new partitions, because the driver is not notified of them. Call it only while a
-   * `Round` is building its log entry.
+   * `ConsumerRound` is building its log entry.
    */
   sweep(nowMs: number): void {
     const { core, polls } = this;

@@ -34,8 +34,8 @@ export interface GroupActivity extends GroupName {
 /** All times are in ms since 1970. */
 export interface Activity {
   /**
-   * Whether the leader is about to build a log entry, or is building or committing one (see `Round`). If so, the groups
-   * may have uncommitted changes.
+   * Whether the leader is about to build a log entry, or is building or committing one (see `ConsumerRound`). If so,
+   * the groups may have uncommitted changes.
    */
   readonly isBusy: boolean;
   /** No delayed record is due before this time. */
