@@ -30,7 +30,7 @@ import { endAssignment, heartbeat, sync } from "./sync.ts";
  */
 export class GroupCore {
   readonly #group: GroupContext;
-  /** The time of the last `wakeAt`, until it has passed. */
+  /** The time requested by the last `wakeAt` action, or Infinity once that time has passed. */
   #wakeAtMs = Infinity;
 
   /** `modern` holds the stored members, if the caller has already decoded them. */
@@ -61,7 +61,7 @@ export class GroupCore {
     return this.#group.reserved.bytes;
   }
 
-  /** The approximate memory for the group, as long as it has members or requests. */
+  /** The approximate memory that the group uses. 0 if the group is idle, because this object is then dropped. */
   get bytes(): number {
     if (this.isIdle) return 0;
     const { id, protocolType, members, pending } = this.#group;
@@ -102,7 +102,8 @@ export class GroupCore {
     if (nowMs >= this.#wakeAtMs) this.#wakeAtMs = Infinity;
     this.#dispatch(event);
     if (group.modern !== undefined) this.#proceed(group.modern, event);
-    // Only requests store the owner, so that a rejected append is not retried in a tight loop.
+    // Store the owner only when handling a client request. If `appended` events did so too, each rejected append of the
+    // owner would immediately trigger another, in a tight loop.
     if ("request" in event) storeOwner(group);
     const nextAtMs = group.deadlines.firstAtMs;
     // Request a wake-up only for an earlier deadline, so that heartbeats do not keep resetting the timer.
@@ -115,7 +116,10 @@ export class GroupCore {
     return actions;
   }
 
-  /** All members that an event has changed share one computation and one entry. */
+  /**
+   * Updates a modern group's target assignment, and appends its queued member changes. This runs once at the end of an
+   * event, so an event that changes several members needs only one computation and one log entry.
+   */
   #proceed(modern: ModernGroup, { kind }: GroupEvent): void {
     if (kind !== "tick" && kind !== "leave" && kind !== "consumerHeartbeat") return;
     const mayStep = kind === "tick" || modern.computation === undefined;
@@ -220,12 +224,16 @@ export class GroupCore {
     const errorCode = isCommitted ? GROUP_ERROR.none : GROUP_ERROR.notCoordinator;
     group.reply(request, { kind: "delete", errorCode });
     if (!isCommitted) return;
-    // The deletion supersedes an earlier "emptied" entry, whether or not that entry was stored.
+    // `emptying` keeps this object in memory until the entry that marks the group as empty is committed. If that entry
+    // preceded the deletion, it no longer matters whether it was stored, so stop waiting for it.
     if (group.emptying !== undefined && group.emptying < token) group.emptying = undefined;
     if (this.isIdle) group.isKnown = false;
   }
 
-  /** Members notice a leader change only by a late heartbeat: there is no rebalance. */
+  /**
+   * Restores the group from its stored state, and restarts the session timers. The generation and the assignments are
+   * kept, so a Raft leader change causes no rebalance: members only see a delayed heartbeat response.
+   */
   #restore(stored: StoredGroup): void {
     const group = this.#group;
     assert(!group.isKnown, "the replicated state is the first event");
@@ -264,6 +272,6 @@ export class GroupCore {
   }
 }
 
-/** The approximate memory for a group, and for an id without a member. */
+/** The approximate memory overhead of a group, and of a pending member (one that has an id but has not joined yet). */
 const GROUP_BYTES = 2_048;
 const PENDING_BYTES = 512;

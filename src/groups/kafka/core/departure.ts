@@ -53,7 +53,8 @@ export function expire(group: GroupContext): void {
       assert(group.modern !== undefined, "a group keeps its protocol while it has members");
       endSession(group, group.modern, due);
     } else if (due.kind === "member") {
-      // The member's session has expired, or it is new and has waited too long.
+      // Either the member's session has expired, or it is new and its first JoinGroup has waited for longer than
+      // `limits.groupNewMemberMs`.
       removeMember(group, due);
       rebalance(group);
     }

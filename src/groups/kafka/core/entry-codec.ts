@@ -20,15 +20,18 @@ import { CONSUMER } from "./subscription.ts";
  *     4 members  group epoch i32, then changes up to the end: member id text · member bytes
  *                (`modern/member-codec.ts`), or no bytes to remove it. Needs `MODERN_GROUPS_LEVEL`.
  *
- * The owner of a group is stored like an offset of the topic `OWNER_TOPIC_ID`, with its name as the
- * metadata. A 0.2.0 coordinator treats that as a deleted topic, so it can read entries and tables.
- * A negative offset is stored in the same way: see `NEGATIVE_TOPIC_IDS`.
+ * A group's owner is stored as a dummy offset with the topic id `OWNER_TOPIC_ID` and the owner's name as its metadata.
+ * This keeps entries and snapshots readable by version 0.2.0, which takes the dummy for an offset of a deleted topic.
+ * Negative offsets use the same technique: see `NEGATIVE_TOPIC_IDS`.
  */
 export const OWNER_TOPIC_ID: number = Number.MAX_SAFE_INTEGER;
 /**
- * Clients commit −1 and −2 for the end and the start of a partition. Such an offset is stored without its sign, and
- * with this number added to its topic id. In an entry, it follows a removal of the partition's offset, so that a 0.2.0
- * coordinator sees no committed offset.
+ * Clients can commit the offsets −1 and −2, meaning the end and the start of a partition, but the stored field is
+ * unsigned. A negative offset is therefore stored as its absolute value, and flagged by adding this constant to its
+ * topic id.
+ *
+ * A coordinator of version 0.2.0 ignores such a topic id. So an entry first removes the partition's previous offset,
+ * which makes that version see no committed offset rather than an outdated one.
  */
 export const NEGATIVE_TOPIC_IDS: number = 2 ** 52;
 const VERSION = 1;
@@ -40,7 +43,7 @@ export type GroupEntry =
   | {
       readonly kind: "members";
       readonly groupId: string;
-      /** A classic group without members, whose generation is the epoch. */
+      /** The group epoch, encoded as the `generation` of a classic group without members. See `decodeGroup`. */
       readonly group: Uint8Array;
       readonly changes: readonly MemberChange[];
     }
@@ -73,7 +76,7 @@ export function encodeMemberChanges(changes: Iterable<MemberChange>): Uint8Array
   return writer.finish();
 }
 
-/** `changes` are results of `encodeMemberChanges`. */
+/** Encodes an entry that updates a modern group's members. Each of `changes` comes from `encodeMemberChanges`. */
 export function encodeMembersEntry(
   groupId: string,
   epoch: number,
@@ -155,7 +158,8 @@ export function decodeEntry(payload: Uint8Array): GroupEntry {
     case KIND.offsets: {
       const stored = list(reader, readChange).map(withSign);
       reader.end();
-      // Drop the removal that precedes each negative offset, because only 0.2.0 needs it.
+      // The encoder writes a removal before each negative offset, for coordinators of version 0.2.0 (see
+      // `NEGATIVE_TOPIC_IDS`). This version does not need those removals, so filter them out.
       const changes = stored.filter((_, at) => (stored[at + 1]?.offset ?? 0) >= 0);
       return { kind: "offsets", groupId, changes };
     }
@@ -174,7 +178,7 @@ export function decodeEntry(payload: Uint8Array): GroupEntry {
   }
 }
 
-/** The group of an entry, without the cost of reading its content. */
+/** Reads the group id from an encoded entry, without decoding the rest. */
 export function groupIdIn(payload: Uint8Array): string {
   const reader = storedReader(payload, "a consumer group entry");
   reader.u8();
@@ -197,7 +201,10 @@ export function decodeGroup(bytes: Uint8Array): StoredGroup {
   return group;
 }
 
-/** Decodes a group from an encoded table. For a modern group, `changes` holds the members stored after it. */
+/**
+ * Splits one group's bytes from a table snapshot into two parts. `group` is the part that `decodeGroup` reads.
+ * `changes` is set only for a modern group, and holds the encoded members that follow.
+ */
 export function splitGroup(bytes: Uint8Array): {
   readonly group: Uint8Array;
   readonly hasMembers: boolean;
@@ -230,7 +237,7 @@ function readGroup(reader: FieldReader): StoredGroup {
   };
 }
 
-/** The protocol type of a group that `decodeGroup` could read. */
+/** Reads only the protocol type from an encoded group. `bytes` must be valid input for `decodeGroup`. */
 export function protocolTypeIn(bytes: Uint8Array): string {
   const reader = storedReader(bytes, "a stored consumer group");
   reader.i32();

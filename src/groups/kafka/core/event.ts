@@ -11,7 +11,7 @@ export interface Sender {
   readonly instanceId: string | null;
 }
 
-/** JoinGroup. Enters the group, or starts the next rebalance. */
+/** JoinGroup. Adds a new member to the group, or rejoins an existing member for the next rebalance. */
 export interface JoinEvent extends Sender {
   readonly kind: "join";
   readonly request: RequestId;
@@ -22,7 +22,7 @@ export interface JoinEvent extends Sender {
   readonly clientId: string;
   readonly clientHost: string;
   readonly sessionTimeoutMs: number;
-  /** Negative if the version of the request has none: the session timeout is used. */
+  /** Negative if this JoinGroup version has no rebalance timeout field. The session timeout is then used instead. */
   readonly rebalanceTimeoutMs: number;
   readonly protocolType: string;
   readonly protocols: readonly GroupProtocol[];
@@ -51,7 +51,9 @@ export interface HeartbeatEvent extends Sender {
 export interface ConsumerHeartbeatEvent extends Sender {
   readonly kind: "consumerHeartbeat";
   readonly request: RequestId;
-  /** See `EPOCH` for 0 and below. */
+  /**
+   * The member's current epoch. Zero means that it is joining, and a negative value that it is leaving: see `EPOCH`.
+   */
   readonly memberEpoch: number;
   readonly clientId: string;
   readonly clientHost: string;
@@ -61,7 +63,7 @@ export interface ConsumerHeartbeatEvent extends Sender {
   readonly rebalanceTimeoutMs: number;
   readonly assignor: string | null;
   readonly names: readonly string[] | null;
-  /** An empty string ends the pattern subscription. */
+  /** The subscription pattern. An empty string removes the member's current pattern. */
   readonly pattern: string | null;
   /** The driver adds the topics that match the member's pattern, even if the pattern itself is unchanged. */
   readonly matched?: readonly string[];
@@ -72,12 +74,16 @@ export interface ConsumerHeartbeatEvent extends Sender {
 export interface LeaveEvent {
   readonly kind: "leave";
   readonly request: RequestId;
-  /** Up to version 2, the reply has the error of the only member. */
+  /**
+   * Up to version 2, a request names a single member, whose error code is returned at the top level of the response.
+   */
   readonly version: number;
   readonly members: readonly Sender[];
 }
 
-/** A partition in a request. The driver looks up the topic; undefined if it does not exist. */
+/**
+ * A partition in a request. The driver resolves the topic name to `topicId`, which is undefined for an unknown topic.
+ */
 export interface NamedPartition {
   readonly topicId: number | undefined;
   readonly partition: number;
@@ -106,7 +112,7 @@ export interface CommitEvent extends Sender {
 export interface DeleteOffsetsEvent {
   readonly kind: "deleteOffsets";
   readonly request: RequestId;
-  /** The name of the topic is compared with the subscriptions of the members. */
+  /** Includes topic names, because the offsets of a topic cannot be deleted while a member subscribes to that name. */
   readonly partitions: readonly (NamedPartition & { readonly topic: string })[];
 }
 
@@ -133,7 +139,7 @@ export type GroupEvent =
   | { readonly kind: "tick" }
   /** The outcome of an `append`. `isCommitted` is also false if the outcome is unknown. */
   | { readonly kind: "appended"; readonly token: number; readonly isCommitted: boolean }
-  /** The first event, if the group is in the table: the state that is replicated. */
+  /** Restores the group's stored state. For a group that exists in the table, this must be the first event. */
   | { readonly kind: "elected"; readonly group: StoredGroup }
   /** The last event: this server is no longer the leader. */
   | { readonly kind: "deposed" };

@@ -15,10 +15,13 @@ import type { GroupTable } from "./table.ts";
 
 export interface GroupsOptions {
   readonly onRejected?: OnRejected | undefined;
-  /** See `limits.groupInitialDelayMs`, the default. 0 for a development server. */
+  /**
+   * How long an empty group waits for more members before its first rebalance. Defaults to
+   * `limits.groupInitialDelayMs`; a development server uses 0.
+   */
   readonly initialDelayMs?: number;
   readonly sessionMs?: GroupHost["sessionMs"] | undefined;
-  /** For the assignors of modern groups. Default: there are no topics. */
+  /** Looks up a topic's id and partition count, for the assignors of modern groups. By default, no topic is found. */
   readonly topicNamed?: GroupHost["topicNamed"];
 }
 
@@ -40,7 +43,10 @@ export type ListedGroup = Pick<
   "groupId" | "protocolType" | "groupState" | "isModern"
 >;
 
-/** Does most of the work of `elected` for modern groups in steps, between which the table must not change. */
+/**
+ * Decodes the members of all modern groups in advance, which is most of the work that `Groups.elected` would do for
+ * them. Yields regularly so that other work can run. The table must not change until the generator has finished.
+ */
 export function* decodeModernGroups(
   table: GroupTable,
   into: Map<string, ModernGroup>,
@@ -58,14 +64,14 @@ export function* decodeModernGroups(
 }
 
 /**
- * The coordinators of all groups of a server. Only the leader has any. Groups without members stay in
- * the replicated table alone, so that they cost nothing here.
+ * Routes requests to one `GroupCore` per active group. Only the Raft leader has cores. A group with no members and no
+ * requests in progress has no core: it exists only in the `GroupTable`, and uses no memory here.
  */
 export class Groups {
   readonly #options: GroupsOptions;
   readonly #cores = new Map<string, GroupCore>();
   readonly #deadlines = new Deadlines<GroupCore>();
-  /** The group of each entry whose outcome is not known. */
+  /** Maps the token of each in-flight append to the group that requested it. */
   readonly #appends = new Map<number, GroupCore>();
   #standing: "follower" | "loading" | GroupHost = "follower";
   #lastToken = 0;
@@ -89,7 +95,9 @@ export class Groups {
     return this.#host?.quota.held.total ?? 0;
   }
 
-  /** Undefined if this server is not the leader. Iterates over all subjects. */
+  /**
+   * The quota usage of the heaviest user; undefined if this server is not the leader. Iterates over all group owners.
+   */
   get usage(): GroupsUsage | undefined {
     return this.#host?.quota.usage;
   }
@@ -99,7 +107,10 @@ export class Groups {
     return typeof this.#standing === "string" ? undefined : this.#standing;
   }
 
-  /** Call this once elected, before applying all entries from earlier leaders. Clients retry their requests. */
+  /**
+   * Call this as soon as this server is elected, before it reads the entries of earlier leaders. Until `elected` is
+   * called, requests other than classic heartbeats fail with COORDINATOR_LOAD_IN_PROGRESS, and clients retry them.
+   */
   load(): void {
     assert(this.#standing === "follower", "a leader is deposed before it is elected again");
     this.#standing = "loading";
@@ -144,8 +155,9 @@ export class Groups {
   }
 
   /**
-   * Handles a request of a client. It gets exactly one reply, now or later. `subject` is the client,
-   * if clients have identities; the driver has checked its permission by `useOf`.
+   * Handles a client request. Each request gets exactly one `reply` action, from this call or a later one. `subject` is
+   * the client's principal, if clients are authenticated. The driver must already have checked the client's permissions
+   * against the result of `useOf`.
    */
   handle(groupId: string, request: GroupRequest, nowMs: number, subject = ""): GroupsAction[] {
     const errorCode = this.#rejectionOf(groupId, request);
@@ -156,8 +168,8 @@ export class Groups {
   }
 
   /**
-   * The outcome of an entry: committed and applied to the table, or unknown. Entries of an earlier
-   * leadership are ignored.
+   * Reports the outcome of an `append` action. Pass `isCommitted: true` only once the entry is committed and applied to
+   * the table, and false if it was rejected or its outcome is unknown. Tokens from before `deposed` are ignored.
    */
   appended(token: number, isCommitted: boolean, nowMs: number): GroupsAction[] {
     const core = this.#appends.get(token);
@@ -198,18 +210,23 @@ export class Groups {
     return this.#cores.get(groupId)?.modern?.bytes ?? 0;
   }
 
-  /** The pattern of a modern member; empty if it has none, or is unknown. */
+  /** The subscription pattern of a member of a modern group; empty if it has no pattern, or there is no such member. */
   patternOf(groupId: string, memberId: string): string {
     return this.#cores.get(groupId)?.modern?.members.get(memberId)?.settings.pattern ?? "";
   }
 
-  /** The error code for OffsetFetch of a member. Only modern groups check it. */
+  /**
+   * Validates the member id and epoch of an OffsetFetch, and returns an error code. Always `none` for a classic group.
+   */
   fetchErrorOf(groupId: string, memberId: string, epoch: number): number {
     const modern = (this.#cores.get(groupId) ?? this.#stored(groupId))?.modern;
     return modern === undefined ? GROUP_ERROR.none : fetchErrorOf(modern, memberId, epoch);
   }
 
-  /** Undefined if the group does not exist, or this server does not lead. */
+  /**
+   * The group's owner and topics, for permission checks. Undefined if the group does not exist, or this server is not
+   * the leader.
+   */
   useOf(groupId: string): GroupUse | undefined {
     return (this.#cores.get(groupId) ?? this.#stored(groupId))?.use;
   }
@@ -262,7 +279,7 @@ export class Groups {
     return core;
   }
 
-  /** A new object for a group in the table. */
+  /** Creates a `GroupCore` from the group's state in the table, without adding it to `#cores`. */
   #stored(groupId: string, nowMs = 0): GroupCore | undefined {
     const host = this.#host;
     const group = host?.table.group(groupId);

@@ -17,7 +17,8 @@
  *   `GroupContext`.
  * - `modern/` has the rules of modern groups, on the same context. `heartbeat` is their entry point, `targets`
  *   decides where the partitions should be, `reconcile` moves them there, and `journal` orders the changes.
- * - `owner` says which subject a group belongs to, and `quota` how much the groups of a subject may grow.
+ * - `owner` tracks which authenticated client (subject) owns a group, and `quota` limits the total size of each owner's
+ *   groups.
  * - `Groups` owns the cores of a server. Drivers use only this class.
  * - `GroupTable` is the groups' stored state: the result of the last rebalance, and committed
  *   offsets. The driver stores its entries, and a new leader reads them (`src/groups/kafka/driver/group-log.ts`).
@@ -26,19 +27,19 @@
  *
  * The leader:
  *
- * 1. Call `load` after the election, so that clients repeat their requests.
- * 2. Call `elected` with the table when it has read all entries of earlier leaders.
- * 3. Pass each request to `handle` with a unique number, a new UUID in a JoinGroup, and the ids of
- *    topics. An unknown topic has no id; it gets its own error.
- * 4. Do the actions in their order. `reply` ends a request: the body has the fields of Kafka's
- *    response, but offsets have only error codes, in the order of the request. `append` proposes an
- *    entry. Entries of one group must be in the log in the order of their actions.
+ * 1. Call `load` after the election. Clients get a retryable error while the groups are loading.
+ * 2. Apply all entries of earlier leaders to a `GroupTable`, and pass that table to `elected`.
+ * 3. Pass each request to `handle`, with a unique request id and, for JoinGroup, a new UUID. Resolve topic names to ids
+ *    first. Leave the id of an unknown topic undefined, so that only its partitions fail.
+ * 4. Execute the returned actions in order. `reply` completes a request, and its body has the fields of the Kafka
+ *    response. For offset requests, it has only an error code per partition, in request order. `append` proposes a log
+ *    entry. The entries of one group must be appended in the order of their actions.
  * 5. When an entry is committed, apply it to the table first, and then call `appended`. If the log has rejected it,
  *    call `appended` with `isCommitted: false`. If the outcome is unknown because another server leads, `deposed` is
  *    enough.
- * 6. Keep one timer for `nextAtMs`, which can change with every call, and call `tick` then. After a
- *    pause of the process, handle the requests that have arrived before `tick`, because they
- *    renew sessions. A deadline can be later than a timer allows (`limits.timerMsMax`).
+ * 6. Keep one timer that calls `tick` at `nextAtMs`. That time can change with every call, and can exceed the longest
+ *    timer delay (`limits.timerMsMax`). After a process pause, handle the queued requests first, so that they renew
+ *    their sessions before `tick` expires them.
  * 7. Call `deposed` as soon as another server leads. It rejects all waiting requests. The next
  *    election begins with step 1.
  *
@@ -51,11 +52,10 @@
  * - Each request gets exactly one reply.
  * - Assignments, commits and the new id of a static member are committed before the response is sent. So a leader change
  *   causes no rebalance, and loses no acknowledged commit.
- * - Offsets that were accepted before an assignment are before it in the log. The new owner of a
- *   partition finds them.
+ * - Offset commits that were accepted before an assignment precede it in the log, so a partition's new owner sees them.
  * - A modern member gets a partition only after its previous owner has confirmed the revocation, or was removed.
- * - A request costs time for the members that it concerns. Only the start and the end of a rebalance look at all of
- *   them.
+ * - The cost of a request is proportional to the number of members that it affects. Only the start and the end of a
+ *   rebalance iterate over all members.
  * - Everything has a limit: see `group…` in `limits`.
  *
  * A static member that restarts during a classic rebalance has a new id, which is committed with the next assignment.

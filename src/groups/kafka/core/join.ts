@@ -10,9 +10,12 @@ import { NO_BYTES } from "./stored.ts";
 import type { GroupProtocol } from "./stored.ts";
 import { storeGroup } from "./storing.ts";
 
-/** The first version whose clients join a second time with the id that they got (KIP-394). */
+/** The first JoinGroup version in which a new member must obtain a member id, and then join again with it (KIP-394). */
 const ID_REQUIRED_SINCE = 4;
-/** The maximum client id prefix in a member id. Client ids can have 32,767 characters; the UUID ensures uniqueness. */
+/**
+ * How many characters of the client id are copied into a generated member id. A client id can have 32,767 characters.
+ * Truncating it is safe, because the UUID that follows makes the member id unique.
+ */
 const ID_PREFIX_CHARS_MAX = 200;
 
 /** JoinGroup. */
@@ -47,7 +50,7 @@ function rejectionOfJoin(group: GroupContext, event: JoinEvent): number | undefi
   return members.size === 0 || isConsistent ? undefined : GROUP_ERROR.inconsistentProtocol;
 }
 
-/** Whether the group or the server has no capacity for a new member, or for the member's new bytes. */
+/** Whether accepting this JoinGroup would exceed the group's member limit, its size limit, or its owner's quota. */
 function isFull(group: GroupContext, event: JoinEvent): boolean {
   const { members, pending } = group;
   const { quota } = group.host;
@@ -71,7 +74,8 @@ function joinWithoutId(group: GroupContext, event: JoinEvent): void {
   if (previous !== undefined) {
     replace(group, previous, id, event);
   } else if (instanceId === null && version >= ID_REQUIRED_SINCE) {
-    // The client joins again with this id, so a lost response leaves no orphaned member in the group.
+    // Only hand out the id for now; the client must send a second JoinGroup with it (KIP-394). If the member were added
+    // immediately and the response were lost, the client's retry would leave an orphaned member in the group.
     const pending = { kind: "pending", id } as const;
     group.isKnown = true;
     group.pending.set(id, pending);
@@ -118,11 +122,14 @@ function add(group: GroupContext, id: string, event: JoinEvent): void {
   rebalance(group);
 }
 
-/** JoinGroup of a member: for the next generation, or because the response was lost. */
+/**
+ * Handles a JoinGroup from an existing member, which is either joining a rebalance or retrying after a lost response.
+ */
 function joinAgain(group: GroupContext, member: Member, event: JoinEvent): void {
   const { state, leader } = group;
   const isSame = equalProtocols(member.protocols, event.protocols);
-  // If a stable group's leader rejoins, it has seen a topic change and wants to reassign, so it triggers a rebalance.
+  // A member that rejoins with unchanged protocols can be sent the current generation again, without a rebalance. The
+  // exception is the leader of a stable group: it rejoins when it has seen a topic change and wants to reassign.
   const isPresent = state === "completing" || (state === "stable" && leader !== member.id);
   if (isPresent && isSame) {
     group.reply(event.request, joined(group, member));
@@ -161,7 +168,10 @@ function replace(group: GroupContext, previous: Member, id: string, event: JoinE
   }
 }
 
-/** Members that restart together share an entry, because each entry has the whole group. */
+/**
+ * Stores the new ids of restarted static members. Each such entry contains the whole group, so only one is in flight at
+ * a time, and members that restart in the meantime are batched into the next one.
+ */
 function storeReplacements(group: GroupContext): void {
   if (group.isAppending("replacements")) return;
   const replacements = group.replacements.splice(0);
@@ -170,7 +180,10 @@ function storeReplacements(group: GroupContext): void {
   if (storeGroup(group, { kind: "replacements", replacements }) === undefined) rebalance(group);
 }
 
-/** Handles the outcome of the entry with replaced static members. */
+/**
+ * Called when the append that stores the new ids of restarted static members has committed or failed. Responds to their
+ * JoinGroup requests, and then stores the ids of members that have restarted in the meantime.
+ */
 export function endReplacements(
   group: GroupContext,
   replacements: readonly Replacement[],

@@ -8,8 +8,9 @@ export const groupEntryBytesMax: number = 1 * MiB - 4 * KiB;
 /** The maximum size of the group table, which a new leader loads before it coordinates. All subjects share it. */
 export const groupTableBytesMax: number = 12 * MiB;
 /**
- * The share of a subject, as a fraction of the capacity that is still free. A single subject gets 3 MiB for offsets, 4
- * MiB with members, and 6 MiB with their assignments.
+ * Each owner's quota in the group table, as a fraction of the space that is still free. The fraction depends on what a
+ * request adds. For example, a sole owner can add offsets until its groups total 3 MiB (a third of the 9 MiB that are
+ * then free), members until 4 MiB, and assignments until 6 MiB.
  */
 export const groupSharesOfFree: Readonly<Record<"offsets" | "members" | "assignments", number>> = {
   offsets: 1 / 3,
@@ -17,14 +18,14 @@ export const groupSharesOfFree: Readonly<Record<"offsets" | "members" | "assignm
   assignments: 1,
 };
 /**
- * The leader's memory for the members of all groups, including rebalances, which are not in the table yet. A subject
- * may use as much as remains free, so a single subject gets half.
+ * The memory that the leader may use for the members of all groups, including rebalance state that is not in the group
+ * table yet. An owner's usage may not exceed the amount that remains free, so a sole owner can use half of this limit.
  */
 export const groupsHeldBytesMax: number = 128 * MiB;
 /** Groups with no members or offsets expire after this time, as in Kafka, or once their total exceeds this size. */
 export const groupUnusedMs: number = 10 * 60 * 1000;
 export const groupsUnusedBytesMax: number = 512 * KiB;
-/** The session timeout that a member may ask for by default; Kafka's range. */
+/** The default range of session timeouts that a member may request; the same as in Kafka. */
 export const groupSessionMsMin = 6_000;
 export const groupSessionMsMax: number = 30 * 60 * 1000;
 /** A new member is removed if the rebalance that it joined takes longer than this. */
@@ -38,11 +39,15 @@ export const groupOffsetTextBytesMax = 4_096;
 
 /** The session timeout in modern groups, whose members cannot choose it; Kafka's default. */
 export const groupModernSessionMs = 45_000;
-/** The heartbeat interval in modern groups, and the shortest interval for a member that waits for partitions. */
+/**
+ * The normal heartbeat interval in modern (KIP-848) groups. A member that is waiting for partitions is given a shorter
+ * interval, down to `groupHeartbeatMsMin`.
+ */
 export const groupHeartbeatMs = 3_000;
 export const groupHeartbeatMsMin = 100;
 /**
- * The maximum size of one stored member. Its entry also holds the group id, the member id and the previous member id.
+ * The maximum encoded size of one member of a modern group. It is below the entry size limit to leave room for the
+ * group id, the member id and the previous member id, which go into the same entry.
  */
 export const groupMemberBytesMax: number = groupEntryBytesMax - 72 * KiB;
 /** The maximum size of member changes that wait to be appended. Beyond this, members must retry their heartbeats. */
@@ -51,7 +56,10 @@ export const groupJournalBytesMax: number = 2 * MiB;
 export const groupAppendPauseMs = 1_000;
 /** A group looks for new topics and partitions at most this often. */
 export const groupLookUpEveryMs = 1_000;
-/** The units of assignor work per step, and the number of modern (KIP-848) groups that get a step per tick. */
+/**
+ * A modern (KIP-848) group computes its target assignment in steps, so that it does not block the event loop. These
+ * limit the units of work (generator yields) in one step, and the number of groups that run a step in one `tick`.
+ */
 export const groupWorkUnitsPerStep = 4_000;
 export const groupStepsPerTick = 8;
 /** The bytes of stored members that a new leader decodes in one step. */

@@ -3,7 +3,10 @@ import type { GroupProtocol, StoredMember } from "./stored.ts";
 import type { RequestId } from "./event.ts";
 import { Subscribers, topicsOf } from "./subscription.ts";
 
-/** A request that waits for the other members, or for the log. */
+/**
+ * A JoinGroup or SyncGroup request whose response is delayed until other members have sent their requests, or until a
+ * log entry is committed.
+ */
 export type Parked =
   | { readonly kind: "join"; readonly request: RequestId; readonly version: number }
   | { readonly kind: "sync"; readonly request: RequestId };

@@ -16,7 +16,10 @@ import { CONSUMER, topicsIn } from "./subscription.ts";
 
 /** The size of an encoded offset change, excluding its metadata. */
 const CHANGE_BYTES = 24;
-/** The first versions of OffsetCommit and TxnOffsetCommit with an error of their own for an unknown group. */
+/**
+ * The first versions of OffsetCommit and TxnOffsetCommit that return GROUP_ID_NOT_FOUND for an unknown group. Earlier
+ * versions return ILLEGAL_GENERATION.
+ */
 const NOT_FOUND_SINCE = 9;
 const TRANSACTIONAL_NOT_FOUND_SINCE = 6;
 
@@ -24,7 +27,7 @@ const TRANSACTIONAL_NOT_FOUND_SINCE = 6;
 export function commit(group: GroupContext, event: CommitEvent): void {
   const rejection = rejectionOfCommit(group, event);
   const errorCodes = event.offsets.map((offset) => {
-    // The topic is checked before the group.
+    // An unknown topic takes precedence over an error that concerns the whole group.
     if (offset.topicId === undefined) return GROUP_ERROR.unknownTopicOrPartition;
     return rejection ?? rejectionOfOffset(offset);
   });
@@ -45,11 +48,12 @@ export function commit(group: GroupContext, event: CommitEvent): void {
 }
 
 /**
- * The entry for a transaction. It reserves no capacity: the limit of open transactions bounds how far their commits can
- * exceed a share.
+ * Encodes the offsets entry that is appended when the transaction commits. No quota is reserved for it in the meantime,
+ * so transactions can push an owner over its quota. The limit on open transactions bounds the excess.
  */
 function entryOf({ id, owner }: GroupContext, changes: readonly OffsetChange[]): Uint8Array {
-  // Include the owner, because the commit can create the group, or recreate one that was deleted or expired meanwhile.
+  // Include the owner, because this entry may create the group when the transaction commits: the group may be new, or
+  // may have been deleted or expired by then.
   const all = owner === "" ? changes : [ownerChange(owner), ...changes];
   return encodeOffsetsEntry(id, all);
 }
@@ -66,7 +70,7 @@ export function deleteOffsets(group: GroupContext, event: DeleteOffsetsEvent): v
   store(group, changes, { kind: "deleteOffsets", request, errorCodes }, 0);
 }
 
-/** Appends the changes that wait. They share an entry, because some clients commit each record. */
+/** Appends all queued offset changes as one entry. Batching matters because some clients commit after every record. */
 export function flushOffsets(group: GroupContext): void {
   const { changes, requests } = group.waiting;
   if (requests.length === 0) return;
@@ -77,7 +81,10 @@ export function flushOffsets(group: GroupContext): void {
   group.append(payload, { kind: "offsets", waiting: requests });
 }
 
-/** Handles the outcome of an entry with offsets, and appends the changes that have waited for it. */
+/**
+ * Called when the append of an offsets entry has committed or failed. Responds to the requests that the entry covered,
+ * and appends the offset changes that were queued while it was in flight.
+ */
 export function endOffsets(
   group: GroupContext,
   requests: readonly WaitingOffsets[],
@@ -104,7 +111,7 @@ function rejectionOfCommit(group: GroupContext, event: CommitEvent): number | un
   const isMember = event.generationId >= 0;
   if (!isMember && !group.hasMembers) return undefined;
   const { isTransactional = false } = event;
-  // Before version 3, a producer cannot name the member whose offsets it commits.
+  // TxnOffsetCommit has no member id or generation before version 3, so such a request skips the membership checks.
   if (isTransactional && !isMember && event.memberId === "" && event.instanceId === null) {
     return undefined;
   }

@@ -5,17 +5,23 @@ import type { GroupRequest } from "./event.ts";
 import { EPOCH } from "./modern/group.ts";
 import { CONSUMER } from "./subscription.ts";
 
-/** Each list keeps its array identity until its content changes. */
+/**
+ * The information needed to decide whether a client may use a group. Each topic list remains the same array until its
+ * content changes, because permission decisions are cached by array identity.
+ */
 export interface GroupUse {
   /** The subject of the group's first member or commit; empty if it is not known. */
   readonly owner: string;
   /** The topics that the group's members subscribe to. */
   readonly subscribed: readonly string[];
-  /** The topics in which the group has offsets, including uncommitted ones. Some topics may have been deleted. */
+  /**
+   * The ids of the topics for which the group has offsets, both in the table and still being appended. May include the
+   * ids of deleted topics.
+   */
   readonly topicIds: readonly (readonly number[])[];
   /**
-   * Whether the group is reserved for its owner even if it has no topics. A stopped consumer group is not: its next
-   * member can be another subject with the same topics.
+   * Whether the group stays reserved for its owner even when it has no topics to check permissions against. False for a
+   * consumer group without members, so that another authenticated client with the same topics can join it next.
    */
   readonly isTaken: boolean;
 }
@@ -38,7 +44,11 @@ export function canGrowBy(request: GroupRequest): boolean {
   return request.kind === "join" || request.kind === "commit";
 }
 
-/** Makes the subject of a request the owner, if the request begins to use the group. */
+/**
+ * Makes the requesting client the group's owner, if the group has no owner, is unused, or should be transferred for
+ * quota reasons (see `suggestsTakeover`). The client must be a member, or be joining or committing offsets to a group
+ * that has no members.
+ */
 export function claim(group: GroupContext, request: GroupRequest): void {
   const { id, owner, subject, hasMembers, host } = group;
   if (subject === "" || subject === owner || !("memberId" in request)) return;
@@ -51,8 +61,8 @@ export function claim(group: GroupContext, request: GroupRequest): void {
 }
 
 /**
- * Appends the owner if the table does not have it. The entry goes before this event's other entries, so that they count
- * against the owner's quota from the start.
+ * Appends an entry that records the group's owner, if the table does not show that owner yet. The entry is placed
+ * before the other entries of the current event, so that their bytes count against the right quota from the start.
  */
 export function storeOwner(group: GroupContext): void {
   const { id, owner, appends, actions, host } = group;

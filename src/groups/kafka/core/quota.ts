@@ -2,7 +2,7 @@ import { shareRatio, UsageBySubject } from "#base";
 import * as limits from "./limits.ts";
 import type { GroupTable } from "./table.ts";
 
-/** What the bytes in the table are for. */
+/** The kind of data that a request adds to the group table. Each kind has its own quota: see `GroupQuota`. */
 export type Growth = "offsets" | "members" | "assignments";
 
 /** Called for each request that exceeds a subject's share or a per-group limit. */
@@ -17,30 +17,31 @@ interface Asking {
   readonly subject: string;
 }
 
-/** How much of its share the subject with the most groups uses. */
+/** The quota usage of the owner whose groups take up the most bytes. */
 export interface GroupsUsage {
   readonly subject: string | undefined;
-  /** At 1, the subject has no capacity for further offsets or members, respectively. */
+  /** The used fractions of the quotas for offsets and for members. At 1, the quota is exhausted. */
   readonly offsetsRatio: number;
   readonly membersRatio: number;
 }
 
-/** The fraction of an owner's share that other subjects' requests to its groups can fill. */
+/** A client can add to a group that it does not own only while the owner uses less than this fraction of its quota. */
 const NON_OWNER_RATIO_MAX = 1 / 2;
 
 /**
- * Decides whether a group may grow. A group counts against its owner, and a subject's share is a fixed fraction of the
- * capacity that is still free (`shareRatio`).
+ * Enforces the quotas on the size of groups. A group's bytes are charged to the authenticated client that owns it. Each
+ * owner may use a fixed fraction of the capacity that is still free (see `shareRatio`).
  *
- * The fraction is smallest for offsets, so that groups can still get members when no further offsets fit, and largest
- * for assignments, so that admitted members can complete their rebalance.
+ * The fraction depends on what a request adds. It is smallest for offsets, so that members can still join after the
+ * owner has run out of space for offsets. It is largest for assignments, so that members that were allowed to join can
+ * complete their rebalance.
  */
 export class GroupQuota {
   readonly #table: GroupTable;
   readonly #onRejected: OnRejected | undefined;
-  /** The memory for groups with members or requests. */
+  /** The memory used by active groups (those with members or requests in progress), in bytes per owner. */
   readonly held: UsageBySubject = new UsageBySubject();
-  /** The growth of the table by entries that are not committed yet. */
+  /** The bytes that uncommitted entries will add to the group table, per owner. */
   readonly reserved: UsageBySubject = new UsageBySubject();
 
   constructor(table: GroupTable, onRejected?: OnRejected) {
@@ -73,7 +74,10 @@ export class GroupQuota {
     return size <= sizeMax;
   }
 
-  /** Like `admits`, for memory that has no counterpart in the table yet. */
+  /**
+   * Whether `bytes` more fit into the owner's memory quota. Reports a rejection if not. Unlike `admits`, this does not
+   * check the table quota, so it suits state that is not stored yet.
+   */
   admitsHeld({ owner }: Asking, bytes: number): boolean {
     if (bytes <= 0 || this.#heldRatio(owner, bytes) <= 1) return true;
     this.#onRejected?.("group_members", owner);
@@ -89,14 +93,17 @@ export class GroupQuota {
         Math.max(this.#storedRatio(owner, growth, bytes), this.#heldRatio(owner, bytes)) <= ratioMax
       );
     }
-    // Check the offsets share before adding `bytes`, so that the commit that fills it is accepted in full.
+    // The offsets quota is checked against the current usage, without `bytes`. The offset commit that crosses the quota
+    // is therefore accepted in full, provided that it stays within the larger quota for assignments.
     const isFull = growth === "offsets" && this.#storedRatio(owner, growth, 0) >= ratioMax;
     return !isFull && this.#storedRatio(owner, "assignments", bytes) <= ratioMax;
   }
 
   /**
-   * Whether a subject should become the owner of a group with these bytes, because its requests could not add to the
-   * group otherwise. The subject must have ample capacity, or two subjects could pass the bytes back and forth.
+   * Whether a group of size `bytes` should be transferred to the requesting client. This is needed when the owner's
+   * quota usage has reached `NON_OWNER_RATIO_MAX`, because other clients can then no longer add offsets to the group.
+   * The new owner must stay below that ratio with the group included, or two clients could pass the group back and
+   * forth.
    */
   suggestsTakeover({ owner, subject }: Asking, bytes: number): boolean {
     return (

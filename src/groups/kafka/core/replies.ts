@@ -5,7 +5,7 @@ import type { GroupRequest } from "./event.ts";
 import type { Member } from "./members.ts";
 import { NO_BYTES } from "./stored.ts";
 
-/** The first versions of JoinGroup in which the protocol can be null, and assignments be skipped. */
+/** The first JoinGroup versions whose response allows a null protocol name, and has `skipAssignment`, respectively. */
 const NULL_PROTOCOL_SINCE = 7;
 const SKIP_ASSIGNMENT_SINCE = 9;
 
@@ -39,8 +39,9 @@ export function joined(group: GroupContext, member: Member): JoinReply {
 }
 
 /**
- * Like `joined`, for a static member that returned without a rebalance. A group leader must not assign again (KIP-814).
- * Older versions have no field for that, so they get the previous id as the leader, and act as followers.
+ * The JoinGroup response for a static member that has restarted without causing a rebalance. If it is the group leader,
+ * `skipAssignment` tells it not to compute a new assignment (KIP-814). Older JoinGroup versions lack that field, so the
+ * response names the member's previous id as the leader, which makes the client act as a follower.
  */
 export function rejoined(
   group: GroupContext,
@@ -55,7 +56,7 @@ export function rejoined(
     : { ...reply, leader: previousId, members: [] };
 }
 
-/** Responds to a member's parked request with an error. */
+/** If the member has a JoinGroup or SyncGroup request that is waiting for its response, fails it with `errorCode`. */
 export function rejectParked(group: GroupContext, member: Member, errorCode: number): void {
   const parked = group.release(member);
   if (parked === undefined) return;

@@ -5,7 +5,10 @@ export function storedReader(bytes: Uint8Array, what: string): FieldReader {
   return new FieldReader(bytes, (why) => new ProglogError("UNSUPPORTED_FORMAT", `${what} ${why}`));
 }
 
-/** A corrupt count causes an error at the end of the input, because each item consumes some bytes. */
+/**
+ * Reads a u32 count, and then that many items. The count needs no validation: each item consumes input, so a count that
+ * is too large makes the reader throw when the input runs out.
+ */
 export function list<T>(reader: FieldReader, read: (reader: FieldReader) => T): T[] {
   const items: T[] = [];
   for (let left = reader.u32(); left > 0; left--) items.push(read(reader));

@@ -24,7 +24,7 @@ export interface StoredGroup {
   readonly generation: number;
   /** For example "consumer" or "connect". */
   readonly protocolType: string;
-  /** The strategy that the members chose; empty without members. */
+  /** The assignment strategy that the members chose, such as "range"; empty if the group has no members. */
   readonly protocol: string;
   /** The member id of the group leader; empty without members. */
   readonly leader: string;

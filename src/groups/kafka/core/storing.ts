@@ -5,8 +5,8 @@ import { flushOffsets } from "./offsets.ts";
 import { NO_BYTES } from "./stored.ts";
 
 /**
- * Appends the result of a rebalance, with the given assignments or else the current ones. Returns the token, or
- * undefined if the entry exceeds the size limit or the owner's quota.
+ * Appends an entry with the group's generation, members and assignments. `assignments` defaults to the members' current
+ * ones. Returns the append's token, or undefined if the entry would exceed the size limit or the owner's quota.
  */
 export function storeGroup(
   group: GroupContext,
@@ -26,7 +26,8 @@ export function storeGroup(
     quota.admitsSize(group, payload.length, limits.groupEntryBytesMax) &&
     quota.admits(group, "assignments", growth);
   if (!fits && members.length > 0) return undefined;
-  // The departure of the last member must be stored. Only the protocol type can be long then, so it is dropped.
+  // The entry that marks the group as empty must be stored even if it exceeds a limit. Shrink it by clearing the
+  // protocol type, which is the only part of an empty group's state that can be long.
   if (!fits) payload = encodeGroupEntry(group.id, { ...stored, protocolType: "" });
   // Flush offsets first, so that a partition's new owner sees all commits accepted before the reassignment.
   flushOffsets(group);

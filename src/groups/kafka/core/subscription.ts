@@ -31,14 +31,16 @@ export function topicsIn(
 
 /**
  * The topics that a member subscribes to under any of its protocols, excluding invalid names. To bound the decoding
- * time, subscriptions are read only while their total stays within the number of topics that can exist.
+ * time, all protocols share a budget of as many names as a cluster can have topics. A subscription that exceeds the
+ * remaining budget is ignored.
  */
 export function topicsOf(protocols: readonly GroupProtocol[]): Set<string> {
   const topics = new Set<string>();
   let left = baseLimits.partitionsMax;
   for (const { metadata } of protocols) {
     const names = topicsIn(metadata, left);
-    // Decoding a malformed subscription may have read many names before it failed, so it counts as the worst case.
+    // A malformed subscription may have had many names decoded before the failure. Charge the budget for the most names
+    // that it could contain, at 2 bytes each.
     left -= names?.length ?? Math.min(left, metadata.length >> 1);
     for (const name of names ?? []) if (isTopicName(name)) topics.add(name);
   }

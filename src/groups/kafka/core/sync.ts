@@ -40,14 +40,18 @@ export function sync(group: GroupContext, event: SyncEvent): void {
   }
 }
 
-/** Handles the outcome of the entry with the assignments. */
+/**
+ * Called when the append of a generation's assignments has committed or failed. On success, responds to the waiting
+ * SyncGroup requests. On failure, starts another rebalance.
+ */
 export function endAssignment(
   group: GroupContext,
   token: number,
   assignments: ReadonlyMap<string, Uint8Array>,
   isCommitted: boolean,
 ): void {
-  // Ignore the outcome if another rebalance has started meanwhile, because it has already responded to the members.
+  // If another rebalance has started since the append, these assignments are obsolete. The SyncGroup requests that
+  // waited for them were already rejected when that rebalance started.
   if (group.assigning !== token) return;
   if (!isCommitted) {
     dropAssignments(group, GROUP_ERROR.notCoordinator);
@@ -79,7 +83,7 @@ function assign(group: GroupContext, event: SyncEvent): void {
   rebalance(group);
 }
 
-/** The member that sent a request about the current generation, or the error. */
+/** Returns the member that sent the request, or an error code if it is unknown, fenced or in another generation. */
 function senderOf(group: GroupContext, event: HeartbeatEvent | SyncEvent): Member | number {
   const member = group.senderOf(event);
   if (typeof member === "number") return member;

@@ -32,7 +32,8 @@ interface Row {
   bytes: number;
   hasMembers: boolean;
   /**
-   * The group, still encoded as in its entry, because most replicas never read it. Undefined if it has only offsets.
+   * The result of the last rebalance, kept in the encoding of its log entry because most replicas never read it.
+   * Undefined if the group has only been used to commit offsets.
    */
   group: Uint8Array | undefined;
   /** The members of a modern group. */
@@ -47,23 +48,23 @@ interface Row {
 
 const VERSION = 1;
 const HEAD_BYTES = 8;
-/** Two counts: the size of the group, and the number of its offsets. */
+/** The size of the two u32 fields that each encoded group has: the length of its state, and its number of offsets. */
 const ROW_HEAD_BYTES = 8;
 /** The size of a count or of a length prefix. */
 const COUNT_BYTES = 4;
-/** The size of a stored offset, excluding its metadata. */
+/** The encoded size of a committed offset, excluding its metadata string. */
 const OFFSET_BYTES = 32;
-/** The bytes that are read or encoded in one step: up to 20 ms. */
+/** How many bytes of a table snapshot are decoded or encoded before yielding. This much takes up to 20 ms. */
 const STEP_BYTES = 256 * 1024;
 
 const NO_TOPICS: readonly number[] = [];
 
 /**
- * The replicated state of all groups: the result of the last rebalance, and committed offsets. The coordinator derives
- * it from the entries, and from the topics that were deleted.
+ * The replicated state of all groups: for each one, the result of its last rebalance and its committed offsets. The
+ * coordinator builds the table by applying log entries, and removes the offsets of topics that have been deleted.
  *
- * A group without members or offsets is unused. It counts against no quota, and is forgotten after a time, or earlier
- * if there are many.
+ * A group with neither members nor offsets is called unused, and counts against no quota. It is removed after
+ * `limits.groupUnusedMs`, or earlier if the unused groups together exceed `limits.groupsUnusedBytesMax`.
  */
 export class GroupTable {
   #rows = new Map<string, Row>();
@@ -74,7 +75,7 @@ export class GroupTable {
   /** Unused groups with the time of their last change, oldest first. */
   #unused = new Map<Row, number>();
   #unusedBytes = 0;
-  /** The time of the last entry. */
+  /** The append timestamp of the last applied entry. */
   #nowMs = 0;
 
   /** The size of `encode()`. */
@@ -82,7 +83,7 @@ export class GroupTable {
     return this.#bytes === 0 ? 0 : HEAD_BYTES + this.#bytes;
   }
 
-  /** The bytes of the groups that are used, by owner. */
+  /** The total size of each owner's groups. Groups with neither members nor offsets are not counted. */
   get bytesByOwner(): Omit<UsageBySubject, "add"> {
     return this.#bytesByOwner;
   }
@@ -126,7 +127,9 @@ export class GroupTable {
     return row.group === undefined ? NEW_GROUP.protocolType : protocolTypeIn(row.group);
   }
 
-  /** Empty if the group has no owner: clients are not authenticated, or 0.2.0 has stored the group. */
+  /**
+   * The principal that owns the group. Empty if clients are not authenticated, or if version 0.2.0 stored the group.
+   */
   owner(groupId: string): string {
     return this.#rows.get(groupId)?.owner ?? "";
   }
@@ -167,14 +170,15 @@ export class GroupTable {
     }
   }
 
-  /** The bytes by which these changes enlarge the share of the group's owner. */
+  /** How many additional bytes would count against the owner's quota if these offset changes were applied. */
   growthBy(groupId: string, changes: readonly OffsetChange[]): number {
     let bytes = 0;
     for (const change of changes) {
       const { metadata } = change;
       const known = this.offset(groupId, change);
       if (metadata === null || metadata === known?.metadata) continue;
-      // Shorter metadata earns no credit, because a duplicate partition or an entry in flight would claim it twice.
+      // Never count shorter metadata as a saving. The same saving could be counted twice if the request lists the
+      // partition twice, or if an in-flight entry already shortens the metadata.
       bytes += Math.max(
         0,
         offsetBytes(metadata) - (known === undefined ? 0 : offsetBytes(known.metadata)),
@@ -183,10 +187,14 @@ export class GroupTable {
     return bytes === 0 ? 0 : bytes + this.#uncountedBytes(groupId);
   }
 
-  /** Like `growthBy`, for an entry of this size with the result of a rebalance. */
+  /**
+   * How many additional bytes would count against the owner's quota if an entry of size `entryBytes` replaced the
+   * group's stored rebalance result.
+   */
   growthTo(groupId: string, entryBytes: number): number {
     const bytes = entryBytes - (this.#rows.get(groupId)?.group?.length ?? 0);
-    // The entry also has the id, so it is about as large as a row without offsets.
+    // The entry contains the group id as well as the state, so it is about the size of the group's table row without
+    // offsets. A new or unused group is charged for all of it. Any other group has already been charged for its id.
     return Math.max(0, this.bytesOf(groupId) === 0 ? entryBytes : bytes - headBytes(groupId));
   }
 
@@ -245,19 +253,19 @@ export class GroupTable {
   }
 
   /**
-   * Encodes the table, little-endian (`FieldWriter`). Equal tables have equal bytes, whatever their
-   * history is: groups and offsets are sorted. The empty table has no bytes.
+   * Encodes a snapshot of the table, little-endian (`FieldWriter`). Groups and offsets are sorted, so the result does
+   * not depend on the order in which they were added. An empty table is encoded as zero bytes.
    *
    *     table     version u32 (1) · groups u32, then for each: id text · group bytes, as in its
    *               entry, or no bytes · offsets u32, then each offset
    *     offset    topic id u64 · partition u32 · leader epoch i32 · offset u64 · committed at u64 ·
    *               metadata text
    *
-   * The bytes of a modern group are those of an empty classic group, then members u32, then each member as in
-   * its entry.
+   * For a modern group, the `group` field holds an empty classic group, a u32 member count, and then the members,
+   * encoded as in a "members" entry.
    *
-   * Negative offsets follow the others, and the owner is the last offset: see `NEGATIVE_TOPIC_IDS` and
-   * `OWNER_TOPIC_ID`.
+   * Negative offsets and the group's owner are stored as offsets with special topic ids (see `NEGATIVE_TOPIC_IDS` and
+   * `OWNER_TOPIC_ID`). They sort after the regular offsets, with the owner last.
    */
   encode(): Uint8Array {
     const writer = new FieldWriter(this.bytes);
@@ -324,7 +332,8 @@ export class GroupTable {
         else if (stored !== undefined) setGroup(row, stored);
         this.#readOffsets(reader, row);
       });
-      // The stored bytes can be reused, unless an outdated offset was left out.
+      // Cache the bytes just read as this group's encoding. If the sizes differ, `#readOffsets` has dropped an obsolete
+      // negative offset, and the group must be encoded afresh.
       if (reader.at - rowAt === encodedBytes(row)) row.encoded = reader.readSince(rowAt);
       if (reader.at - stepAt < STEP_BYTES) continue;
       stepAt = reader.at;
@@ -346,7 +355,8 @@ export class GroupTable {
       const { topicId: id, offset } = withSign({ topicId, offset: reader.u64() });
       const committedAt = reader.u64();
       const metadata = reader.text();
-      // 0.2.0 can keep a negative offset beside the one that replaced it.
+      // Version 0.2.0 treats a stored negative offset as belonging to another topic (see `NEGATIVE_TOPIC_IDS`), so its
+      // snapshot can contain both that offset and a newer regular one for the same partition. Keep the regular one.
       if (offset < 0 && row.offsets.get(id)?.has(partition) === true) continue;
       this.#store(row, id, partition, { offset, leaderEpoch, metadata, committedAt });
     }

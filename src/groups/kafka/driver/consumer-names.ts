@@ -16,7 +16,7 @@ type Committed = Pick<StoredOffset, "offset" | "leaderEpoch" | "metadata">;
 /** The committed offsets of one group. */
 export interface GroupOffsets {
   at(topicPartition: GroupPartition): Committed | undefined;
-  /** The partitions of one topic are consecutive. */
+  /** Lists the partitions that have a committed offset, grouped by topic. */
   all(): Iterable<GroupPartition>;
 }
 
@@ -33,8 +33,10 @@ export class ConsumerNames {
   }
 
   /**
-   * Whether the native consumer groups are loaded; until then, every name looks unused. Damaged state counts as empty:
-   * letting both kinds of clients use a name does less harm than rejecting all new groups.
+   * Whether the native consumer groups are loaded. Until they are, their names would wrongly appear to be free.
+   *
+   * If their stored state is damaged, this is true and all names are treated as free. A Kafka group could then take the
+   * name of a native group, but that does less harm than rejecting all new Kafka groups.
    */
   get isLoaded(): boolean {
     const { table, damage } = this.#options.consumers;
@@ -50,7 +52,10 @@ export class ConsumerNames {
     await this.#loading;
   }
 
-  /** Why a Kafka client cannot take a name that no Kafka group has; undefined if it can. */
+  /**
+   * Checks whether a new Kafka group may use this name. Returns an error code if a native consumer group has the name,
+   * or if the native groups are not loaded yet.
+   */
   rejection(name: string, subject: string): number | undefined {
     if (!this.isLoaded) return GROUP_ERROR.coordinatorLoading;
     if (this.#topicsOf(name).length === 0) return undefined;
@@ -58,9 +63,9 @@ export class ConsumerNames {
     return GROUP_ERROR.invalidGroupId;
   }
 
-  /** Undefined if no native consumer group has this name. */
+  /** The topics of a native consumer group, for permission checks. Undefined if there is no such group. */
   claimsOf(name: string): GroupClaims | undefined {
-    // A copy, because permission decisions are cached by the identity of the list.
+    // Copy the list: permission decisions are cached by array identity, and would go stale if the array changed.
     const topics = [...this.#topicsOf(name)];
     return topics.length === 0 ? undefined : { topics: [topics], owner: "", isTaken: true };
   }
@@ -73,7 +78,7 @@ export class ConsumerNames {
     for (const name of this.#options.consumers.table?.names ?? []) yield withoutMembers(name);
   }
 
-  /** The lowest unfinished offsets. */
+  /** Presents a native group's progress as Kafka committed offsets: the lowest unfinished offset of each partition. */
   offsetsOf(group: string): GroupOffsets {
     const { topics, consumers } = this.#options;
     const byPartition = new Map<string, GroupPartition & Committed>();

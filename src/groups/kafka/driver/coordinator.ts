@@ -54,11 +54,16 @@ export interface CoordinatorOptions {
   readonly transactions: Transactions;
   /** Native consumer groups share one namespace with Kafka groups. */
   readonly consumers: ConsumerControl;
-  /** Calls back when another server may lead. Returns a function that unsubscribes. */
+  /**
+   * Registers a listener that is called when the Raft leader may have changed. Returns a function that unsubscribes.
+   */
   readonly onLeaderChange: (listener: () => void) => () => void;
   /** Deletes the records of `GROUPS_TOPIC` below an offset. */
   readonly deleteBefore: (offset: number) => Promise<unknown>;
-  /** Gives the existing `GROUPS_TOPIC` the `MODERN_GROUPS_SETTINGS`. Rejects if a server is too old for that. */
+  /**
+   * Enables modern (KIP-848) groups by applying `MODERN_GROUPS_SETTINGS` to `GROUPS_TOPIC`, which must already exist.
+   * Rejects if any server runs a version that does not support them.
+   */
   readonly allowModernGroups: () => Promise<void>;
   /** The wait for further members before the first rebalance of a group. */
   readonly initialDelayMs: number;
@@ -70,13 +75,13 @@ export interface CoordinatorOptions {
 
 /** The sender of a request about a group. */
 export interface GroupClient {
-  /** Empty if clients have no identities. */
+  /** The authenticated client's principal; empty if clients are not authenticated. */
   readonly subject: string;
-  /** Undefined if every client has all permissions. */
+  /** Checks the client's permissions. Undefined if every client has all permissions. */
   readonly access: CallAccess | undefined;
 }
 
-/** A request without its number. */
+/** A request without its request id, which `Coordinator.handle` assigns. */
 type Unnumbered<Request> = Request extends unknown ? Omit<Request, "request"> : never;
 type ReplyTo<Kind> = Extract<GroupReply, { readonly kind: Kind }>;
 
@@ -92,15 +97,21 @@ export class Coordinator {
   readonly #patterns: PatternMatches;
   readonly #state: LeaderState<GroupLog>;
   readonly #replies = new Map<number, (reply: GroupReply) => void>();
-  /** The latest commit of each group that waits for the log. Commits are stored in their order. */
+  /**
+   * For each group, the response to its newest outstanding offset commit. Offset commits are stored in order, so
+   * waiting for the newest one also waits for all earlier ones.
+   */
   readonly #lastCommits = new Map<string, Promise<unknown>>();
-  /** The entries that are being appended, by their tokens. */
+  /** The payloads of the in-flight appends, keyed by the token of their `append` action. */
   readonly #appending = new Map<number, Uint8Array>();
   readonly #offsetsUsage: TableUsage;
   readonly #membersUsage: TableUsage;
-  /** One object for each list of topic ids, because permission decisions are cached by object identity. */
+  /**
+   * Maps each array of topic ids to an iterable of the topics' names. Permission decisions are cached by the identity
+   * of that iterable, so creating a new one for each request would defeat the cache.
+   */
   readonly #names = new WeakMap<readonly number[], Iterable<string>>();
-  /** The sizes of the table and of the members when their usage was last reported. */
+  /** The size of the group table plus the memory used by members, at the time of the last `#reportUsage`. */
   #reportedBytes = 0;
   #lastRequest = 0;
   #raisingLevel: Promise<void> | undefined;
@@ -152,7 +163,9 @@ export class Coordinator {
     return this.#log?.table;
   }
 
-  /** The entries that `table` may still get: appends in flight, and the offsets of open transactions. */
+  /**
+   * The entries that may still be applied to `table`: in-flight appends, and the offset commits of open transactions.
+   */
   get pendingEntries(): Uint8Array[] {
     return [...this.#appending.values(), ...this.transactions.pendingEntries()];
   }
@@ -171,8 +184,9 @@ export class Coordinator {
   }
 
   /**
-   * Passes a request to the group, if the client may use the group. Resolves with the response, which can wait for
-   * other members. A request that begins after `onPassed` reaches the group after this one.
+   * Checks the client's permissions, and passes the request to the group. Resolves with the response, which may have to
+   * wait for other members. `onPassed` is called as soon as the group has received the request, so the caller can start
+   * its next request then without the two being reordered.
    */
   async handle<Kind extends GroupRequest["kind"]>(
     groupId: string,
@@ -188,18 +202,20 @@ export class Coordinator {
     await access.prepareFor({
       topics: [...(own?.topics ?? []), ...(this.#claimsOf(groupId)?.topics ?? [])],
     });
-    // No other request may change the group between this check and the request.
+    // Do not await anything between the permission check and `#pass`. Otherwise, another request could change the
+    // group's owner or topics after they were checked.
     const isDenied = (): boolean =>
       access.groupRejection(groupId, this.#claimsOf(groupId), own) !== undefined;
     const reply = isDenied()
       ? undefined
       : await this.#pass<Kind>(groupId, request, subject, onPassed);
-    // Check again, because a JoinGroup response reveals the subscriptions of members that have joined meanwhile.
+    // The group leader's JoinGroup response lists all members' subscriptions. Members with other topics may have joined
+    // while the request waited, so check the permissions again before revealing those topics.
     const isRevoked =
       reply?.kind === "join" && (reply as JoinReply).members.length > 0 && isDenied();
     if (reply !== undefined && !isRevoked) return reply;
-    // Prefer `topicDenied`: after `groupDenied`, the Java consumer stops heartbeating even if it is granted access
-    // later.
+    // If the client lacks permission for a topic, return `topicDenied` rather than `groupDenied`. After `groupDenied`,
+    // the Java consumer stops sending heartbeats, and does not recover even if it is granted access later.
     const lacksTopic =
       request.kind === "consumerHeartbeat" &&
       [this.#claimsOf(groupId), own].some((claims) => access.lacksTopicOf(claims));
@@ -207,7 +223,10 @@ export class Coordinator {
     return rejectionOf(request, errorCode) as ReplyTo<Kind>;
   }
 
-  /** Like `handle`. It first matches the member's pattern, and raises the feature level for the first member. */
+  /**
+   * Handles a ConsumerGroupHeartbeat. Before calling `handle`, it resolves the member's subscription pattern to topic
+   * names. For a joining member, it also makes sure that the cluster's feature level allows modern (KIP-848) groups.
+   */
   async consumerHeartbeat(
     groupId: string,
     event: Unnumbered<ConsumerHeartbeatEvent>,
@@ -229,7 +248,10 @@ export class Coordinator {
     return this.handle<"consumerHeartbeat">(groupId, { ...event, ...added }, client);
   }
 
-  /** Raises the feature level, as an older coordinator would ignore modern members and give their partitions away. */
+  /**
+   * Raises the cluster's feature level to the one that modern (KIP-848) groups require. Otherwise, a server with an
+   * older version could become the coordinator, ignore the modern members, and assign their partitions to others.
+   */
   async #raiseLevel(): Promise<void> {
     const { topics, allowModernGroups } = this.#options;
     if (allowsModernGroups(topics.named(GROUPS_TOPIC)?.settings ?? {})) return;
@@ -301,7 +323,10 @@ export class Coordinator {
     return this.table !== undefined && !this.#isUndecided(groupId);
   }
 
-  /** Undefined unless this server `knows` the group. The offsets stay readable if another server leads. */
+  /**
+   * The group's committed offsets; undefined if `knows(groupId)` is false. The returned object can still be read after
+   * this server has lost leadership.
+   */
   offsetsOf(groupId: string): GroupOffsets | undefined {
     const { table } = this;
     if (table === undefined || this.#isUndecided(groupId)) return undefined;
@@ -312,7 +337,7 @@ export class Coordinator {
     };
   }
 
-  /** Why a client may not read about a group; undefined if it may. Logs a denial. */
+  /** Checks whether the client may read information about the group. If not, logs the denial and returns the error. */
   async readRejection(
     groupId: string,
     access: CallAccess | undefined,
@@ -322,12 +347,12 @@ export class Coordinator {
     return access?.groupRejection(groupId, this.#claimsOf(groupId));
   }
 
-  /** Whether a request with this permission may use the group. Logs nothing. */
+  /** Whether the client's permissions allow it to use the group. Unlike `readRejection`, does not log a denial. */
   async allows(groupId: string, access: CallAccess | undefined): Promise<boolean> {
     if (access === undefined) return true;
     await access.prepareFor({ topics: this.#claimsOf(groupId)?.topics ?? [] });
     const claims = this.#claimsOf(groupId);
-    // The client would become the owner of a group that is not taken.
+    // If the group is not reserved for its owner, the client could take it over, so check as if the client owned it.
     const isFree = claims?.isTaken === false;
     return access.allowsToSee(isFree ? { ...claims, owner: access.caller.subject } : claims);
   }
@@ -339,7 +364,9 @@ export class Coordinator {
     );
   }
 
-  /** The facts that determine who may use a group, or undefined if there is no such group here. */
+  /**
+   * The group's owner and topics, against which permissions are checked. Undefined if this server has no such group.
+   */
   #claimsOf(groupId: string): GroupClaims | undefined {
     this.#forgetUnused();
     const use = this.#groups.useOf(groupId);
@@ -365,8 +392,8 @@ export class Coordinator {
   }
 
   /**
-   * Writes the whole table to the end of the log, so that the groups need no old segment. Resolves
-   * with whether it succeeded.
+   * Appends a snapshot of the group table and deletes the records that it replaces, so that the groups no longer depend
+   * on old log segments. Resolves with true on success.
    */
   async rewrite(): Promise<boolean> {
     const log = this.#log;
@@ -402,7 +429,10 @@ export class Coordinator {
     for (const { groupId } of this.#groups.list()) yield groupId;
   }
 
-  /** Applying an entry also expires unused groups, but an idle server applies none. */
+  /**
+   * Removes expired groups that have no members or offsets. The table does this itself whenever it applies an entry,
+   * but on an idle server there are no entries, so lookups must trigger it too.
+   */
   #forgetUnused(): void {
     this.table?.forgetUnused(this.#options.clock.now());
   }
@@ -482,7 +512,10 @@ export class Coordinator {
     }
   }
 
-  /** Returns the outcome of `append` even if the groups cannot be read afterwards. */
+  /**
+   * Runs `append` through `GroupLog.letAppend`. Once `append` has run, the caller gets its result or error, even if the
+   * group table then fails to catch up with the log.
+   */
   async #letAppend<Result>(append: () => Promise<Result>): Promise<Result> {
     let outcome: Promise<Result> | undefined;
     const settle = async (): Promise<void> => {
@@ -496,7 +529,10 @@ export class Coordinator {
     return outcome;
   }
 
-  /** Waits for the stored groups. Reads them again if `work` fails. */
+  /**
+   * Runs `work` once the groups are loaded. If `work` fails, rejects with `NOT_LEADER`, and reloads the groups unless
+   * the error shows that the log is unchanged.
+   */
   async #withLog(work: (log: GroupLog) => Promise<void>): Promise<void> {
     await this.#state.loaded();
     const log = this.#log;
@@ -547,7 +583,10 @@ export class Coordinator {
   }
 }
 
-/** The topics that a request asks for. They are not decoded for a client without any permission. */
+/**
+ * The topics that a JoinGroup or ConsumerGroupHeartbeat subscribes to. A JoinGroup's subscriptions are not decoded if
+ * the client has no permissions at all.
+ */
 function subscriptionIn(request: GroupRequest, access: CallAccess): Iterable<string> | undefined {
   if (request.kind === "consumerHeartbeat") {
     return request.names?.filter((name) => isTopicName(name));
@@ -556,7 +595,11 @@ function subscriptionIn(request: GroupRequest, access: CallAccess): Iterable<str
   return isConsumer && access.allowsSomething ? topicsOf(request.protocols) : undefined;
 }
 
-/** Whether memory still matches the log after a failed append. An offset mismatch may mean a new coordinator. */
+/**
+ * Whether the in-memory state still matches the log after an append has failed with this error. That requires the entry
+ * to be definitely not appended. `OFFSET_MISMATCH` is excluded, because a new coordinator may have written to the
+ * topic.
+ */
 function isUnchangedBy(failure: unknown): boolean {
   const { code, notAppended } = ProglogError.from(failure);
   return notAppended && code !== "OFFSET_MISMATCH";

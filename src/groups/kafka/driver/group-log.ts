@@ -37,20 +37,21 @@ interface PlacedEntry extends AppliedEntry {
 /** The state written by earlier coordinators. */
 interface Stored {
   readonly entries: readonly PlacedEntry[];
-  /** The encoded table, if there is one. It includes all entries before `entries`. */
+  /** The latest complete snapshot of the group table, if any. `entries` must be applied on top of it. */
   readonly table: Uint8Array | undefined;
   readonly next: number;
 }
 
 /**
- * The replicated state of consumer groups, as records of a topic. Each record is an entry of the `GroupTable`, without
- * a key. When many of them have accumulated, the whole table follows in records whose key is `from/part/parts`: that
- * snapshot includes all entries below the offset `from`. The records below are then deleted, so that the next
- * coordinator has little to read.
+ * Stores the `GroupTable` in an internal topic. Each record without a key is one entry to apply to the table.
  *
- * The coordinator specifies the expected offset of each record. If another server has written since, the append is
- * rejected: this server is not the coordinator any more. The only other records are the offsets that transactions
- * commit; see `letAppend`.
+ * When enough entries have accumulated, a snapshot of the table is appended, split into records with the key
+ * `from/part/parts`. The snapshot includes all entries below the offset `from`. The records below that offset are then
+ * deleted, so that the next coordinator has little to read.
+ *
+ * The coordinator appends each record with an expected offset. If a new coordinator has written to the topic, the
+ * offset no longer matches and the append is rejected. The only other writers are transactions that commit consumer
+ * offsets; see `letAppend`.
  */
 export class GroupLog {
   readonly #options: GroupLogOptions;
@@ -65,7 +66,10 @@ export class GroupLog {
   #inFlight = 0;
   #writingTable: Promise<boolean> | undefined;
   #hasIgnored = false;
-  /** After a failed append, the stream's later appends are rejected, and nothing is retried automatically. */
+  /**
+   * Links the appends that are in flight: once one fails, the later ones in the same stream are rejected too, and none
+   * is retried automatically. A new stream starts whenever no append is in flight.
+   */
   #stream: AppendStream = {};
   readonly #phases = new Phases<"own" | "transactions">();
 
@@ -98,10 +102,10 @@ export class GroupLog {
   }
 
   /**
-   * Appends an entry, and applies it when it is committed. Entries are in the topic in the order of the
-   * calls. After an error with `notAppended`, this entry and all later ones in flight are not in the
-   * topic, and further ones can be appended. After any other error, the outcome is unknown: open the
-   * log again.
+   * Appends an entry, and applies it to the table once it is committed. Entries are appended in call order.
+   *
+   * If the error has `notAppended`, neither this entry nor any later in-flight entry was stored, and the caller can
+   * continue to append. After any other error, the outcome is unknown, and the caller must open a new `GroupLog`.
    */
   append(payload: Uint8Array): Promise<void> {
     return this.#phases.run("own", async () => {
@@ -111,17 +115,22 @@ export class GroupLog {
     });
   }
 
-  /** Creates the topic if it is missing, because a transaction cannot. Rejects like `append`. */
+  /**
+   * Creates the groups topic, if it is missing, by appending a no-op entry. A transaction that commits offsets needs
+   * the topic, but cannot create it. Fails in the same ways as `append`.
+   */
   async createTopic(): Promise<void> {
     if (this.#options.topics.partition(TO) === undefined) await this.append(encodeEmptyEntry());
   }
 
   /**
-   * Calls `append`, which may commit a transaction with offsets and must not reject. Then applies all records that
-   * transactions have added. After a rejection, open the log again.
+   * Lets a transaction write to the groups topic. Runs the `append` callback, which may commit a transaction that
+   * contains consumer offsets, and then applies the new records to the table. The callback must not reject. If this
+   * method rejects, the caller must open a new `GroupLog`.
    *
-   * The coordinator's own appends wait meanwhile, because their offset is not known. Reserving offsets for the
-   * transaction would make the appends of other groups fail whenever its producer is fenced.
+   * The coordinator's own appends are paused meanwhile, because their expected offset depends on how many records the
+   * transaction adds. Reserving positions in the topic for the transaction would avoid the pause, but if its producer
+   * were fenced, those positions would stay empty and the appends of other groups would fail.
    */
   letAppend(append: () => Promise<void>): Promise<void> {
     return this.#phases.run("transactions", async () => {
@@ -144,7 +153,8 @@ export class GroupLog {
           "",
           this.#over,
         ));
-      // A deposed coordinator must not advance past its successor's records, or its appends would be accepted again.
+      // If this server was deposed, these records may come from the new coordinator. Advancing `#next` past them would
+      // make this server's expected offset match again, so its stale appends would be accepted.
       if (this.#over.aborted || !topics.isLeading) throw notCoordinating();
       for (const { key, ...entry } of recordsOf(batches)) {
         if (key === "" && entry.offset >= this.#next) this.#apply(entry);
@@ -168,10 +178,13 @@ export class GroupLog {
     this.forgetDeletedTopics();
     // Encode in steps, because encoding a full table in one turn takes longer than an election timeout.
     for (const step of this.table.prepareEncoding()) await nextTurn(step);
-    // Wait one turn, after which every entry is either in flight or applied.
+    // A committed entry stops counting in `#inFlight` slightly before it is applied to the table. Wait for the next
+    // event loop turn, so that no entry is between those two steps.
     await nextTurn();
     this.#over.throwIfAborted();
-    // Prefer `#next`, because `#applied` is still below the previous snapshot if no entry has followed that snapshot.
+    // The snapshot covers all records below `from`. It does not include in-flight entries, so if there are any, stop at
+    // `#applied`. Otherwise use `#next`: snapshot records do not advance `#applied`, so with `#applied`, a previous
+    // snapshot at the end of the topic would not be deleted.
     const from = this.#inFlight === 0 ? this.#next : this.#applied;
     const encoded = this.table.encode();
     const count = Math.ceil(encoded.length / groupLimits.groupEntryBytesMax);
@@ -196,7 +209,8 @@ export class GroupLog {
   }
 
   /**
-   * A program with an embedded log or server can write to the topic. Records that are not valid entries are ignored.
+   * Applies an entry to the table, or ignores it if it is malformed. Malformed records can occur because a program that
+   * embeds the log or the server can write to the groups topic directly.
    */
   #apply(entry: AppliedEntry): void {
     try {

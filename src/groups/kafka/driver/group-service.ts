@@ -11,8 +11,8 @@ export interface LoadedGroups {
 }
 
 /**
- * Owns the coordinator of a server. A server without a Kafka port has none, because the sessions of members would
- * expire there for lack of heartbeats. It opens a temporary coordinator for each `use`.
+ * Owns a server's `Coordinator`. A server without a Kafka port does not keep one running: members could not send it
+ * heartbeats, so it would expire their sessions. Such a server opens a temporary coordinator for each call of `use`.
  */
 export class GroupService {
   readonly #open: () => Coordinator;
@@ -35,7 +35,10 @@ export class GroupService {
     return this.#running;
   }
 
-  /** Rejects with `NOT_LEADER` if this server does not lead. */
+  /**
+   * Runs `work` with a coordinator that has loaded the groups. Rejects with `NOT_LEADER` if this server is not the
+   * leader.
+   */
   async use<Result>(work: (groups: LoadedGroups) => Promise<Result>): Promise<Result> {
     if (this.#running !== undefined) return work(await loaded(this.#running));
     const borrowed = (this.#borrowed ??= { coordinator: this.#open(), users: 0 });
@@ -57,7 +60,7 @@ export class GroupService {
    */
   isKafkaGroup(name: string): Promise<boolean> {
     return this.use(async ({ coordinator, table }) => {
-      // Pending offsets count too, because committing their transaction can create the group.
+      // The name is also in use if an open transaction has offsets for it, because its commit can create the group.
       const pending = await coordinator.transactions.pendingIn(new Set([name]));
       if (coordinator.table !== table) throw notCoordinating();
       return pending.size > 0 || coordinator.has(name);
@@ -70,8 +73,8 @@ export class GroupService {
   }
 
   /**
-   * Names a group whose committed offset in the partition is below `offset`. Without a Kafka port, groups cannot
-   * advance, so they are all ignored.
+   * Returns the name of any group whose committed offset in the partition is below `offset`. Always returns undefined
+   * on a server without a Kafka port, because groups cannot make progress there.
    */
   behind(
     of: { readonly topicId: number; readonly partition: number },

@@ -10,11 +10,12 @@
  *
  * - Only the leader coordinates. A new leader reads the stored groups before it responds.
  * - Each append carries its expected offset, so a deposed leader cannot overwrite its successor's groups.
- * - An offset of a transaction is either pending or in the table for a reader that asks for stable offsets.
+ * - An OffsetFetch that requires stable offsets never misses an offset that a transaction is committing: the offset is
+ *   reported as pending until it has been applied to the group table.
  * - A name belongs either to a Kafka group or to a native consumer group. No new name can be taken until both kinds are
  *   loaded.
- * - Session timers run only after `GroupService.start`. Members cannot send heartbeats to a server without a port for
- *   them.
+ * - A coordinator runs permanently only after `GroupService.start`. On a server without a Kafka port, it would receive
+ *   no heartbeats and expire the members' sessions.
  *
  * This folder knows no wire protocol: `protocols/kafka` decodes the requests and the assignments.
  */

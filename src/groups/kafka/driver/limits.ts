@@ -11,9 +11,15 @@ export const groupTableEveryBytes: number = 1 * MiB;
 export const groupReloadPauseMs = 100;
 /** How long a Kafka request waits for the native consumer groups to load before it fails with a retryable error. */
 export const consumersLoadWaitMs = 5_000;
-/** The interval before a rejected group name is logged again, and how many names are logged per interval. */
+/**
+ * Rate limits for the warning that a Kafka client tried to use the name of a native consumer group. In each interval, a
+ * name is logged at most once, and at most `groupRejectionsLoggedMax` names are logged.
+ */
 export const groupRejectionLogEveryMs = 60_000;
 export const groupRejectionsLoggedMax = 100;
-/** The maximum number of cached patterns, and of topic names across all cached results. */
+/**
+ * Limits of the cache of subscription pattern matches: the number of patterns, and the total number of matched topic
+ * names. The cache is cleared when either is reached.
+ */
 export const groupPatternsKeptMax = 1_000;
 export const groupMatchesKeptMax = 500_000;

@@ -5,7 +5,7 @@ import type { CallAccess, ListedTopic, Topics } from "#server/service";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 
-/** The results for one set of topics, by subject and pattern. */
+/** The cached pattern matches for one version of the topic list, keyed by client principal and pattern. */
 interface Results {
   readonly topics: readonly ListedTopic[];
   readonly byKey: Map<string, Promise<readonly string[]>>;
@@ -16,14 +16,20 @@ interface Results {
 export class PatternMatches {
   readonly #topics: Topics;
   #results: Results | undefined;
-  /** The last search of each subject. They run one at a time, because each can need megabytes. */
+  /**
+   * The most recently queued pattern search of each client principal. A principal's searches run one at a time, because
+   * each can need megabytes of memory.
+   */
   readonly #searches = new Map<string, Promise<unknown>>();
 
   constructor(topics: Topics) {
     this.#topics = topics;
   }
 
-  /** Matches only topics that Metadata lists and the client may consume. Rejects like `compileNamePattern`. */
+  /**
+   * Returns the topics that match `pattern`, limited to those that a Metadata response lists and that the client may
+   * consume. If the pattern is invalid, rejects with the error from `compileNamePattern`.
+   */
   async of(pattern: string, subject: string, access: CallAccess | undefined): Promise<string[]> {
     const matches = await this.#matches(pattern, subject);
     const defaultPartition = this.#topics.partition({ topic: DEFAULT_TOPIC, partition: 0 });

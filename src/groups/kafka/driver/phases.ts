@@ -9,7 +9,7 @@ export class Phases<Kind> {
   #kind: Kind | undefined;
   #running = 0;
 
-  /** Calls `task` immediately if it need not wait. */
+  /** Starts `task` synchronously if no task is queued and no task of another kind is running. Otherwise, queues it. */
   run<Result>(kind: Kind, task: () => Promise<Result>): Promise<Result> {
     if (this.#waiting.length === 0 && this.#admits(kind)) return this.#begin(kind, task);
     return new Promise((resolve) => {

@@ -20,26 +20,32 @@ export interface TransactionGroups {
   letAppend<Result>(append: () => Promise<Result>): Promise<Result>;
 }
 
-/** The group and the topics that an entry with offsets refers to. */
+/** The group and topics of a transaction's pending offsets, decoded once for use in permission checks. */
 interface Claim {
   readonly groupId: string;
   readonly topicIds: readonly number[];
 }
 
 /**
- * Passes the requests of transactional producers to the log, one at a time per transactional id, and connects their
- * offsets with the groups.
+ * Passes the requests of transactional producers to the log, one at a time per transactional id, and tracks the
+ * consumer offsets that their transactions commit.
  *
- * An offset is pending from the moment at which its group accepts it until its transaction has ended. A member that
- * gets the partition meanwhile must wait, or it would process the same records again. Pending offsets claim their group
- * like committed ones, because the commit checks no permission.
+ * Such an offset is pending from the time its group accepts it until its transaction ends. A member that is assigned
+ * the partition in the meantime must wait, or it would start at the old offset and process the same records again.
+ *
+ * Permission checks for a group include the topics of its pending offsets, as if those were already committed. This is
+ * necessary because permissions for the group are not checked again when the transaction commits.
  */
 export class TransactionCoordinator {
   readonly #transactions: Transactions;
   readonly #groups: TransactionGroups;
-  /** Resolves after the last request of each id that has any in progress. */
+  /** For each transactional id with requests in progress, a promise that resolves when its last queued request ends. */
   readonly #lastRequests = new Map<string, Promise<unknown>>();
-  /** Entries in transit: accepted by their group but not yet in the log, or committing but not yet in the table. */
+  /**
+   * Offsets entries that must count as pending although `#transactions` may not list them. This covers two periods:
+   * from the group's acceptance until the entry is in the log, and from the start of the transaction's commit until the
+   * entry is applied to the group table.
+   */
   readonly #inTransit = new Set<Uint8Array>();
   readonly #claims = new WeakMap<Uint8Array, Claim>();
   /** Cached for one event loop turn, because listing the groups looks up every group. */
@@ -59,8 +65,9 @@ export class TransactionCoordinator {
   }
 
   /**
-   * Stores the offsets that `check` accepts. Resolves with its error codes, and with the error of the log,
-   * which concerns the accepted offsets.
+   * Handles TxnOffsetCommit. `check` validates the offsets against their group, and those that it accepts are added to
+   * the transaction. Resolves with the per-partition `errorCodes` from `check`. If adding the offsets fails, `error` is
+   * also set, and applies to all partitions that `check` accepted.
    */
   addOffsets(
     request: Omit<AddTransactionOffsets, "entry">,
@@ -84,13 +91,19 @@ export class TransactionCoordinator {
     });
   }
 
-  /** Call it at the moment at which `check` of `addOffsets` accepts the entry, before any other request. */
+  /**
+   * Marks the offsets in `entry` as pending. Call this synchronously when the group accepts a TxnOffsetCommit (the
+   * `check` callback of `addOffsets`), so that no other request can run in between and miss those offsets.
+   */
   accept(entry: Uint8Array): void {
     this.#inTransit.add(entry);
     if (this.#topicIdsByGroup !== undefined) this.#index(entry, this.#topicIdsByGroup);
   }
 
-  /** The topics of a group's pending offsets. Each array keeps its identity across calls. */
+  /**
+   * The ids of the topics for which unfinished transactions have offsets in this group, as one array per entry. Each
+   * call returns the same inner arrays, because permission decisions are cached by array identity.
+   */
   pendingTopicIds(groupId: string): (readonly number[])[] {
     if (this.#topicIdsByGroup === undefined) {
       if (!this.#transactions.hasIds) return [];
@@ -119,8 +132,8 @@ export class TransactionCoordinator {
   }
 
   /**
-   * The partitions with pending offsets, for those of the groups that have any. When it resolves, the
-   * table has the offsets of all transactions that had ended at the call.
+   * Returns the partitions for which unfinished transactions have offsets, by group. Groups without any are omitted.
+   * Also waits until the group table contains the offsets of all transactions that committed before this call.
    */
   async pendingIn(groupIds: ReadonlySet<string>): Promise<Map<string, GroupPartition[]>> {
     const pending = new Map<string, GroupPartition[]>();
@@ -146,13 +159,16 @@ export class TransactionCoordinator {
     byGroup.set(claim.groupId, lists.add(claim.topicIds));
   }
 
-  /** The entries with offsets that transactions may still commit. */
+  /** Yields the encoded offset commits of unfinished transactions, which may still be applied to the group table. */
   *pendingEntries(): Generator<Uint8Array, void> {
     yield* this.#inTransit;
     yield* this.#transactions.allPendingOffsets();
   }
 
-  /** An election closes the older connections, so their requests must not be executed after it. */
+  /**
+   * Wraps `run` so that it fails with `NOT_LEADER` unless this server still leads in the term in which `run` was
+   * wrapped. An election closes the existing client connections, and requests queued from them must not run afterwards.
+   */
   #inThisTerm<Result>(run: () => Promise<Result>): () => Promise<Result> {
     const term = this.#groups.term();
     return () =>

@@ -1,6 +1,7 @@
 /**
- * The assignors compute which member should have which partitions. They yield after each small unit of work. Given its
- * own result, an assignor returns it again: this is why targets need not be stored.
+ * The assignors compute the target assignment: which member should own which partitions. They are generators that yield
+ * after each small unit of work. Running an assignor on its own result changes nothing, so a new Raft leader can
+ * recompute the target assignment, and it does not have to be stored.
  */
 import { Deadlines } from "#base";
 import { keyOf, type PartitionKey, partitionOf } from "./partitions.ts";
@@ -14,7 +15,7 @@ export interface MemberKeys {
 export interface SubscribedTopic {
   readonly id: number;
   readonly partitionCount: number;
-  /** Positions in the list of assignments, in ascending order; at least one. */
+  /** The members that subscribe to the topic, as ascending indexes into the assignor's `assignments`. Never empty. */
   readonly subscribers: readonly number[];
 }
 
@@ -23,7 +24,10 @@ type Assignor = (assignments: readonly MemberKeys[], topics: readonly Subscribed
 
 export const ASSIGNORS: Readonly<Record<"uniform" | "range", Assignor>> = { uniform, range };
 
-/** Topics with the same subscribers and the same number of partitions are assigned identically, as joins require. */
+/**
+ * Gives each subscriber a contiguous range of each topic's partitions. Topics with the same subscribers and partition
+ * count are split identically, which consumers need in order to join co-partitioned topics.
+ */
 function* range(assignments: readonly MemberKeys[], topics: readonly SubscribedTopic[]): Steps {
   for (const { id, partitionCount, subscribers } of topics) {
     let partition = 0;
@@ -56,7 +60,8 @@ function* uniform(assignments: readonly MemberKeys[], topics: readonly Subscribe
     };
     pools.set(name, pool);
     poolsByTopic.set(id, pool);
-    // The work above grows with the subscribers, so they count as units of work too.
+    // Each `yield` counts as one unit of work. Finding or building the pool above took time proportional to the number
+    // of subscribers, so yield at least once per subscriber, even if the topic has fewer partitions.
     for (let at = 0; at < Math.max(partitionCount, subscribers.length); at++) {
       if (at < partitionCount) pool.free.add(keyOf(id, at));
       yield;
@@ -69,7 +74,8 @@ function* uniform(assignments: readonly MemberKeys[], topics: readonly Subscribe
       yield;
     }
   }
-  // Partitions with few subscribers go first, so that the others can even out the result.
+  // Distribute the pools with the fewest subscribers first. Pools with more subscribers offer more choice, so they can
+  // then even out any imbalance.
   const ordered = [...pools.values()].sort((a, b) => a.held.size - b.held.size);
   for (const pool of ordered) yield* distribute(pool);
   // Each move lowers the sum of the squared sizes of the assignments, so the loop terminates.
@@ -105,7 +111,10 @@ function* distribute(pool: Pool): Steps {
  */
 const STRIDE = 7_919;
 
-/** Moves partitions from the largest assignment to the smallest, and returns their number. */
+/**
+ * Evens out the assignments by moving the pool's partitions, one at a time, from the member with the most partitions to
+ * the member with the fewest. Returns the number of moves.
+ */
 function* balance(pool: Pool): Steps<number> {
   const smallest = new Deadlines<MemberKeys>();
   const largest = new Deadlines<MemberKeys>();

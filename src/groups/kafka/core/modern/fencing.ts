@@ -4,7 +4,7 @@ import type { CommitEvent, Sender } from "../event.ts";
 import type { ModernGroup, ModernMember } from "./group.ts";
 import { keyOf } from "./partitions.ts";
 
-/** The first versions of OffsetCommit and TxnOffsetCommit with `staleMemberEpoch`. */
+/** The first versions of OffsetCommit and TxnOffsetCommit that can return the STALE_MEMBER_EPOCH error. */
 const STALE_SINCE = 9;
 const TRANSACTIONAL_STALE_SINCE = 6;
 
@@ -18,15 +18,17 @@ export function senderIn(
   return member.id === memberId ? member : GROUP_ERROR.fencedInstance;
 }
 
-/** Whether `epoch` could be the last epoch that the member has received. */
+/** Whether the client could still be using `epoch`, given that responses with newer epochs may have been lost. */
 export function isRecent(member: ModernMember, epoch: number): boolean {
   return epoch >= member.previousEpoch && epoch <= member.epoch;
 }
 
 /**
- * A heartbeat that the client has abandoned can arrive after later ones. It would confirm the revocation of partitions
- * that the member has received since. So a heartbeat from an older connection counts only if the client retries it on
- * that connection. This function also records the connection.
+ * Whether a heartbeat may be stale and must be rejected. Also updates the member's `connections`.
+ *
+ * If a client gives up on a heartbeat and reconnects, that heartbeat can still arrive after newer ones. It does not
+ * list the partitions that the member has received since, so it could be mistaken for confirming their revocation. A
+ * heartbeat on an older connection is therefore accepted only when the client retries it on that same connection.
  */
 export function mayBeDelayed({ connections }: ModernMember, connection = 0): boolean {
   const isSuspected = connection < connections.last && connection !== connections.suspected;
@@ -38,8 +40,11 @@ export function mayBeDelayed({ connections }: ModernMember, connection = 0): boo
 }
 
 /**
- * A commit can race with the heartbeat that raises the epoch. Rejecting it would abort a transaction, so an older epoch
- * is enough for partitions that the member has held since then.
+ * Validates the member id and epoch of an offset commit. Returns an error code, or undefined if they are accepted.
+ *
+ * An offset commit can race with the heartbeat that raises the member's epoch, and rejecting it would abort the
+ * client's transaction. So an older epoch is accepted if the member has owned all partitions in the request since that
+ * epoch.
  */
 export function rejectionOfMemberCommit(
   modern: ModernGroup,
@@ -61,7 +66,7 @@ export function rejectionOfMemberCommit(
     : GROUP_ERROR.staleMemberEpoch;
 }
 
-/** The error code for OffsetFetch. */
+/** Validates the member id and epoch of an OffsetFetch. Returns the error code, which is `none` if they are valid. */
 export function fetchErrorOf(modern: ModernGroup, memberId: string, epoch: number): number {
   const member = modern.members.get(memberId);
   if (member === undefined) return GROUP_ERROR.unknownMember;

@@ -4,7 +4,10 @@ import { Journal } from "./journal.ts";
 import { decodeMember, type MemberSettings, type MemberState } from "./member-codec.ts";
 import { type PartitionKey, partitionOf } from "./partitions.ts";
 
-/** Special epoch values. A static member is `away` until its next process joins. */
+/**
+ * Member epochs with a special meaning in a heartbeat. A static member sends `away` to leave temporarily, and keeps
+ * that epoch until a new process joins with its instance id.
+ */
 export const EPOCH = { join: 0, leave: -1, away: -2 } as const;
 
 export interface ModernMember extends MemberState {
@@ -13,11 +16,17 @@ export interface ModernMember extends MemberState {
   id: string;
   /** The partitions that the assignor has chosen for the member. */
   target: ReadonlySet<PartitionKey>;
-  /** Whether the member has reported exactly the assigned partitions, so responses need not repeat them. */
+  /**
+   * Whether the client has reported owning exactly the partitions in `assigned`. If so, heartbeat responses can omit
+   * the assignment.
+   */
   isAcknowledged: boolean;
   /** The member is removed unless it has confirmed `revoking` by this time. */
   revokeByMs: number;
-  /** The connections of the member's last accepted heartbeat, and of the last heartbeat that `mayBeDelayed` flagged. */
+  /**
+   * Connection sequence numbers, which `mayBeDelayed` uses to detect stale heartbeats. `last` is the connection of the
+   * last accepted heartbeat. `suspected` is an older connection whose heartbeat has been rejected since then, or 0.
+   */
   readonly connections: { last: number; suspected: number };
   /** The sequence number of the member's last journal change, and the member's encoded size. */
   lastChange: number;
@@ -42,7 +51,10 @@ export class ModernGroup {
   /** The partitions in `assigned` or `revoking` of any member. */
   readonly taken: Set<PartitionKey> = new Set();
   readonly journal: Journal = new Journal();
-  /** Whether members or subscriptions have changed since the last computation of the targets began. */
+  /**
+   * Whether the target assignment must be recomputed, because members or subscriptions have changed since the last
+   * computation began.
+   */
   isOutdated = true;
   computation: Generator<void, void> | undefined;
   /** The topics used by the last target computation, their total partition count, and when they were looked up. */
@@ -69,7 +81,7 @@ export class ModernGroup {
     return this.#membersBytes + this.subscribers.bytes + this.journal.bytes + partitionBytes;
   }
 
-  /** The assignor that most members ask for. Looks at all members. */
+  /** The assignor requested by the most members, or "uniform" on a tie. Iterates over all members. */
   get assignor(): "uniform" | "range" {
     let lead = 0;
     for (const { settings } of this.members.values()) {
@@ -78,7 +90,9 @@ export class ModernGroup {
     return lead > 0 ? "range" : "uniform";
   }
 
-  /** This and `remove` leave `taken` unchanged. */
+  /**
+   * Adds a member. Neither `add` nor `remove` updates `taken`, so the caller must account for the member's partitions.
+   */
   add(member: ModernMember): void {
     this.members.set(member.id, member);
     if (member.settings.instanceId !== null) this.instances.set(member.settings.instanceId, member);
@@ -124,7 +138,7 @@ export function newMember(id: string, state: MemberState): ModernMember {
   };
 }
 
-/** A topic can be in the result twice. */
+/** The topics that a member subscribes to by name or by pattern. A topic that is covered by both is listed twice. */
 export function subscribedBy({ names, matched }: MemberSettings): readonly string[] {
   return matched.length === 0 ? names : names.concat(matched);
 }
@@ -138,7 +152,7 @@ function heldBy({ assigned, revoking }: MemberState): PartitionKey[] {
   return [...assigned.keys(), ...revoking.keys()];
 }
 
-/** Whether the member has its target, and no other partition. */
+/** Whether the member is at the group epoch and is assigned exactly the partitions that the assignor chose for it. */
 export function isReconciled(member: ModernMember, groupEpoch: number): boolean {
   return member.epoch === groupEpoch && member.assigned.size === member.target.size;
 }

@@ -8,9 +8,10 @@ interface Waiting {
 }
 
 /**
- * The changes of members that are not committed yet, and the responses that wait for them. Changes are appended in
- * their order, and again if the log rejects them. So the table always has a state that the group has had, in which no
- * partition has two owners.
+ * A queue of a modern group's uncommitted member changes, and of the responses that wait for them to commit.
+ *
+ * Changes are appended in order, and a rejected append is retried rather than skipped. The group table therefore always
+ * holds a state that the in-memory group once had, so it never shows a partition assigned to two members.
  */
 export class Journal {
   readonly #changes: Uint8Array[] = [];

@@ -32,7 +32,10 @@ export interface MemberSettings {
 export interface MemberState {
   settings: MemberSettings;
   epoch: number;
-  /** The member still uses this epoch if the responses since then were lost. */
+  /**
+   * The epoch that the client reported when `epoch` was last raised. If the responses with the new epoch were lost, the
+   * client still sends this one.
+   */
   previousEpoch: number;
   /** The assigned partitions, each with the epoch in which it was assigned. */
   readonly assigned: Map<PartitionKey, number>;

@@ -7,13 +7,14 @@ import { admitsGrowth } from "./storing.ts";
 /** The member's state as reported in a heartbeat. */
 export interface Report {
   readonly epoch: number;
-  /** Undefined if the heartbeat does not list its partitions. */
+  /** The partitions that the member says it owns; undefined if the heartbeat omits this field. */
   readonly owned: ReadonlySet<PartitionKey> | undefined;
 }
 
 /**
- * Moves a member towards its target. It first revokes partitions, in its old epoch. When it has confirmed
- * that, it gets the epoch of the group, and each partition of its target that no other member holds.
+ * Moves a member's assignment towards its target, in two phases. First, the member stays at its old epoch and must give
+ * up the partitions that are not in its target. Once a heartbeat confirms that, the member advances to the group epoch,
+ * and is assigned each target partition that no other member still owns.
  */
 export function reconcile(
   group: GroupContext,
@@ -55,7 +56,7 @@ function revoke(member: ModernMember): void {
   }
 }
 
-/** Whether the member has none of the partitions that it must revoke. */
+/** Whether the heartbeat shows that the client has given up all partitions that it was asked to revoke. */
 function confirms({ owned }: Report, { revoking }: ModernMember): boolean {
   for (const key of revoking.keys()) if (owned?.has(key) !== false) return false;
   return true;

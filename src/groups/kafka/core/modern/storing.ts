@@ -1,4 +1,4 @@
-/** Appends the journal of a modern group, one entry at a time. */
+/** Writes the member changes queued in a modern group's `Journal` to the log, with at most one entry in flight. */
 import { textFieldBytes } from "#base";
 import type { GroupReply } from "../action.ts";
 import { type GroupContext, RESUME } from "../context.ts";
@@ -12,7 +12,10 @@ import { NO_BYTES } from "../stored.ts";
 import type { ModernGroup, ModernMember } from "./group.ts";
 import { encodeMember } from "./member-codec.ts";
 
-/** `previousId` is removed in the same change, so that the table never lacks a static member. */
+/**
+ * Queues the member's current state in the journal, to be appended to the log. If a static member has restarted under a
+ * new id, one atomic change removes `previousId` and adds the new id, so the member is never missing from the table.
+ */
 export function storeMember(
   group: GroupContext,
   { journal }: ModernGroup,
@@ -40,7 +43,7 @@ export function admitsGrowth(
   );
 }
 
-/** Responds once the change with this number is committed. */
+/** Sends the response once the journal change with sequence number `change` is committed, or now if it already is. */
 export function replyAfter(
   group: GroupContext,
   change: number,
@@ -59,7 +62,10 @@ export function flushMembers(group: GroupContext, { journal }: ModernGroup): voi
   group.append(payload, { kind: "members", count: changes.length });
 }
 
-/** Handles the outcome of the entry with the oldest `count` changes. */
+/**
+ * Called when the append of the journal's oldest `count` changes has committed or failed. On success, sends the
+ * responses that waited for them. On failure, rejects the waiting requests and schedules a retry of the append.
+ */
 export function endMembers(
   group: GroupContext,
   modern: ModernGroup,
@@ -75,7 +81,10 @@ export function endMembers(
   group.deadlines.set(RESUME, group.nowMs + limits.groupAppendPauseMs);
 }
 
-/** Rejects the requests that wait for the journal. To a member, this is like a lost response. */
+/**
+ * Fails all requests that are waiting for a journal change to commit. The changes themselves are not undone, so the
+ * member is in the same position as if the response had been lost.
+ */
 export function rejectWaiting(group: GroupContext, { journal }: ModernGroup): void {
   const errorCode = GROUP_ERROR.notCoordinator;
   for (const { request, body } of journal.takeWaiting()) {

@@ -1,9 +1,9 @@
 /**
- * Keeps the targets of the members in line with the subscriptions and the topics.
+ * Computes each member's target, the partitions that it should end up with, whenever subscriptions or topics change.
  *
- * Targets are not stored, so a join writes one member instead of all. A new leader computes them again, and both
- * assignors return a finished assignment unchanged. After an election during a rebalance, the remaining partitions can
- * go to other members than planned.
+ * Targets are not stored in the log, so a join only has to write the new member instead of all members. A new Raft
+ * leader recomputes them from the current assignment. If the last rebalance had finished, both assignors return that
+ * assignment unchanged. Otherwise, the partitions that had yet to move may go to different members than planned.
  */
 import { type GroupContext, RESUME } from "../context.ts";
 import * as limits from "../limits.ts";
@@ -19,12 +19,15 @@ export function outdateTargets(group: GroupContext, modern: ModernGroup): void {
 }
 
 /**
- * Runs one step of the target computation, which completes it for most groups. Members learn of changes only through
- * heartbeats, so heartbeats also trigger the topic lookup, and no topic change event is needed.
+ * Starts or continues computing the target assignment, for a bounded amount of work. Most groups need only one call.
+ *
+ * Heartbeats call this function, which also polls for topic changes. A notification of topic changes is not needed,
+ * because members can only receive a new assignment in a heartbeat response anyway.
  */
 export function updateTargets(group: GroupContext, modern: ModernGroup): void {
   const isDue = modern.isOutdated || group.nowMs - modern.lookedUpAtMs >= limits.groupLookUpEveryMs;
-  // A running computation is completed first. Otherwise, frequent changes would prevent any result.
+  // Let a running computation finish even if it is outdated. If every change restarted it, a group that changes
+  // frequently would never get an assignment.
   if (isDue) modern.computation ??= compute(group, modern);
   for (
     let left = limits.groupWorkUnitsPerStep;
@@ -67,7 +70,8 @@ function* compute(group: GroupContext, modern: ModernGroup): Generator<void, voi
 function* assign(group: GroupContext, modern: ModernGroup): Generator<void, void> {
   const assignments = Array.from(modern.members.values(), (member) => {
     const { instanceId } = member.settings;
-    // The order determines the ranges, so it must be stable across elections and restarts of static members.
+    // The range assignor hands out partitions in member order, so that order must survive elections and restarts.
+    // Static members are sorted by instance id, because their member id changes when they restart.
     const order = instanceId === null ? `1${member.id}` : `0${instanceId}`;
     return { member, order, before: member.target, after: new Set<PartitionKey>() };
   }).sort((a, b) => byText(a.order, b.order));
@@ -92,7 +96,8 @@ function* assign(group: GroupContext, modern: ModernGroup): Generator<void, void
     }
   }
   if (isSame) return;
-  // A member that loses a partition must get a higher epoch, which fences its commits.
+  // A member that loses a partition must move to a higher epoch, so that offset commits for that partition from its old
+  // epoch are rejected. If any member is already at the group epoch, this requires a new group epoch.
   if (assignments.some(({ member }) => member.epoch === group.generation)) group.generation += 1;
   for (const { member, after } of assignments) member.target = after;
 }

@@ -5,7 +5,7 @@ import type { GroupProtocol } from "../stored.ts";
 import { GroupTable } from "../table.ts";
 
 type Body<K extends GroupReply["kind"]> = Extract<GroupReply, { readonly kind: K }>;
-/** A request without its number, with its group. */
+/** The request fields that a test can override, and the id of the group to send the request to. */
 type Asked<K extends GroupRequest["kind"]> = Partial<
   Omit<Extract<GroupRequest, { readonly kind: K }>, "kind" | "request">
 > & { readonly group?: string };
@@ -30,7 +30,7 @@ export class Lab {
   readonly table = new GroupTable();
   readonly topics = new Map<string, { id: number; partitionCount: number }>();
   nowMs = 0;
-  /** The client of the next requests. */
+  /** The principal on whose behalf subsequent requests are sent. */
   subject = "";
   /** If true, entries stay uncommitted until `decide` is called. */
   isSlow = false;
@@ -77,7 +77,9 @@ export class Lab {
     return this.send(event, asked.group);
   }
 
-  /** Gets a member id, joins with it, and returns the number of the second request. */
+  /**
+   * Sends one JoinGroup to obtain a member id, and a second to join. Returns the member id and the second request's id.
+   */
   enter(asked: Asked<"join"> = {}): { readonly id: string; readonly request: number } {
     this.join(asked);
     const id = this.reply("join").memberId;
@@ -138,7 +140,7 @@ export class Lab {
     return this.#requests;
   }
 
-  /** Reports the outcome of the entries that wait. */
+  /** Commits all in-flight entries, or fails them if `isCommitted` is false. */
   decide(isCommitted = true): void {
     for (const { token, payload } of this.entries.splice(0)) {
       if (isCommitted) this.table.apply({ payload, appendedAt: this.nowMs });
