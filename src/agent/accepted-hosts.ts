@@ -52,8 +52,9 @@ export function acceptedHosts(config: HostSettings): HostCheck {
 }
 
 /**
- * The accepted hosts that certainly refer to this server, so that a page with such a host in its origin may change
- * data. A wildcard, or a private name that any machine of the network can claim, is not enough for that.
+ * Returns a stricter check than `acceptedHosts`: whether a host definitely refers to this server. A web page whose
+ * origin has such a host is allowed to modify data. Matching a wildcard is not enough, and neither is being a private
+ * name, which any machine on the network could claim.
  */
 export function ownHosts(config: HostSettings): HostCheck {
   if (config.serverTlsCertFile !== "") return () => true;

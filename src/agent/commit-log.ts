@@ -1,6 +1,6 @@
 /**
- * Implements `agent.commitLog`, the released API through which embedding programs access topics. The server itself uses
- * `Topics`.
+ * Implements `agent.commitLog`, the public API through which an application that embeds the server accesses topics. The
+ * server itself uses `Topics`.
  */
 import { DEFAULT_TARGET, topicEpochOf, withFetches } from "#base";
 import type {
@@ -52,7 +52,7 @@ export interface CommitLog
   topicWithId?(id: number): CommittedTopic | undefined;
 }
 
-/** The partition of `default`. Unlike other partitions, it also has the methods for accessing other topics. */
+/** The `CommitLog` of the `default` topic. It also has the optional methods that give access to other topics. */
 export type ClusterCommitLog = Required<Omit<CommitLog, "topicEpoch">>;
 
 class PartitionLog implements CommitLog {
@@ -126,7 +126,10 @@ class PartitionLog implements CommitLog {
     return this.#topics.servers();
   }
 
-  /** Only the log of `default` honours `options.to`. Any other log appends to its own partition. */
+  /**
+   * Directs an append to this object's partition, overriding `options.to`. The exception is the `default` topic's
+   * object, through which callers can append to any partition by setting `options.to`.
+   */
   #targeted(options: AppendOptions): AppendOptions {
     return this.topicEpoch === undefined ? options : { ...options, to: this.#reader };
   }

@@ -122,8 +122,10 @@ export function startGroups(
     clock,
     observer,
   });
-  // Outputs and delayed records share their entries with the progress of groups. They may use the disk reserve for
-  // progress only to finish records of a topic that keeps unfinished records.
+  // On a nearly full disk, entries that record consumer progress may still use reserved space. Consumer outputs and
+  // delayed records are written in those same entries, so apply the normal disk space check to them here. Outputs are
+  // exempt if the consumed topic keeps unfinished records, because retention cannot delete those until they are
+  // finished.
   const admission = () =>
     replica.appends.admitsProgress ? replica.appends.admission() : undefined;
   const work = new WorkRouter({

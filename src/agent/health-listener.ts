@@ -64,8 +64,10 @@ export class HealthListener {
   }
 
   /**
-   * From now on, requests may also have a name from the server's certificate as their host. The certificate is checked
-   * against the name in the data directory, so it is opened after the log, and thus after this port.
+   * Also accepts requests whose `Host` header is a name in the server's certificate.
+   *
+   * The certificate is not available when this port opens. It must be validated against the server name stored in the
+   * data directory, so it is loaded only after the log has been opened.
    */
   acceptNamesOf(certificate: Pick<Security, "certifies">): void {
     this.#hostChecks.push((name) => certificate.certifies(name));

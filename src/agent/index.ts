@@ -2,8 +2,9 @@
  * # agent: assembles a server from its parts
  *
  * `startAgent` (`start.ts`) starts the parts of a server in dependency order: monitoring, storage, cluster, services,
- * groups, ports, gossip. `close` stops them in reverse. Where two parts need each other, the later one subscribes to
- * the earlier one, whose method says why. `methods/` has the handlers of the operators' methods.
+ * groups, ports, gossip. `close` stops them in reverse. If two parts depend on each other, the one that starts later
+ * registers itself with the earlier one, and the registration method documents why. `methods/` has the handlers of the
+ * admin methods.
  *
  * No other folder knows all parts. The settings are in one table (`config/settings.ts`), from which flags, environment
  * variables and configuration file keys are derived.

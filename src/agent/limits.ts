@@ -23,7 +23,10 @@ export const promotedSilentMs = 1_000;
 export const leaderlessWaitMsMax = 10_000;
 /** After this time without a leader, a voter serves reads from its local log, even if it is behind. */
 export const leaderlessReadsAfterMs = 3_000;
-/** A follower retries `HistoryCheck` against a new leader, because that leader may not have committed an entry yet. */
+/**
+ * The retry interval and attempt limit of `HistoryCheck`. Retries are needed because a new leader rejects the check
+ * until it has committed an entry.
+ */
 export const historyCheckRetryMs = 250;
 export const historyCheckAttemptsMax = 240;
 /** A follower that takes this long to reach the leader's commit index is not ready, and rejects reads. */
@@ -41,7 +44,7 @@ export const transferPauseMs = 100;
 
 /** The connection limit of the health port. It is low because only kubelets and metrics collectors connect. */
 export const healthConnectionsMax = 256;
-/** The number of ACL lines without effect that are logged individually. Further ones are only counted. */
+/** The maximum number of warnings about ACL lines that have no effect. Further such lines are only counted. */
 export const policyWarningsMax = 20;
 
 /** The maximum duration of a graceful leave when the server stops. */
@@ -50,20 +53,21 @@ export const leaveTimeoutMs = 5_000;
 /** Attempts to find the leader for an operator's command. One leader change takes three attempts. */
 export const controlAttemptsMax = 6;
 /**
- * How many commands a follower may have in flight to the leader, and how many it may queue. The leader accepts 64, but
- * keeps running a command that has timed out on the follower.
+ * How many commands a follower may have in flight to the leader, and how many it may queue. The in-flight limit is
+ * below the leader's limit of 64, because a command that times out on the follower still occupies a slot on the leader.
  */
 export const forwardedCommandsMax = 32;
 export const forwardedCommandsWaitingMax = 1_024;
 /**
- * The number of calls about pending records that a follower may have in flight to the leader. A call whose response can
- * reach 1 MiB takes `largeResponseSlots` slots, because the response shares a queue with Raft entries.
+ * The number of application calls (`applicationCall`), such as requests about delayed records, that a follower may have
+ * in flight to the leader. A call whose response can reach 1 MiB counts as `largeResponseSlots` calls, because
+ * responses share a queue with Raft entries and could delay replication.
  */
 export const forwardedProgramCallsMax = 24;
 export const largeResponseSlots = 4;
 /** The time that a removed server waits to learn of its removal from the peers it contacts. */
 export const ownRemovalToldMsMax = 3_000;
-/** The time that the leader waits for a server to confirm its departure before removing it. */
+/** Before removing a server, the leader waits at most this long for it to complete its in-flight appends. */
 export const appendDrainAskedMsMax = 3_000;
 /** The time after which a server accepts appends again if its removal did not happen. */
 export const appendDrainMsMax = 10_000;
@@ -79,8 +83,8 @@ export const retentionTotalSegmentsMin = 4;
  */
 export const localSegmentsMin = 8;
 /**
- * The status warns above this multiple of `local-bytes`. Exceeding `local-bytes` by a segment or two is normal during
- * appends.
+ * The server status shows a warning when the local segments exceed `local-bytes` by this factor. The margin is needed
+ * because exceeding the limit by a segment or two is normal during appends.
  */
 export const localBytesExcessRatio = 1.5;
 
@@ -98,8 +102,9 @@ export const forwardedWorkWaitingMax = 40_000;
 /** The number of long polls that a follower may hold. */
 export const heldPollsMax = 20_000;
 /**
- * The interval at which a follower resends one held poll per group to the leader. For a group without lag, it does so
- * only every `idlePollTicks` intervals.
+ * When the leader has no records for a worker's long poll, the poll waits on the follower. Every `pollRepeatMs`, the
+ * follower resends one waiting poll per consumer group to the leader to check for work. For a group without lag, it
+ * does so only every `idlePollTicks` intervals.
  */
 export const pollRepeatMs = 250;
 export const idlePollTicks = 4;
@@ -147,8 +152,8 @@ export const inodesLow = 1_000;
 /** The maximum fraction of time that status requests spend updating the gauges of consumer groups. */
 export const statusGroupsTimeRatio = 0.01;
 /**
- * How long a status request waits for the gauges of consumer groups. Below `leaderStatusWaitMs`, because followers wait
- * for it too.
+ * How long a status request waits for the consumer group gauges to be updated. It must be below `leaderStatusWaitMs`,
+ * or a follower that requests the leader's status could time out during this wait.
  */
 export const statusGroupsWaitMs = 100;
 /** The sliding window for warnings about slow and rejected appends, and its sampling interval. */

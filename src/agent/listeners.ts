@@ -99,7 +99,10 @@ export class Listeners {
   readonly #shares: ConnectionShares;
   readonly #seam: TestSeam | undefined;
   #draining: Promise<unknown> | undefined;
-  /** The port number is kept after a port is closed, because its last connections still need it. */
+  /**
+   * The ports that were opened. Each number is stored separately from its `Mux`, because connections that are still
+   * open need the number after the port has stopped listening.
+   */
   readonly #ports = new Map<PortSetting | "registry", { mux: Mux; port: number }>();
   #advertisedKafka: string | undefined;
   #hasLoggedTakenPort = false;
@@ -416,7 +419,8 @@ function isEverywhere(host: string): boolean {
 function kafkaTopicSettings(config: AgentConfig): TopicSettings {
   const { kafkaTopicRetentionMs: ms, kafkaTopicRetentionBytes: bytes } = config;
   const settings: Record<string, string> = {};
-  // Without the -1, the default for all topics would replace an explicit `unlimited`.
+  // A limit of 0 means unlimited. If the server also has a default limit for all new topics, store "unlimited"
+  // explicitly as -1. If the setting were omitted, the topic would get that default instead.
   if (ms + config.topicRetentionMs > 0) settings["retention.ms"] = String(ms || -1);
   if (bytes + config.topicRetentionBytes > 0) settings["retention.bytes"] = String(bytes || -1);
   return settings;

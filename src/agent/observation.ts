@@ -18,8 +18,9 @@ export interface ObservationOptions extends Pick<TelemetryOptions, "spanExporter
 }
 
 /**
- * A server without log output, such as a test server, still warns if its clients might connect to another program by
- * mistake.
+ * The observer for a server without log output, such as a test server. It drops every event except one, which becomes a
+ * process warning: a port is bound to only one of the two `localhost` addresses. Clients might then connect to another
+ * program on the other address.
  */
 const WITHOUT_LOGS: Observer = {
   ...silentObserver,

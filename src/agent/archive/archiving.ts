@@ -114,11 +114,11 @@ export class Archiving {
   }
 
   /**
-   * Archives whenever the replica leads. With `archive-restore`, this rejects if another server owns the archive, so
-   * await it before the ports open.
+   * From now on, uploads entries whenever the replica is the leader. With `archive-restore`, this rejects if another
+   * server owns the archive, so await it before opening the ports.
    *
-   * The replica is not a constructor argument, because it repairs its log from `entries`, and its retention must
-   * respect the archive's hold on the log from the start.
+   * The replica cannot be a constructor argument, because this object must exist first. The replica repairs its log
+   * from `entries`, and even its first retention pass must not delete entries that are not archived yet.
    */
   async follow(replica: Replica, signal: AbortSignal | undefined): Promise<void> {
     this.#replica = replica;

@@ -37,7 +37,10 @@ interface TieringSetup extends CommandOptions, Pick<ColdPacksOptions, "foundLost
   readonly held?: { bytes: number };
 }
 
-/** With `localBytes` 0, the log fetches its cold segments back. With `Infinity`, it only reads them. */
+/**
+ * Gives the log access to its cold segments, whose entries are stored only in the archive. If `localBytes` is 0, the
+ * log downloads them to the local disk again. If it is `Infinity`, the log only reads them on demand.
+ */
 export function startTiering(
   data: TieredLog,
   { localBytes, held = { bytes: 0 }, ...options }: TieringSetup,

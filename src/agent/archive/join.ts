@@ -1,7 +1,9 @@
 /**
- * In a cluster with tiering, a new server takes the log's history from the archive, as cold segments. Its data
- * directory counts as incomplete until that log is durable. If the server crashes earlier, the next start deletes the
- * log and starts over.
+ * Prepares a new server to join a cluster with tiered storage. The server builds its log from the archive, using cold
+ * segments, whose entries stay in the archive instead of on the local disk.
+ *
+ * The data directory is marked incomplete until that log is durable. If the server crashes before then, the next start
+ * deletes the partial log and starts over.
  */
 import { commandText, fillForJoin, isFrozen, peekHead, planJoin } from "#storage/archive";
 import type { HeadSummary } from "#storage/archive";
@@ -15,8 +17,9 @@ import { accessTo, create } from "./restore.ts";
 import type { StartOptions } from "./restore.ts";
 
 /**
- * Fills a directory that is empty or holds an incomplete restore. The directory does not belong to a cluster yet
- * afterwards. Returns false if nothing was changed, in which case the leader sends the whole log.
+ * Builds a log from the archive, in a directory that is empty or holds an incomplete restore. The server must still
+ * join the cluster afterwards. Returns false if the directory was left unchanged, in which case the leader will
+ * replicate the whole log to this server.
  */
 export async function prepareJoin(
   settings: DataLogSettings,
@@ -51,8 +54,11 @@ export async function prepareJoin(
 }
 
 /**
- * Whether a new server without `local-bytes` must begin with cold segments too, because its leader cannot send the
- * entries of lost or frozen packs. Such a server otherwise needs no store, so this does not wait long for the store.
+ * Whether the archive has the only copy of older records, and some of its packs are lost or frozen (see `isFrozen`).
+ * The leader cannot replicate the entries of those packs, so a new server must then build its log from the archive even
+ * without `local-bytes`.
+ *
+ * Such a server does not otherwise need the object store, so this returns false if the store fails or is slow.
  */
 export async function hasUnreadablePacks({ store, observer }: StartOptions): Promise<boolean> {
   let hasLosses = false;

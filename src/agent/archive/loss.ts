@@ -38,8 +38,8 @@ export interface LossGuardOptions {
 }
 
 /**
- * Stops the server when it loses ownership of its archive. Persists that loss, in case the store is unreachable at a
- * later start.
+ * Stops this server when another server takes over its archive. The takeover is also recorded in the data directory, so
+ * that it still prevents a restart if the object store is unreachable and the owner cannot be checked.
  */
 export class LossGuard {
   readonly #options: LossGuardOptions;
@@ -61,8 +61,8 @@ export class LossGuard {
     const { directory, location, clock, observer } = this.#options;
     const stored = new TextDecoder().decode(await directory.readSmallFile(LOSS_FILE));
     const [lostLocation, previousLoss = ""] = stored.split("\n");
-    // After a recorded loss, require the archive to exist: if an operator has emptied it, the server that took it over
-    // will recreate it.
+    // If this archive was taken over earlier, do not treat an empty location as free to use. An operator may have
+    // emptied it, but the server that took it over will recreate the archive there.
     const mustExist = lostLocation === location;
     let loss: ProglogError | undefined;
     const failure = await failureWithin(clock, limits.archiveAdmissionMsMax, async (late) => {

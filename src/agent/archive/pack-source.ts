@@ -5,7 +5,10 @@ import type { Replica } from "#cluster/replica";
 import type { BackupControl } from "#server/service";
 import type { DataLog } from "../data-log.ts";
 
-/** The log of a data directory as the source of an archive. `barrier` is a read barrier of its cluster. */
+/**
+ * Adapts a data directory's log to the interface from which archives and backups read their entries. `barrier` must
+ * wait until the log has everything that its cluster has committed.
+ */
 export function packSourceOf(
   {
     log,

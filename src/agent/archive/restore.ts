@@ -65,11 +65,19 @@ export interface RestoreDirectoryOptions {
    * archive as the target.
    */
   readonly takeOver?: boolean | undefined;
-  /** Allows the take-over of an archive that has the only copy of its cluster's older records. */
+  /**
+   * Allows `takeOver` even if the original cluster uses tiered storage, and keeps older records only in the archive.
+   */
   readonly force?: boolean | undefined;
-  /** Accepts a target before a lost part of the archive, although that part may contain erasures. */
+  /**
+   * Allows a restore even if part of the archive after the target is lost. The lost part may have contained erasures,
+   * so the restore may bring back erased records.
+   */
   readonly allowLostErasures?: boolean | undefined;
-  /** With `takeOver`: continues past missing, damaged and frozen packs. It reads all packs to find them. */
+  /**
+   * Skips packs that are missing, damaged or frozen (moved to a storage class that cannot be read immediately) instead
+   * of failing. The restore reads every pack to find them. Requires `takeOver`.
+   */
   readonly allowLostPacks?: boolean | undefined;
   readonly onStart?: Parameters<typeof restoreLog>[0]["onStart"];
   readonly onProgress?: ((progress: Progress) => void) | undefined;
@@ -87,11 +95,11 @@ export interface RestoredDirectory {
   readonly sizeBytes: number;
   /** The part of `sizeBytes` that is only in the archive; absent if there is none. */
   readonly coldBytes?: number;
-  /** Absent unless the restore has skipped missing, damaged or frozen packs. */
+  /** What the restore skipped because packs were missing, damaged or frozen (see `isFrozen`). Absent if nothing. */
   readonly losses?: LossReport;
   /** The ranges of entries that an operator of the original cluster has given up as lost; absent if there are none. */
   readonly givenUp?: readonly { readonly fromIndex: number; readonly toIndex: number }[];
-  /** Absent unless the schema registry may have changed after the target. */
+  /** Set if the restored log may lack schema registry changes that were made after the restore target. */
   readonly lacksSchemas?: true;
 }
 
@@ -126,7 +134,7 @@ export async function restoreDataDirectory(
     checkTakeOver(store, view.head, options.force);
     if (survey === undefined) {
       await checkPacksListed({ ...access, view }, checked.firstIndex);
-      // Called only to read the last pack, which must be intact for any restore.
+      // The result is unused. The call verifies that the last pack is readable, which every restore requires.
       await configurationAtEnd({ ...access, view });
     } else {
       await survey.lossesOf(checked, onProgress);
@@ -180,8 +188,10 @@ export async function restoreDataDirectory(
 }
 
 /**
- * Rejects invalid combinations of the `allowLost…` options. If they permit it, lists the last pack again after a
- * rebuild has left it out.
+ * Rejects invalid combinations of the `allowLost…` options.
+ *
+ * This can also modify the archive. Rebuilding its root object, `head`, may have left the last pack out of the pack
+ * list. If `takeOver` and both `allowLost…` options are set, that pack is added back to the list.
  */
 async function checkAllowances(
   options: RestoreDirectoryOptions,
@@ -241,7 +251,8 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
         warnIfUnfinished(plan, observer);
       },
     }).catch(async (error: unknown) => {
-      // If part of the tail is lost, prefer the error of `planRestore`, which also says what can still be restored.
+      // `DATA_LOSS` can mean that a tail object, which holds the archive's newest entries, is lost. Let `planRestore`
+      // throw its own error for that, because its message also says what can still be restored.
       if (ProglogError.from(error).code === "DATA_LOSS") {
         await planRestore({ ...access, target: END });
       }
@@ -264,8 +275,9 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
 }
 
 /**
- * If the archive has the only copy of older records, binds the directory to it, so that the restore can leave segments
- * cold. Otherwise returns undefined.
+ * If the original cluster kept its older records only in the archive (tiered storage), stores the archive's id in the
+ * data directory. The returned options then let the restore leave older segments in the archive instead of downloading
+ * them. Otherwise returns undefined.
  */
 async function bindIfOnlyCopy(
   { directory }: DataLog,
@@ -302,7 +314,10 @@ function warnIfUnfinished(plan: RestorePlan, observer: Observer | undefined): vo
   observer?.log("warn", "archive.unfinished", { reason });
 }
 
-/** A rebuilt `head` has no owner, and its `kind` is only a guess, so it does not count as a backup. */
+/**
+ * Whether the archive is a backup rather than a continuous archive, according to its root object, `head`. A `head`
+ * without an owner has been rebuilt, and its `kind` is only a guess, so it is not treated as a backup.
+ */
 function isBackup({ kind, owner }: Head): boolean {
   return kind === "backup" && owner !== NO_OWNER;
 }
@@ -323,8 +338,9 @@ export async function nameRestored(
   await using data = await openDataLog({ ...settings, nodeName: "", clusterName: "" }, options);
   const { directory, log } = data;
   const [only, ...others] = membersOf(log.hardState.configuration);
-  // Keep the current names in two cases. If there are other members, an earlier version has run here without choosing
-  // names, and those members know the current ones. If there is no cluster id, the directory was prepared for a join.
+  // Keep the current server and cluster names in two cases. If the cluster has other members, an older release has
+  // already run on this directory without renaming it, and those members rely on the current names. If there is no
+  // cluster id, the directory was filled by `prepareJoin` instead of a restore.
   if (others.length > 0 || directory.meta.clusterId === "") {
     await directory.name(directory.meta);
     return;
@@ -332,8 +348,8 @@ export async function nameRestored(
   const name = settings.nodeName || defaultNodeName();
   let { replicaId } = directory.meta;
   if (only?.name !== name || only.replicaId !== replicaId) {
-    // Use a new id: a joining server also applies the previous configuration, and would reject the same id under
-    // another name.
+    // Generate a new replica id. A server that joins later also replays the configuration from before the rename, and
+    // would reject a configuration that has the same id with a different name.
     replicaId = randomId(systemRandom);
     await recoverAlone(log, { name, replicaId }, systemClock.now());
   }
@@ -362,7 +378,8 @@ export async function takeOverArchive(
   if (clusterId === "") {
     throw misconfigured(`the server that uses ${dataDir} has not joined a cluster yet`);
   }
-  // All entries of a sole voter are committed, regardless of the commit index stored in the log's last fence.
+  // If this server is the only member, every entry in its log is committed. The commit index that was recovered from
+  // disk may be lower, so advance it.
   const members = membersOf(log.hardState.configuration);
   if (members.every((member) => member.replicaId === replicaId)) log.setCommitIndex(log.lastIndex);
   const source = packSourceOf(data, () => Promise.resolve());
@@ -376,7 +393,10 @@ export async function takeOverArchive(
   return { clusterId, archivedIndex: Math.max(0, nextIndex - 1) };
 }
 
-/** Lets `fill` write a new log. The directory gets its identity after that log is durable. */
+/**
+ * Creates a data directory, and calls `fill` to write its log. The directory is marked complete only after the log is
+ * durable, so that no server can start from a partial log.
+ */
 export async function create<T>(
   settings: DataLogSettings,
   options: DataLogOptions,

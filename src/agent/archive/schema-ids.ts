@@ -1,8 +1,10 @@
 /**
- * A restore can omit entries that registered schemas whose ids are still used in records and client caches. In a new
- * cluster the registry skips ahead by itself, but only from the highest id in its own rows. That is not enough if the
- * omitted entries created the registry or imported a higher id. So the restore reserves an id above every id in the
- * archive.
+ * Prevents schema ids from being reused after a restore.
+ *
+ * A restore can omit entries that registered schemas, although records and client caches still use their ids. In a new
+ * cluster, the registry already leaves a gap after the highest id in its restored records. That is not enough if the
+ * omitted entries created the registry, or imported a schema with a higher id. So the restore reserves an id above
+ * every id in the archive.
  */
 import {
   appendTo,
@@ -27,13 +29,13 @@ import { highestIdIn, recordReserving } from "#schemas/registry";
 
 export interface SchemaIdOptions extends CommandOptions {
   readonly plan: RestorePlan;
-  /** The restored log, with a term of its own and no other voter. */
+  /** The restored log. It must already be in a new Raft term, with this server as the only voter. */
   readonly log: Log;
 }
 
 /**
- * Reserves a schema id if the restore target is before the end of the archive. Resolves with whether an id was
- * reserved; the reservation is durable by then.
+ * Reserves a schema id if the schema registry may have changed after the restore target, so that ids assigned since
+ * then are not reused. Resolves with true once the reservation is durable, or with false if none was made.
  */
 export async function reserveLaterIds(options: SchemaIdOptions): Promise<boolean> {
   const { plan, log } = options;
@@ -51,7 +53,8 @@ export async function reserveLaterIds(options: SchemaIdOptions): Promise<boolean
 }
 
 /**
- * Reserves a schema id on behalf of unreadable entries. Below `SCHEMAS_LEVEL`, they are assumed to contain no schemas.
+ * Reserves a schema id after a restore has skipped unreadable entries, which may have registered schemas. Does nothing
+ * if the log's feature level is below `SCHEMAS_LEVEL`, because the entries are then assumed to contain no schemas.
  */
 export function reserveLostIds(options: SchemaIdOptions): Promise<boolean> {
   const { control, topics } = options.log;
@@ -86,10 +89,14 @@ function registryIn(topics: TopicTable): Partition | undefined {
     : undefined;
 }
 
-/** Reads the registry's rows. Their count does not bound the highest id, because an import can specify any id. */
+/**
+ * Finds the highest schema id by reading the registry's records from the archive. The number of records is not an upper
+ * bound for the id, because an imported schema can have any id.
+ */
 async function highestId(options: SchemaIdOptions, latest: TopicTable): Promise<number> {
   const { plan, log, signal = new AbortController().signal } = options;
-  // These are two different topics if the registry's topic was deleted after the restore target.
+  // Search the registry topic as of both the restore target and the end of the archive. The two have different topic
+  // ids if the topic was deleted and recreated in between.
   const registries = [log.topics, latest].flatMap((topics) => registryIn(topics) ?? []);
   if (registries.length === 0) return 0;
   const topicIds = [...new Set(registries.map(({ topicId }) => topicId))];

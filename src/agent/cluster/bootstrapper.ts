@@ -25,14 +25,17 @@ export interface BootstrapperDeps {
   /** Whether this server belongs to a cluster or has entries in its log. */
   readonly hasState: () => boolean;
   /**
-   * Stores this server's bootstrap state, including any promise to join a proposed cluster. `save` resolves when they
-   * are durable.
+   * Persists this server's bootstrap state, including its agreement to join a proposed cluster. `save` resolves once
+   * the state is durable.
    */
   readonly store: {
     readonly load: () => Promise<Uint8Array | undefined>;
     readonly save: (bytes: Uint8Array) => Promise<void>;
   };
-  /** Called when the cluster is decided; makes this server a member, durably. Called again after a crash. */
+  /**
+   * Durably makes this server a member of the proposed cluster. Called once the proposal is committed, and again after
+   * a crash, so it must be idempotent.
+   */
   readonly adopt: (proposal: Proposal) => Promise<void>;
   readonly onFailure: (error: ProglogError) => void;
   readonly observer: Observer;
@@ -43,12 +46,13 @@ export interface BootstrapperDeps {
 const OUTCOMES: readonly Outcome[] = ["open", "aborted", "committed"];
 
 /**
- * Creates a cluster of new servers with the same `--bootstrap-expect`. The first one by name proposes a list of members,
- * and the cluster exists when all of them have agreed (the decisions are in `replica/bootstrap.ts`).
+ * Forms a cluster from new servers that have the same `--bootstrap-expect`. The server whose name sorts first proposes
+ * a member list, and the cluster exists once all listed servers have agreed. `replica/bootstrap.ts` has the decision
+ * logic.
  *
- * - Each promise is durable before it is sent.
- * - A server that has agreed asks for the outcome until it knows it.
- * - A proposer that crashes before its decision aborts the proposal at its next start.
+ * - A server stores its agreement durably before it responds to the proposer.
+ * - A server that has agreed keeps asking whether the proposal was committed or aborted, until it finds out.
+ * - If the proposer crashes before deciding, it aborts the proposal when it restarts.
  */
 export class Bootstrapper {
   readonly #deps: BootstrapperDeps;
@@ -76,8 +80,8 @@ export class Bootstrapper {
     });
     if (bytes !== undefined) bootstrapper.#state = decodeBootstrapState(bytes);
     const state = bootstrapper.#state;
-    // If the log was deleted, the file may belong to an earlier replica in this directory, whose promises do not bind
-    // this one.
+    // If the log was deleted, the bootstrap file may be left over from a previous replica in this directory. This
+    // replica never agreed to that proposal, so discard it.
     const isOwn = state.kind === "idle" || isNamed(deps.own, state.proposal);
     if (state.kind === "proposed" || !isOwn) await bootstrapper.#save(IDLE);
     else if (state.kind === "committed") await bootstrapper.#adopt(state.proposal);
@@ -86,8 +90,9 @@ export class Bootstrapper {
   }
 
   /**
-   * Runs `work`, such as joining a cluster, unless this server has promised to take part in another one. Makes no
-   * promises meanwhile. Resolves to false if there is a promise, and `work` did not run.
+   * Runs `work`, such as joining an existing cluster, unless this server has proposed or agreed to form a new cluster.
+   * Resolves with whether `work` ran. The server cannot agree to a proposal while `work` is running, so it cannot end
+   * up in two clusters.
    */
   whenFree(work: () => Promise<void>): Promise<boolean> {
     return this.#exclusively(async () => {

@@ -153,8 +153,9 @@ export class Cluster {
   }
 
   /**
-   * The replica's retention asks the groups to rewrite their state, but the groups need the replica's log. So the
-   * groups start later, and subscribe here. Until then a rewrite fails, and retention retries it in its next pass.
+   * Registers the callback through which retention asks the consumer groups to rewrite their stored state. It cannot be
+   * passed at construction, because the groups need the replica's log and so start later. Until it is registered, a
+   * rewrite fails, and the next retention pass tries again.
    */
   onRewriteGroups(rewrite: RewriteGroups): void {
     this.#groups.rewrite = rewrite;

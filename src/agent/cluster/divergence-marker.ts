@@ -9,11 +9,12 @@ const CONTENT = /^(\w+ \d+) ([1-9]\d*)\n$/;
 type Directory = Pick<DataDirectory, "path" | "meta" | "readSmallFile" | "replaceSmallFile">;
 
 /**
- * Keeps `ReplicaStatus.divergedIndex` across restarts. A follower cannot detect the divergence again once it has
- * committed an entry of the new leader.
+ * Records in a file that this server's committed entries differ from the leader's (`ReplicaStatus.divergedIndex`). The
+ * file is needed because, once a follower has committed an entry of the new leader, it could not detect the divergence
+ * again after a restart.
  *
- * The file names the cluster and the replica, so it no longer applies after a recovery, even if an earlier release
- * recovers the directory.
+ * The file includes the cluster id and replica id, and is ignored unless both match. Disaster recovery therefore
+ * invalidates it, even when performed by an older release that does not delete the file.
  */
 export class DivergenceMarker {
   readonly #directory: Directory;
@@ -55,7 +56,10 @@ export class DivergenceMarker {
     return `${clusterId} ${replicaId}`;
   }
 
-  /** A failure must not stop the server, because a restart would then clear the mark. */
+  /**
+   * Writes the marker file. A failed write is only logged, and must not stop the server: the divergence is then
+   * recorded only in memory, so after a restart the server would no longer report it.
+   */
   async #write(): Promise<void> {
     const index = this.#unsavedIndex;
     try {

@@ -8,7 +8,7 @@ export const TAG = {
   kafkaAddress: "kafka_addr",
   /** Abbreviated, because all tags together are limited to 512 bytes. */
   kafkaExternalAddress: "kafka_ext",
-  /** `--bootstrap-expect`, for information only: servers ask each other before they create a cluster. */
+  /** The value of `--bootstrap-expect`. Informational only: bootstrapping queries each server directly. */
   expect: "expect",
   /** `relaxed`, or absent. */
   fsync: "fsync",

@@ -8,11 +8,13 @@ import * as limits from "../limits.ts";
 type Fingerprint = Pick<Entry, "index" | "term" | "appendedAt">;
 
 /**
- * Compares the last committed entry of a follower with that of each new leader.
+ * Detects diverged logs. After each leader change, a follower compares its last committed entry with the leader's entry
+ * at the same index.
  *
- * A server whose disk was reverted has forgotten its votes, so it can elect a second leader for a term. Raft then
- * treats different entries with the same index and term as equal, and only their times show the difference. Raft's core
- * detects different terms, but only in some appends.
+ * A server whose disk was reverted to an earlier state has lost its record of votes, so it can vote twice and elect a
+ * second leader in the same term. The two leaders then write different entries with the same index and term. Raft
+ * treats those as equal, so this check also compares their timestamps. It compares the terms too, because the Raft core
+ * detects a term mismatch only in some append messages.
  */
 export class HistoryCheck {
   readonly #replica: Replica;
@@ -22,8 +24,9 @@ export class HistoryCheck {
   #leadership = "";
   #running: AbortController | undefined;
   /**
-   * The commit index at the time when the first still unchecked leader took over. Later entries came from that leader,
-   * so they cannot reveal a divergence.
+   * The index of the entry to compare: this follower's commit index at the leader change. Later entries came from the
+   * new leader, so they cannot reveal a divergence. If the leader changes again before the check ends, the index is
+   * kept.
    */
   #uncheckedIndex: number | undefined;
 
@@ -92,8 +95,9 @@ export class HistoryCheck {
   }
 
   /**
-   * Returns undefined if the entry is deleted, damaged, cold, or in a sparse segment, where a salvage may have
-   * estimated its timestamp.
+   * Returns the fingerprint of the entry at an index, or undefined if the entry is deleted, damaged or only in the
+   * archive. Also returns undefined in a sparse segment: a salvage may have estimated the timestamps there, so
+   * comparing them could report a false divergence.
    */
   async #fingerprintAt(wanted: number): Promise<Fingerprint | undefined> {
     const { entries } = this.#replica.log;

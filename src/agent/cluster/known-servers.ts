@@ -38,7 +38,10 @@ export class KnownServers {
     this.#fsyncRelaxed = fsyncRelaxed;
   }
 
-  /** Starts to use gossip. This server's own address is also the pattern for addresses that gossip does not know. */
+  /**
+   * Subscribes to gossip for the addresses of other servers. `own` is also used to guess the address of a server that
+   * gossip has not reported (see `#guess`).
+   */
   follow(membership: MembersSeen, own: OwnAddresses): void {
     this.#membership = membership;
     this.#own = own;
@@ -66,12 +69,13 @@ export class KnownServers {
   }
 
   /**
-   * The address to connect to. Throws if it is unknown.
+   * Returns the address at which to connect to a member. Throws if it is unknown.
    *
-   * DNS can give the previous address of a restarted server for minutes, so the IP address in gossip is a second route
-   * to a server that announces a host name. The IP address is tried first only after it has changed: the name may
-   * deliberately route through another network. Neither proves which server responds; the certificate and the hello do
-   * that.
+   * After a server restarts, DNS can return its old IP address for minutes. So if the server advertises a host name,
+   * the result also includes the IP address that gossip reports. The host name is normally tried first, because it may
+   * deliberately route through another network. Once the gossiped IP address has changed, that address is tried first.
+   *
+   * Either route may reach the wrong server. Its identity is verified by its certificate and its hello message.
    */
   addressOf({ name }: ConfigurationMember): PeerAddress {
     const seen = this.#seen.get(name);
@@ -118,8 +122,8 @@ export class KnownServers {
   }
 
   /**
-   * Derives a server's address from this server's own. In a StatefulSet, host names differ only in the server name at
-   * their start.
+   * Guesses a server's address by replacing this server's name in its own address. This works in a StatefulSet, whose
+   * host names differ only in the leading server name, such as `proglog-0.proglog` and `proglog-1.proglog`.
    */
   #guess(name: string): PeerAddress | undefined {
     const own = parseAddress(this.#own.rpcAddress);

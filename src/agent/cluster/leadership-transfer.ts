@@ -5,12 +5,14 @@ import type { Replica } from "#cluster/replica";
 import * as limits from "../limits.ts";
 
 /**
- * Transfers the leadership while no leader-only call is running.
+ * Coordinates leadership transfers with the calls that only the leader can execute.
  *
- * Raft holds back appends during a transfer, and each append learns its outcome from the next leader's log. A command
- * or a call that schedules delayed records takes several steps, and depends on the leader's memory. If the leadership
- * ended between two steps, its outcome would be unknown. So each attempt first waits for the running calls. New calls
- * wait for the end of the attempt, and then find that another server leads before they have changed anything.
+ * Plain appends need no coordination: Raft pauses them during a transfer, and the next leader's log shows whether each
+ * one succeeded. But admin commands, and calls that schedule delayed records, take several steps and depend on the
+ * leader's in-memory state. If the leader changed between two steps, the outcome of the call would be unknown.
+ *
+ * So each transfer attempt first waits for the running calls, and new calls wait until the attempt ends. If the
+ * transfer succeeded, the new calls detect the leader change before they have modified anything.
  */
 export class LeadershipTransfers {
   readonly #replica: Replica;
@@ -92,8 +94,8 @@ export class LeadershipTransfers {
   }
 
   /**
-   * Chooses the target of an attempt. Appends are blocked during an attempt, so a silent voter is never chosen, and a
-   * lagging voter only for the first attempt.
+   * Chooses the voter for the next transfer attempt. Appends are blocked during an attempt, so avoid attempts that are
+   * likely to time out: never choose an unresponsive voter, and choose a lagging one only on the first attempt.
    */
   #next(target: number | undefined, count: number): ConfigurationMember | undefined {
     const replica = this.#replica;
@@ -109,8 +111,8 @@ export class LeadershipTransfers {
     this.#attempts.add(ended.promise);
     try {
       if (this.#runningCalls > 0) {
-        // An erasure can take minutes, so running calls get only half of the remaining time. The next leader repeats
-        // the erasure.
+        // Wait for running calls for at most half of the remaining time, because an erasure can take minutes. An
+        // erasure that the transfer interrupts has to be retried on the next leader.
         const waitMs = (endMs - this.#clock.monotonic()) / 2;
         await within(this.#clock, waitMs, (this.#idle ??= new Deferred()).promise);
       }

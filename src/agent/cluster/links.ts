@@ -49,14 +49,15 @@ interface PeerAdmission {
 }
 
 /**
- * The connections to and from other servers: authentication, and delivery of their messages.
+ * Manages the connections to and from other servers: authenticates the servers, and delivers their messages.
  *
- * A server without a cluster joins one on the first message from that cluster's leader. A leader sends messages only to
- * servers that a committed entry has added. The id of the cluster is durable before the message is processed.
+ * A server without a cluster joins one when it first receives a message from that cluster's leader. This is safe
+ * because a leader sends messages only to servers that a committed entry has added. The server stores the cluster id
+ * durably before it processes the message.
  *
- * The replica sends through these connections, and they deliver to it. So `Links` is created first, and the replica and
- * the parts that need it subscribe when they start. No connection opens before that: no address is known before gossip,
- * and the port opens later too.
+ * `Links` and the replica depend on each other, because the replica both sends and receives through these connections.
+ * `Links` is therefore created first, and the replica and its dependents subscribe when they start. They miss no
+ * messages, because connections need either gossip (for addresses) or the RPC port, and both start later.
  */
 export class Links {
   /** Calls to and from other servers. */
@@ -139,7 +140,8 @@ export class Links {
   }
 
   /**
-   * The members that have not yet announced that their version supports a feature level, or that hold the log below it.
+   * Returns the members that prevent raising the log to a feature level. Either they have not announced support for
+   * that level, or their `feature-level-max` setting is lower.
    */
   below(level: number): readonly OlderServer[] {
     const { meta } = this.#directory;

@@ -22,18 +22,19 @@ type WatchedReplica = Pick<
 /**
  * Decides whether this server is ready, and whether it serves reads.
  *
- * It is ready if it is a member, knows the leader, and has the entries that the leader has committed. Heartbeats do not
- * carry the leader's commit index, so a follower measures its lag with successive read barriers.
+ * The server is ready if it is a member, knows the leader, and has the entries that the leader has committed.
+ * Heartbeats do not carry the leader's commit index, so a follower measures its lag by timing one read barrier after
+ * another. If the leader is known but does not confirm a barrier, the follower counts as behind, because its outgoing
+ * messages may be blocked.
  *
- * A server that is not ready still serves reads during an election, and a voter does so even without a majority. It
- * rejects reads if it has no cluster, has not caught up since its start, or is behind its leader. It always rejects
- * reads while its topics lack damaged entries: an old state of the log is useful without a majority, but a state that
- * never existed is not.
+ * A server rejects reads if it has no cluster, has not caught up since it started, or is behind its leader. It keeps
+ * serving reads during an election, although it is not ready then. A voter also serves reads when the cluster has lost
+ * its majority, because stale data is still useful.
  *
- * A follower that hears from its leader, but gets no barrier confirmed, counts as behind: its own messages may be
- * blocked.
+ * Reads are always rejected while the server's topic state is incomplete because damaged entries were skipped. That
+ * state is not merely stale: it never existed in the cluster.
  *
- * Times are counted in ticks, so a pause of the process counts as one tick and does not look like a lag.
+ * Durations are counted in timer ticks, so a process pause counts as one tick and is not mistaken for lag.
  */
 export class ClusterReadiness {
   readonly #replica: WatchedReplica;
@@ -45,7 +46,10 @@ export class ClusterReadiness {
   #rejection: string | undefined;
   /** Whether a read barrier has completed in time since this server was last without a leader. */
   #isCaughtUp = false;
-  /** Whether the last read barrier that the leader confirmed was too slow to complete, or none has completed yet. */
+  /**
+   * Whether this server lags too far behind the leader. Initially true. Set when a read barrier fails or takes
+   * `readLagMsMax` after the leader has confirmed it, and cleared when a barrier completes in time.
+   */
   #isBehind = true;
   #barrier: { readonly leader: number; isConfirmed: boolean; lagMs: number } | undefined;
   #leaderlessMs = 0;
@@ -88,14 +92,17 @@ export class ClusterReadiness {
     return this.#leaderlessMs >= limits.leaderlessReadsAfterMs;
   }
 
-  /** Whether this server has rejected reads or been cut off since its start, or for `outOfServiceAfterMs`. */
+  /**
+   * Whether this server has not been in service since it started, or not for the last `outOfServiceAfterMs`. A server
+   * is in service while it accepts reads and `isCutOff` is false.
+   */
   get isOutOfService(): boolean {
     return !this.#hasServed || this.#unservedMs >= limits.outOfServiceAfterMs;
   }
 
   /**
-   * Calls back at each tick and change, with whether this server has rejected reads or been cut off for
-   * `outOfServiceAfterMs`.
+   * Calls `listener` on every timer tick and state change. `isOutage` is true once this server has been rejecting
+   * reads, or has had no leader (`isCutOff`), for at least `outOfServiceAfterMs`.
    */
   watchOutage(listener: (isOutage: boolean) => void): void {
     this.#onOutage = listener;
@@ -139,11 +146,12 @@ export class ClusterReadiness {
     else if (!isAlone && leader === 0) reason = NO_LEADER;
     else if (!this.#isCaughtUp) reason = CATCHING_UP;
     else if (this.#replica.peerEntries.isIncomplete) reason = INCOMPLETE;
-    // Without a majority, an operator needs the records that the remaining voters have.
+    // A voter that has had no leader for a while serves reads even if it is behind. The cluster may have lost its
+    // majority, and an operator must then be able to read the records on the surviving voters.
     const isLastResort = this.isCutOff && !configuration.learners.some(isOwn);
     const rejects = !isMember || (this.#isBehind && !isLastResort);
-    // A leader does not reject reads for being behind. It has all committed entries, although it learns the commit
-    // index only after committing an entry of its own term.
+    // Incomplete topic state or a diverged log makes even a leader reject reads. Being behind does not: a new leader
+    // has all committed entries, although it learns the commit index only after committing an entry of its own term.
     const isUnusable = lacksTopics || divergedIndex > 0;
     this.#rejection = isUnusable || (rejects && !isLeading) ? reason : undefined;
     if (this.#rejection === undefined && !this.isCutOff) {
@@ -162,7 +170,8 @@ export class ClusterReadiness {
     if (leader === 0) this.#leaderlessMs += limits.readinessTickMs;
     this.#unservedMs += limits.readinessTickMs;
     const barrier = this.#barrier;
-    // The leader may have died right after it confirmed the barrier, and an election does not count as lag.
+    // Count the wait as lag only while a leader is known. If the leader crashed right after confirming the barrier, the
+    // delay is caused by the election, not by this server being slow.
     if (barrier?.isConfirmed === true && leader !== 0) barrier.lagMs += limits.readinessTickMs;
     if (!isLeader && barrier !== undefined && barrier.lagMs >= limits.readLagMsMax) {
       [this.#isCaughtUp, this.#isBehind] = [false, true];
@@ -170,7 +179,8 @@ export class ClusterReadiness {
     const reason = this.#update();
     const follows = (reason === undefined || reason === INCOMPLETE) && !isLeader;
     if (reason === CATCHING_UP || follows) void this.#passBarrier();
-    // Dismiss reads at every tick, because streams that were reading old records reach the end of the log later.
+    // End the reads that are waiting for new records. Do so at every tick, not just once, because a stream that is
+    // still reading old records will start waiting only later.
     const rejection = this.readRejection;
     if (rejection !== undefined) {
       this.#dismissReads(rejection);
@@ -185,7 +195,10 @@ export class ClusterReadiness {
     for (const listener of this.#dismissalListeners) listener(error);
   }
 
-  /** Measures the lag with a read barrier, which waits for exactly the committed entries that this server lacks. */
+  /**
+   * Measures this server's lag by timing a read barrier. The barrier asks the leader for its commit index, and then
+   * waits until this server has reached that index.
+   */
   async #passBarrier(): Promise<void> {
     const { leader } = this.#replica.status;
     // Replace an unconfirmed barrier after a leader change: a request to the previous leader is retried only after an
@@ -205,9 +218,10 @@ export class ClusterReadiness {
     } finally {
       if (this.#barrier === barrier) this.#barrier = undefined;
     }
-    // A newer barrier has replaced this one, and its result decides.
+    // If a newer read barrier is in flight, ignore this result. The newer barrier will update the readiness.
     if (this.#barrier !== undefined) return;
-    // A slow barrier does not count as caught up, because the leader has committed more entries in the meantime.
+    // The server is caught up only if the barrier completed quickly. During a slow barrier, the leader will have
+    // committed more entries.
     if (barrier.lagMs < limits.readLagMsMax) [this.#isCaughtUp, this.#isBehind] = [true, false];
     this.#changed();
   }

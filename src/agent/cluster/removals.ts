@@ -18,17 +18,22 @@ export interface RemovalsDeps {
 }
 
 /**
- * Tells removed servers that they were removed, and detects it if this server is one of them.
+ * Notifies servers that were removed from the cluster, and detects this server's own removal.
  *
- * Replica ids are never reused, and a server gets the cluster id only after the entry that adds it is committed. So a
- * server with the cluster id that is not in the configuration was removed. Only a leader may decide this, after a
- * majority has confirmed its leadership, because an earlier leader may not know the newest members.
+ * A server receives the cluster id only after the entry that adds it is committed, and replica ids are never reused. So
+ * if a server presents the cluster id but is not in the Raft configuration, it must have been removed.
+ *
+ * Only a leader may draw that conclusion, and only after a majority has confirmed that it still leads. A deposed leader
+ * may have an outdated configuration, and would mistake a newly added member for a removed one.
  */
 export class Removals {
   readonly #deps: RemovalsDeps;
   readonly #removed = new Set<number>();
   readonly #asking = new Set<number>();
-  /** Servers outside the configuration whose connections were accepted while another server led. */
+  /**
+   * The replica ids of non-members that connected while this server was not the leader. Only a leader can tell whether
+   * they were removed, so their connections were accepted without that check.
+   */
   readonly #unchecked = new Set<number>();
   #members: ReadonlySet<number>;
   #isReported = false;
@@ -45,7 +50,8 @@ export class Removals {
   /** Why a hello is rejected; undefined if it is accepted. */
   rejects({ from }: Hello): Rejected | undefined {
     const { clusterId, replicaId, name } = from;
-    // The id can be in #removed although it is a member, if another server used it before it was added.
+    // Check `#members` before `#removed`. A member's id can be in both, if another server connected with that id before
+    // the member was added.
     if (clusterId === "" || this.#members.has(replicaId)) return undefined;
     if (this.#removed.has(replicaId)) {
       return { rejection: "removed", text: `${name} was removed from the cluster` };
@@ -69,8 +75,9 @@ export class Removals {
   }
 
   /**
-   * A leader has all committed entries. A sole voter that lacks some is running on an old copy of its disk, and there
-   * is no other voter to notice.
+   * Whether this leader is running on an outdated copy of its disk, given the commit index that a peer reports. A
+   * legitimate leader has every committed entry. But if the copy dates from when this server was the only voter, the
+   * server elects itself without any other voter checking its log.
    */
   #isOldDisk(committedIndex: number): boolean {
     const { configuration, lastIndex } = this.#deps.replica.status;
@@ -103,7 +110,10 @@ export class Removals {
     }
   }
 
-  /** Membership is checked only at the hello, so unchecked servers must reconnect. */
+  /**
+   * Disconnects the non-members that connected before this server became the leader. Membership is checked only in the
+   * connection handshake (the hello), so they must reconnect to find out whether they were removed.
+   */
   #cutUnchecked(): void {
     for (const replicaId of this.#unchecked) {
       this.#unchecked.delete(replicaId);

@@ -25,7 +25,8 @@ export async function seedRetention(
   const stop = replica.onChange(() => {
     if (!replica.isLeading) return;
     stop();
-    // An earlier leader may have crashed before it could set the retention.
+    // The log is no longer new, so leave its retention unchanged. Warn if it differs from the settings, because an
+    // earlier leader may have crashed before applying them.
     if (!isNew(replica)) {
       warnIfDifferent(replica.retention.rule, rule, observer);
       return;

@@ -8,9 +8,9 @@ interface Shown {
 }
 
 /**
- * Metrics of topics. There may be 100,000 topics, so only the oldest partitions have metrics of
- * their own. This choice is stable, and topics that are made by hand are usually older than those
- * that a program makes for each of its customers.
+ * Reports topic metrics. There may be 100,000 topics, so per-partition metrics are reported only for the oldest
+ * partitions. Choosing by age keeps the set of time series stable. It also favours manually created topics, which are
+ * usually older than those that an application creates for each of its customers.
  */
 export class TopicMetrics {
   readonly #topics: () => TopicTable;

@@ -22,12 +22,12 @@ interface TrustWatchOptions {
 }
 
 /**
- * Reports TLS files that would lock out a server. Open connections survive a reload, so such a mistake would
- * otherwise show only at the next restart.
+ * Warns about certificates and CA files that would prevent servers from connecting to each other. Existing connections
+ * stay open when the files are reloaded, so such a mistake would otherwise go unnoticed until the next restart.
  *
- * Those connections also keep the certificates of their handshakes, so the watch makes a new handshake with each
- * running member. That verifies the member as a TLS server. Whether a certificate is also valid for client
- * authentication is checked by the server that owns it. A stopped member keeps its last result.
+ * An existing connection still uses the old certificates, so this class makes a fresh TLS handshake with each running
+ * member. The handshake verifies only that the member's certificate is valid for a TLS server. Each server checks for
+ * itself that its certificate is also valid for a TLS client. For a stopped member, the last result is kept.
  */
 export class TrustWatch {
   readonly #options: TrustWatchOptions;
@@ -51,7 +51,8 @@ export class TrustWatch {
   async #check(): Promise<number> {
     const { name, expectsPeers, security, cluster, observer } = this.#options;
     const members = membersOf(cluster.replica.status.configuration).map((each) => each.name);
-    // A single server may have a certificate from a public CA, and a CA file only for its clients.
+    // Check this server's certificate against its own CA file only in a cluster. A standalone server may validly have a
+    // certificate from a public CA, and use the CA file only to verify clients.
     const needsTrust = expectsPeers || members.length > 1;
     this.#report(name, needsTrust ? security.ownCertificateProblem : undefined);
 

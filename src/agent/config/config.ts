@@ -43,7 +43,7 @@ const OTHER_VARIABLES = new Set([
   "PROGLOG_CONFIG_FILE",
   // The server that client commands connect to.
   "PROGLOG_ADDRESS",
-  // Whether clients use whole topics.
+  // With the value `all`, clients use all partitions of a topic by default.
   "PROGLOG_PARTITION",
   // The certificates that client commands use.
   "PROGLOG_TLS_CA_FILE",
@@ -108,8 +108,11 @@ export async function loadConfig(sources: ConfigSources): Promise<AgentConfig> {
 }
 
 /**
- * Checks for numbers that could delete data unexpectedly, and returns the warnings. It needs the raw values, because by
- * the time `completeConfig` runs, `30ms` is already 30 and `unlimited` is 0.
+ * Checks for easily misunderstood numbers in settings that control data deletion: a small duration without a unit, or a
+ * retention of 0. Returns the warnings, and adds errors to `problems`.
+ *
+ * The check needs the values as the user wrote them. By the time `completeConfig` runs, `30ms` has become 30 and
+ * `unlimited` has become 0, which would look like those mistakes.
  */
 function checkAmbiguous({ given, problems }: Gathered): string[] {
   const warnings: string[] = [];

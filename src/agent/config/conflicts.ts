@@ -30,7 +30,7 @@ const CLIENT_PORTS = [
   "kafkaExternalPort",
 ] as const;
 
-/** Each port for clients outside the network, with the address at which they reach it. */
+/** Pairs of settings: a port for external clients, and the address that is advertised for that port. */
 const EXTERNAL_PORTS = [
   ["externalPort", "advertiseExternalAddr"],
   ["kafkaExternalPort", "advertiseKafkaExternalAddr"],
@@ -51,9 +51,10 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
     if (config[name] === "" || config[name] === false || config[needed] !== "") continue;
     yield `--${keyOf(name)} was specified without --${keyOf(needed)}: set both`;
   }
-  // Without TLS, clients have no identity, so the ACL denies all their calls. But the ACL does not cover peers, which
-  // are authenticated only by certificates, so any server could join and read all records. A standalone server on
-  // loopback may still start, because it rejects all clients and peers.
+  // An ACL without TLS does not protect the data. It denies all clients, because they have no identity. But it does not
+  // apply to other servers, which are authenticated only by certificates, so any server could join and read all
+  // records. The combination is allowed only for a standalone server on loopback, which then rejects all clients and
+  // peers.
   const isAlone = isLoopback(host) && config.startJoinAddrs.length === 0;
   if (config.aclPolicyFile !== "" && !hasTls && !isAlone) {
     yield (

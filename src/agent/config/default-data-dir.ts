@@ -74,8 +74,8 @@ function legacyDataDir(): string {
 }
 
 /**
- * An inaccessible directory is assumed to contain data, unless its parent is hidden too, as in another user's home
- * directory.
+ * Whether a directory contains proglog data. If access is denied, assume that it does, provided that the parent
+ * directory is known to exist. That is not the case inside another user's private home directory, for example.
  */
 function hasData(directory: string): boolean {
   const ifDenied = pathExists(path.dirname(directory));

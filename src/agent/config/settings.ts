@@ -144,9 +144,9 @@ export interface AgentConfig {
   readonly accessLog: "off" | "errors" | "all";
   /** Metrics and traces. */
   readonly telemetry: boolean;
-  /** 0 to 1; `auto`: as `OTEL_TRACES_SAMPLER` says, or 0.01 without that variable. */
+  /** The fraction of calls to trace, from 0 to 1. `auto` uses `OTEL_TRACES_SAMPLER`, or 0.01 if that is unset. */
   readonly traceSampling: number | "auto";
-  /** Empty: none. */
+  /** A directory to which all metrics and traces are written. Empty: off. */
   readonly debugTelemetry: string;
 }
 
@@ -164,7 +164,7 @@ export interface Setting<T> {
   readonly isPath?: boolean;
   /** Messages must not contain the value. */
   readonly isSecret?: boolean;
-  /** A limit beyond which records are deleted. 0 means no limit, and gets a warning. */
+  /** Whether the setting is a retention limit. A value of 0 then causes a warning that it means "keep everything". */
   readonly isRetention?: boolean;
   /**
    * Whether a unitless number below 1000 is an error or a warning, because `30` rarely means milliseconds. Set for
@@ -680,7 +680,7 @@ export function labelOf(host: string): string {
   return label.replace(/^-+|-+$/g, "") || "proglog";
 }
 
-/** Adds the setting that chooses the address to an `ADDRESS_IN_USE` error. */
+/** If opening a port fails with `ADDRESS_IN_USE`, extends the error message with the setting to change. */
 export async function explainTakenAddress<T>(
   setting: SettingName,
   listening: Promise<T>,

@@ -48,7 +48,10 @@ function value<T>(
   };
 }
 
-/** Non-empty text. Numbers are invalid, because YAML has already changed a value such as `0123`. */
+/**
+ * A non-empty string. A number is rejected instead of converted, because its original spelling is lost: the YAML parser
+ * turns an unquoted `0123` into 123.
+ */
 export function text(expected: string, pattern: RegExp = /^[^\0]+$/): ValueSchema<string> {
   return value(expected, (given) =>
     typeof given === "string" && pattern.test(given) ? given : undefined,

@@ -1,4 +1,4 @@
-/** Reads and opens batches for erasures, without delaying the server's other work. */
+/** Reads and decompresses record batches for erasures, without delaying the server's other work. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   batchBaseOffset,
@@ -62,7 +62,8 @@ export class Batches {
         this.#signal,
       );
     try {
-      // On failure, retry with a single batch, so that a damaged batch does not hide the intact batches before it.
+      // One damaged batch fails the whole read. Retry with a single batch, so that the intact batches before the
+      // damaged one are still returned.
       const all = await read(limits.searchReadBytes).catch(() => read(1));
       const batches = all.filter((batch) => batchBaseOffset(batch) < to);
       const last = batches.at(-1);

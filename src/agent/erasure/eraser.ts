@@ -1,8 +1,11 @@
 /**
- * Runs operators' erasure commands on the leader. An erased record keeps its offset and time, and loses its key, value
- * and headers, on every disk and in the archive. This file finds the ranges of offsets. Both kinds of erasure include
- * the error messages stored by consumers, which may quote a record. Only an erasure by key includes dead letters and
- * delayed records.
+ * Runs operators' erasure commands on the leader. An erased record keeps its offset and timestamp, but loses its
+ * content (key, value and headers) on every disk and in the archive. This file finds the offset ranges to erase, which
+ * are then replicated in an _erasure entry_.
+ *
+ * An operator erases either by offset or by key. Both commands also erase the error messages that consumers have stored
+ * about the records ("errors" below), which may quote them. Only an erasure by key also erases dead letters and delayed
+ * records.
  *
  * The log stores only the ranges, never the key. So 0.3.0 servers, backups and restores apply an erasure by key like
  * any other.
@@ -10,7 +13,7 @@
  *     search.ts, sought.ts              find the offsets
  *     tombstones.ts                     keeps previous values of a compacted topic from coming back
  *     cluster/replica/range-eraser.ts   appends the entries with the ranges
- *     cluster/replica/forgetter.ts      appends the entries that forget them
+ *     cluster/replica/forgetter.ts      appends the entries that drop ranges that are no longer needed
  *
  * ## States of a record
  *
@@ -20,24 +23,27 @@
  *     └───────────┘ any failure before the entry with its range is committed
  * ```
  *
- * - _Found_ is only in the memory of one command. No other leader continues that command.
- * - _Hidden_: the entry is committed, and the range is in the table `Erasures` of each replica that has applied it
- *   (`storage/log/topics/erasures.ts`). Reads return the record without its content. The command responds in this
- *   state, and the later states follow from the entry alone.
- * - _Gone from this disk_: the server has read the range, and rewritten each segment that had content (`ErasedSegments`
- *   and `Reclaim` in `storage/log/reclaim`). It rolls the active segment to do so.
- * - _Gone from the archive_: the entry has reached a pack, and its range has reached `head`. The leader has replaced
- *   each pack that had content, and deleted the old one (`storage/archive/writer/cleaner.ts`). That also covers cold
- *   segments. Until then, a restore applies the range from the tail or from `head`.
- * - _Forgotten_: the table is half full, retention or compaction has removed the record's batch, and the
- *   leader has appended an entry that takes the range out of the table. It does not wait for any disk. A
- *   server that still has the batch drops it whole (`storage/log/topics/forgetting.ts`).
+ * - _Found_: the record's offset is only in the memory of the running command. If the leader fails, the next leader
+ *   does not resume the command.
+ * - _Hidden_: the erasure entry is committed. Each replica that applies it adds the range to its erasure table
+ *   (`storage/log/topics/erasures.ts`), and reads then return the record without its content. The command responds at
+ *   this point, and the remaining steps run in the background.
+ * - _Gone from this disk_: the server has rewritten every segment that contained the content, rolling the active
+ *   segment if necessary (`ErasedSegments` and `Reclaim` in `storage/log/reclaim`).
+ * - _Gone from the archive_: the erasure entry is archived in a pack, and its range was recorded in `head`, the
+ *   archive's root object. The leader has replaced every pack that contained the content, and deleted the old packs
+ *   (`storage/archive/writer/cleaner.ts`). This also covers cold segments, which are read from packs. Until then, a
+ *   restore erases the range itself: it finds the range in `head`, or in the tail objects that hold the newest entries.
+ * - _Forgotten_: the leader has appended an entry that drops the range from the erasure table to make room. It does so
+ *   once the table is half full, and retention or compaction has removed the record's batch. The leader does not wait
+ *   for servers to rewrite their segments. A server that still stores the batch drops the entire batch instead
+ *   (`storage/log/topics/forgetting.ts`).
  *
  * ## Invariants
  *
- * 1. **No read returns hidden content**, wherever the bytes still are: reads apply the table to what they
- *    get from memory, a segment or a pack. The table keeps a range until its batches are removed, or
- *    the log begins after its entry. By then no read can reach the records.
+ * 1. **No read returns hidden content**, even if the bytes are still stored. Every read is filtered through the erasure
+ *    table, whether it is served from memory, a segment or a pack. A range stays in that table until its batches are
+ *    removed, or the log start has passed its erasure entry. By then the records cannot be read anyway.
  * 2. **An erasure makes no other record unreadable.** It cannot be revoked, so the leader first erases each
  *    readable batch in memory (`tryErasure`, `Search`). Otherwise, a compressed batch could turn out
  *    to be impossible to rewrite, and every read of it would fail.
@@ -51,9 +57,10 @@
  *    the content of an erased record: a dead letter has the key or the offset of its origin, and an error has the
  *    offset.
  *
- * There is one exception to 4 and 5. Content must be erased even if its tombstone fails, or takes longer than
- * `tombstonesWaitMsMax`. The response of an erasure by offset says so. A repeated command cannot append that tombstone,
- * because the key is erased. An erasure by key leaves no previous value, so it reports nothing.
+ * There is one exception to invariants 4 and 5. Content is erased even if appending its tombstone fails, or takes
+ * longer than `tombstonesWaitMsMax`. An erasure by offset reports this in its response. Repeating the command cannot
+ * append the missing tombstone, because the key has been erased. An erasure by key does not report a missing tombstone,
+ * because it leaves no previous value that could become current.
  *
  * ## A worked failure
  *
@@ -62,39 +69,41 @@
  *
  * 1. The leader a finds 42, 99 and the dead letter by reading the topics, and 10 among its removed batches.
  * 2. It appends a tombstone at offset 120, which is committed. Then its power fails.
- * 3. The command fails, and b is elected. Tables have dropped `ann`, but nothing is erased, and b does not
- *    know of the command.
+ * 3. The command fails, and b is elected. Client-side tables have applied the tombstone and deleted `ann`, but nothing
+ *    is erased yet, and b has no record of the command.
  * 4. The operator repeats it. b finds the same records and 120, and appends another tombstone at 121.
  * 5. b appends one entry with five ranges: 10, 42, 99 and 120 to 121 of `users`, and the dead letter's range. It is
  *    committed. b finds no newer dead letters, erases the error of 42, and responds.
  * 6. The follower c begins to rewrite the segment with record 10, and its power fails. On restart, it deletes the
  *    partial file, and computes the table from the log. So 10 stays hidden. c reads the ranges again, finds the
  *    content, and rewrites the segment.
- * 7. Archive maintenance runs every 10 minutes. It gets the entry into a pack, and then replaces the packs that have
- *    the content.
+ * 7. Archive maintenance runs every 10 minutes. It writes the erasure entry to a pack, and then replaces the packs that
+ *    contain the erased content.
  *
  * ## After a crash
  *
  * An erasure by key commits the first five of these steps in order, and an erasure by offset commits steps 2, 3 and 5.
  * If the leader fails between them, what is committed stays, and the operator must repeat the command.
  *
- * 1. The ranges of delayed records. These will not be delivered, and the topic itself is unchanged.
- * 2. The tombstones. The key counts as deleted, but the content of its records can be read.
- * 3. The ranges of the records, and for an erasure by key also the ranges of their dead letters. An entry has at most
- *    10,000 ranges (`REMOVALS_MAX`), so with more, only the first may be hidden. Errors can still quote them.
- * 4. The ranges of dead letters that consumers have written meanwhile.
- * 5. The consumer state, rewritten without the errors, and then the ranges of the records with those errors. Between
- *    the two, the errors are deleted but still on disk, where the next search finds them. An erasure by offset responds
- *    after `errorsWaitMsMax` even if this step is still running. A crash then leaves the errors until the next erasure
- *    in that topic, which finds them unless their ranges are forgotten.
+ * 1. Erase the delayed records. They will not be delivered, but the topic itself is still unchanged.
+ * 2. Append the tombstones. The key counts as deleted, but its records can still be read.
+ * 3. Erase the records and, for an erasure by key, their dead letters. One entry holds at most 10,000 ranges
+ *    (`REMOVALS_MAX`), so a crash can leave a larger erasure partly applied. Errors can still quote the records.
+ * 4. Erase the dead letters that consumers have written in the meantime.
+ * 5. Rewrite the consumer state without the errors, then erase the old state records that contain them. After a crash
+ *    between the two, the errors are deleted but still on disk, where the next search finds them. An erasure by offset
+ *    responds after `errorsWaitMsMax` even if this step is still running. If the leader then crashes, the errors remain
+ *    until the next erasure in that topic. That erasure finds them only if the records that they refer to are still in
+ *    the erasure table.
  *
  * The remaining steps need no command, because a committed entry is on a majority and reaches the others.
  *
- * 6. A server renames a rewritten segment over the old one. No file records which ranges are done, so each start reads
- *    all of them again, and the spans of forgotten ones, and rewrites the segments that still have content. So does a
- *    repair or a sparse snapshot, whose source may not have rewritten its own segment yet.
- * 7. The leader rewrites packs. The range stays in `head` until no listed pack has content, so the next
- *    leader continues from there. `cleaner.ts` lists the individual steps.
+ * 6. Each server renames a rewritten segment over the old one. Progress is not persisted, so at every start the server
+ *    rereads all erased ranges, including the offset spans that cover forgotten ranges, and rewrites any segment that
+ *    still has erased content. It does the same after a repair or a sparse snapshot, because the server that sent the
+ *    data may not have rewritten its own segment yet.
+ * 7. The leader rewrites packs. A range stays in `head` until none of the archive's current packs has its content, so
+ *    the next leader can resume the work. `cleaner.ts` lists the individual steps.
  */
 import {
   CONSUMERS_TOPIC,
@@ -130,14 +139,18 @@ export type ErasedConsumers = Pick<Consumers, "rewrite" | "settle">;
 
 export interface EraserDeps extends Omit<SearchDeps, "signal" | "errorless"> {
   readonly clock: Clock;
-  /** Whether topics can have different administrators, so that each is limited to a share of the erased ranges. */
+  /**
+   * Whether each topic administrator has a quota of erased ranges (see `RangeShares`). True if topics can have
+   * different administrators.
+   */
   readonly hasShares: boolean;
   readonly consumers: ErasedConsumers;
 }
 
 /**
- * A queued search for the error messages stored by consumers. It covers all records that are erased by the time it
- * starts, so further erasures in the topic share it instead of queuing their own.
+ * A queued search for the error messages that consumers have stored about erased records, which may quote those
+ * records. The search covers every record of the topic that is erased by the time it starts. Until then, further
+ * erasures in that topic reuse it instead of queuing another search.
  */
 interface ErrorSearch {
   archiveFromIndex: number | undefined;
@@ -153,7 +166,7 @@ export class Eraser {
   readonly #locks = new Map<string, { readonly lock: Semaphore; count: number }>();
   /** The work that `close` waits for, because it reads the log. */
   readonly #running = new Set<Promise<unknown>>();
-  /** The queued searches, keyed by the topic of the erased records. */
+  /** The searches for consumer error messages that have not started yet, by the topic whose records were erased. */
   readonly #errorSearches = new Map<string, ErrorSearch>();
 
   constructor(deps: EraserDeps) {
@@ -175,8 +188,8 @@ export class Eraser {
     const incomplete: string[] = [];
     const revival = { tombstones: 0, mayRevive: false };
     if (partition !== undefined && hasCompactPolicy(partition.topic.settings)) {
-      // Without the lock, two erasures could erase the last two values of a key. Each would decide about its tombstone
-      // as if the other value stayed.
+      // Serialize the erasures in a compacted topic. If two concurrent erasures covered the last two values of a key,
+      // each would assume that the other value remains, and could wrongly conclude that no tombstone is needed.
       await this.#exclusively(of.topic, () =>
         replica.eraser.eraseRecords(of, range, async () => {
           revival.tombstones = await this.#preventRevival(partition, range, incomplete);
@@ -198,9 +211,11 @@ export class Eraser {
   }
 
   /**
-   * Appends the tombstones of an erasure by offset, and resolves with their number. Content must be erased even if the
-   * tombstones fail, so a failure only adds a sentence to `problems`. The keys are read without a timeout, because the
-   * erasure destroys them. The tombstones can also be appended after the erasure.
+   * Appends tombstones so that an erasure by offset does not make a key's previous value current again. Resolves with
+   * their number. The records must be erased even if this fails, so a failure only adds a message to `problems`.
+   *
+   * Reading the keys has no timeout, because it must finish before the erasure destroys them. Appending the tombstones
+   * does have one: after `tombstonesWaitMsMax`, the erasure proceeds while they are appended in the background.
    */
   async #preventRevival(
     partition: Partition,
@@ -238,8 +253,9 @@ export class Eraser {
   }
 
   /**
-   * Whether the erasure may revive a key's previous value in a table over an uncompacted topic: a record of the range
-   * has a key, and records precede the range. To be certain, the whole topic would have to be read.
+   * Estimates whether erasing a range of an uncompacted topic could make a key's previous value current again in a
+   * client-side table. Returns true if the range contains a keyed record, and the partition has records before the
+   * range. An exact answer would require reading the whole topic.
    */
   async #hasKeyAfterOthers(of: TopicPartition, range: OffsetRange): Promise<boolean> {
     const { replica, signal } = this.#deps;
@@ -268,17 +284,20 @@ export class Eraser {
   ): Promise<ControlResponse<"EraseKey">> {
     return this.#exclusively(topic, async () => {
       const { replica } = this.#deps;
-      // A leader that was replaced would miss newer records, and could report that it has found none.
+      // Confirm that this server's log is up to date. A deposed leader would miss newer records, and could wrongly
+      // report that the key has none.
       await replica.readBarrier(this.#closing.signal);
       const { topicId } = findPartition(replica.topicTable, { topic, partition: 0 });
       const search = new Search(this.#deps, this.#soughtFor(topic, topicId, key));
       const delayed = await this.#eraseDelayed(topic, topicId, key, administers);
       await search.searchReadable();
       await search.searchRemoved(topicId);
-      // Check capacity before appending the tombstones, so that a rejected erasure does not delete the key from tables.
+      // Check that the log can track the new erased ranges before appending any tombstone. Otherwise a rejected erasure
+      // would still delete the key from client-side tables.
       await this.#ensureCapacity(topicId, search.found.count, administers);
       const tombstones = await this.#appendKeyTombstones(topicId, key, search.readable.all);
-      // Search again to find the tombstones, which contain the key too. They are not counted as records.
+      // The new tombstones contain the key too, so search again to include them in the erasure. They are subtracted
+      // from the record count in the response.
       await search.searchReadable();
       const counts = { records: delayed - tombstones, deadLetters: 0, removedRecords: 0 };
       const { problems } = search;
@@ -293,9 +312,9 @@ export class Eraser {
       };
       await erase(search);
       try {
-        // A consumer may have copied a record into a dead letter just before its erasure. When the consumers have
-        // settled, that dead letter is committed. It may itself have been dead-lettered, so the search is repeated
-        // until it finds nothing.
+        // A consumer may have copied a record into a dead letter just before the record was erased. Wait until such
+        // in-flight dead letters are committed, then find and erase them. A dead letter can itself be dead-lettered in
+        // the meantime, so repeat until a search finds nothing.
         for (let searches = 1; ; searches++) {
           for (const problem of await this.#settleConsumers()) problems.add(problem);
           const sought = this.#soughtFor(topic, topicId, key);
@@ -319,9 +338,12 @@ export class Eraser {
   }
 
   /**
-   * Erases the stored copies of delayed records, and resolves with their number. This comes before the search of the
-   * topic: in the other order, a record could be released into the topic after that search, and survive the erasure. A
-   * schedule stores a new copy with each release, so this searches until it finds no more.
+   * Erases the key's delayed records from the internal topic that stores them until they are due, and resolves with
+   * their number. Call it before searching the target topic. Otherwise a delayed record could be delivered to that
+   * topic after the search, and survive the erasure.
+   *
+   * A recurring schedule stores a new copy of its record at each delivery, so this repeats until it finds no new
+   * records.
    */
   async #eraseDelayed(
     topic: string,
@@ -340,8 +362,9 @@ export class Eraser {
       if (total === count) return count;
       await this.#ensureCapacity(topicId, all.length, administers);
       await replica.eraser.eraseAll(all);
-      // Waits for releases that were decided before the erasure. If this fails, the leader has dropped
-      // them, so the error does not matter.
+      // The leader may have started to deliver some of these records before the erasure. Wait until those appends are
+      // committed, so that the search of the topic finds them. An error can be ignored, because it means that the
+      // leader has discarded the appends.
       await consumers.settle().catch(failureOf);
       count = total;
     }
@@ -360,7 +383,10 @@ export class Eraser {
     await Promise.allSettled(this.#running);
   }
 
-  /** Rejects with `RESOURCE_EXHAUSTED` unless the log and the share of a topic can take more ranges. */
+  /**
+   * Rejects with `RESOURCE_EXHAUSTED` if `more` additional erased ranges would exceed either the log's overall limit or
+   * the quota of the topic's administrator.
+   */
   #ensureCapacity(topicId: number, more: number, administers?: Administers): Promise<void> {
     const { eraser, forgetter } = this.#deps.replica;
     return forgetter.ensureCapacity(() => {
@@ -385,8 +411,8 @@ export class Eraser {
       kind: "key",
       delayedId,
       topicIds: [topicId, ...derived.map(({ id }) => id)].concat(delayedId ?? []),
-      // If a dead letter is itself dead-lettered, its origin is the first dead-letter topic, which may have been
-      // deleted.
+      // A dead letter that is dead-lettered again names the first dead-letter topic as its origin. That topic may have
+      // been deleted since, so also list every intermediate topic between `topic` and each derived topic.
       names: [
         topic,
         ...derived.flatMap(({ name }) => {
@@ -399,9 +425,11 @@ export class Eraser {
   }
 
   /**
-   * Appends a tombstone to each compacted partition with the key, and resolves with their number. The tombstones are
-   * then erased too, without waiting for readers. A reader at the end of the topic usually receives them before that,
-   * and so forgets the key. A later reader gets a record without a key.
+   * If the topic is compacted, appends a tombstone to each partition that contains the key. Resolves with their number.
+   *
+   * The tombstones contain the key, so the caller erases them too, without waiting for readers. A reader that is caught
+   * up usually receives the tombstone before then, and deletes the key from its own state. A slower reader sees only a
+   * record without a key.
    */
   async #appendKeyTombstones(
     topicId: number,
@@ -434,7 +462,10 @@ export class Eraser {
       : undefined;
   }
 
-  /** Waits for the consumers to settle. Resolves with a message for the operator if that fails. */
+  /**
+   * Waits until the consumers' in-flight writes, which may include dead letters, are committed. If that fails, resolves
+   * with a message for the operator.
+   */
   async #settleConsumers(): Promise<readonly string[]> {
     try {
       if (this.#stateId !== undefined) await this.#deps.consumers.settle();
@@ -446,15 +477,15 @@ export class Eraser {
   }
 
   /**
-   * Erases the stored errors of a topic's erased records and dead letters. Resolves with a message for each part that
-   * failed.
+   * Erases the error messages that consumers have stored about a topic's erased records and dead letters, because they
+   * may quote the erased content. Resolves with a description of each failure, for the operator.
    */
   #eraseErrors(topic: string, archiveFromIndex: number | undefined): Promise<readonly string[]> {
     const stateId = this.#stateId;
     if (stateId === undefined) return Promise.resolve([]);
     const run = async (): Promise<readonly string[]> => {
-      // Yield first, because `run` can start before `next` is in the map. Once the map entry is deleted, later erasures
-      // queue a new search.
+      // `run` can start synchronously, so yield until the code below has added `next` to the map. Then remove it, so
+      // that later erasures queue a new search instead of reusing one that has already started.
       await Promise.resolve();
       this.#errorSearches.delete(topic);
       await this.#settleConsumers();
@@ -487,20 +518,22 @@ export class Eraser {
     const { replica, consumers } = this.#deps;
     const { topicId } = findPartition(replica.topicTable, { topic, partition: 0 });
     const sourceIds = this.#soughtFor(topic, topicId, new Uint8Array()).topicIds;
-    // Only the errors of erased records are sought, so without such records the search would find nothing.
+    // The search matches only error messages about erased records of `sourceIds` or of deleted topics. Skip it if there
+    // are no such records.
     const mayHaveErrors = ({ topicId: id }: Erasure): boolean =>
       sourceIds.includes(id) || topicWithId(replica.topicTable, id) === undefined;
     if (!replica.topicTable.erasures.all.some(mayHaveErrors)) return [];
     const search = new Search(this.#deps, { kind: "errors", topicIds: [stateId], sourceIds });
     await search.searchReadable();
     await search.searchRemoved(archiveFromIndex);
-    // The ranges are caused by the topic, but will count against the consumer state topic, so both shares must have
-    // capacity.
+    // Check the erased-range quota of both topics. The new ranges result from an erasure in `topic`, but they are
+    // offsets of the consumer state topic, and will count against its quota afterwards.
     for (const id of [topicId, stateId]) await this.#ensureCapacity(id, search.found.count);
     const end = search.found.all.at(-1)?.to ?? 0;
     const state = replica.topicTable.partition({ topicId: stateId, partition: 0 });
-    // A 0.3.0 leader cannot read consumer state that contains an erased record, so a rewrite of the state deletes these
-    // records first. A rewrite that is already running may have begun before them, so two rewrites may be needed.
+    // A 0.3.0 leader cannot load consumer state that contains an erased record. So before erasing the error records,
+    // rewrite the state, which moves the start of its topic past them. Two rewrites may be needed, because one that is
+    // already running may have started before those records were appended.
     for (let rewrites = 0; (state?.lowestOffset ?? end) < end; rewrites++) {
       if (rewrites === 2 || !(await consumers.rewrite())) {
         throw new ProglogError("UNAVAILABLE", "the consumer state cannot be written");

@@ -8,7 +8,7 @@ export const searchStepBytes: number = MiB / 4;
 export const searchedBatchesMax = 2;
 /** The number of erasures that may be queued for one topic. They run one at a time. */
 export const waitingErasuresMax = 1_000;
-/** The number of unsearched disks, archives and ranges that an erasure's response lists. */
+/** The maximum number of search failures, such as an unreachable server, that an erasure's response lists. */
 export const problemsShownMax = 20;
 /**
  * The search for dead letters is repeated while it finds some, because a dead letter can itself be dead-lettered. This
@@ -20,7 +20,10 @@ export const letterSearchesMax = 8;
  * beyond this limit are read again by each search.
  */
 export const errorlessRangesMax = 50_000;
-/** The total size of the distinct keys that one erasure by offset collects in a compacted topic. */
+/**
+ * The maximum total size of the distinct keys that one erasure by offset keeps in memory, in order to append tombstones
+ * for them in a compacted topic.
+ */
 export const erasedKeysBytesMax: number = 64 * MiB;
 /** The total size of the keys in one batch of tombstones. A single key may exceed it. */
 export const tombstoneBatchBytes: number = MiB / 4;

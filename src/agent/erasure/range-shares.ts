@@ -1,5 +1,6 @@
 /**
- * The log can track only a limited number of erased ranges. This file divides that limit among topic administrators.
+ * The log can track only a limited number of erased offset ranges. This file gives each topic administrator a quota (a
+ * share) of that limit, so that one administrator cannot use it all and block the erasures of others.
  */
 import { DEFAULT_TOPIC, limitError, Quota, sourceIdOfDelayed, sourcesOf } from "#base";
 import * as logLimits from "../../storage/log/limits.ts";
@@ -20,12 +21,13 @@ const OWN = "own";
  */
 export class RangeShares {
   /**
-   * Topic names by id. Erased ranges outlast their topic, so deleting the topic must not free the share. Only this
-   * server knows these names.
+   * Topic names by id, including those of deleted topics. A deleted topic's erased ranges still take up space, so they
+   * must keep counting against its administrator's quota, and permissions are looked up by name. This map is neither
+   * replicated nor persisted.
    */
   readonly #names = new Map<number, string>();
 
-  /** Throws `RESOURCE_EXHAUSTED` unless the share has capacity for `more` ranges in a topic. */
+  /** Throws `RESOURCE_EXHAUSTED` if erasing `more` additional ranges in a topic would exceed the client's quota. */
   check(table: Table, topicId: number, more: number, administers?: Administers): void {
     const counts = new Map([[topicId, 0]]);
     for (const range of table.erasures.all) {
@@ -35,13 +37,15 @@ export class RangeShares {
     for (const id of this.#names.keys()) {
       if (!counts.has(id) && table.withId(id) === undefined) this.#names.delete(id);
     }
-    // A cluster administrator is charged only for this topic. Otherwise, other teams could use up that share.
+    // A cluster administrator may administer every topic, so count only this topic's ranges against its quota.
+    // Otherwise, erasures by other teams could exhaust that quota.
     const isOwn = administers?.(DEFAULT_TOPIC) === false ? administers : () => false;
     const quota = new Quota(logLimits.erasedRangesMax);
     for (const [id, count] of counts) {
       const name = table.withId(id)?.name ?? this.#names.get(id);
       if (name !== undefined) this.#names.set(id, name);
-      // An erasure by key also erases dead letters.
+      // Count the ranges of a dead-letter topic against the administrators of its source topics too, because an erasure
+      // by key in a source topic also erases its dead letters.
       const names = name === undefined ? [] : [name, ...sourcesOf(name)];
       quota.add(id === topicId || names.some((each) => isOwn(each)) ? OWN : "others", count);
     }

@@ -1,7 +1,7 @@
 /**
- * Finds the offsets of the records to erase. Deleted and compacted ones count too, because disks and the archive keep
- * them for a time. Erasing all removed offsets would be simpler, but a restore to an earlier time would then lack the
- * records of other keys.
+ * Finds the offsets of the records to erase. This includes deleted and compacted records, because they remain on disks
+ * and in the archive for a while. Erasing every removed offset without searching would be simpler, but it would also
+ * destroy the records of other keys, which a point-in-time restore still needs.
  */
 import {
   CONSUMERS_LEVEL,
@@ -27,7 +27,7 @@ import * as limits from "./limits.ts";
 import { mayHaveLetters, testsOf } from "./sought.ts";
 import type { Sought } from "./sought.ts";
 
-/** See `ArchivedBatches`. */
+/** Passes the archived batches that `search` selects to `search.take`. See `ArchivedBatches`. */
 export type ArchiveSearch = (search: BatchSearch) => Promise<void>;
 
 export interface SearchDeps {
@@ -37,8 +37,9 @@ export interface SearchDeps {
   /** Undefined without a continuous archive. */
   readonly archive: ArchiveSearch | undefined;
   /**
-   * The archived batches of the consumer state that contain no error. That state is interleaved with the records of all
-   * topics, so a server reads these batches only once.
+   * A cache of the archived offset ranges of the consumer state topic that contain no consumer error messages. Later
+   * searches skip these ranges. Rereading them would be expensive, because in the archive they are interleaved with the
+   * records of all other topics.
    */
   readonly errorless: Erasures;
   readonly observer: Observer;
@@ -71,7 +72,8 @@ export class Search {
   readonly #unread: Erasure[] = [];
 
   /**
-   * Whether this disk has every record that the topics ever had, in which case a failed search elsewhere hides nothing.
+   * Whether this server's disk still has every record that was ever appended to the searched topics. If so, other
+   * servers and the archive cannot have additional matches, so a failure to search them is not reported.
    */
   #isDiskComplete = false;
 
@@ -88,8 +90,8 @@ export class Search {
     if (sought.kind !== "key" && sought.kind !== "errors") {
       throw new ProglogError("UNKNOWN_METHOD", "this version does not support that kind of search");
     }
-    // The leader's search of readable records has skipped those that it knows to be removed. This server finds them
-    // only once it has applied the same removals.
+    // Catch up with the leader first. `#searchDisk` covers only records that this server considers removed. If the
+    // leader had applied a removal and this server had not, both of their searches could skip those records.
     await deps.replica.readBarrier(deps.signal);
     const search = new Search(deps, sought as Sought);
     await search.#searchDisk();
@@ -104,11 +106,12 @@ export class Search {
    * Searches the readable records, including open and aborted transactions. A later call resumes where this one ended.
    */
   async searchReadable(topicIds: readonly number[] = this.#sought.topicIds): Promise<void> {
-    /** The high watermark of each unfinished partition at its first read. */
+    /** The offset at which to stop in each partition still being searched: its high watermark when first read. */
     const ends = new Map<PartitionId, number | undefined>(
       this.#partitionsOf(topicIds).map((id) => [id, undefined]),
     );
-    // Partitions take turns, so that they share one pass over the log.
+    // Read the partitions round robin. Their batches are interleaved in the log, so this makes one pass over the log
+    // instead of one per partition.
     while (ends.size > 0) {
       for (const [id, end] of ends) {
         const to = await this.#searchNext(id, end).catch((error: unknown) => {
@@ -124,7 +127,8 @@ export class Search {
   }
 
   /**
-   * Searches the next batches of a partition, up to `end` or by default the high watermark. Returns that upper bound.
+   * Searches one read's worth of batches in a partition, continuing from the previous call. Returns the offset at which
+   * the whole search of the partition stops: `end`, or the current high watermark if `end` is undefined.
    */
   async #searchNext(id: PartitionId, end: number | undefined): Promise<number> {
     const { topicId, partition } = id;
@@ -144,12 +148,12 @@ export class Search {
   }
 
   /**
-   * Searches deleted and compacted records. Call it after `searchReadable`: in the other order, a record
-   * that is removed between the two searches would be found by neither.
+   * Searches the records that were deleted or compacted away, but are still stored. Call it after `searchReadable`: in
+   * the opposite order, both searches would miss a record that is removed between them.
    *
-   * Each server frees the space of removed records on its own schedule, so other servers may have records that this
-   * disk no longer has. If that is possible, this asks the other servers, and the archive from the entry
-   * `archiveFromIndex` on.
+   * Each server reclaims disk space on its own schedule, so records that are gone from this disk may still exist
+   * elsewhere. If that is possible, the other servers are searched too. So is the archive, starting at the entry
+   * `archiveFromIndex`, unless that is undefined.
    */
   async searchRemoved(archiveFromIndex: number | undefined): Promise<void> {
     const { replica } = this.#deps;
@@ -161,7 +165,8 @@ export class Search {
     });
     await this.#searchDisk();
     const ranges = removed.flatMap((range) => without(range, this.#seen));
-    // Deleted dead-letter topics are not tracked, so any disk or archive object may still have their records.
+    // An erasure by key must also find dead letters in deleted dead-letter topics. There is no list of those topics, so
+    // other servers and the archive must be searched even if `ranges` is empty.
     const seeksLetters = this.#sought.kind === "key" && replica.levels.current >= CONSUMERS_LEVEL;
     if (ranges.length === 0 && !seeksLetters) return;
     // If this disk still has every record, other servers cannot have more, so it does not matter if they are
@@ -170,8 +175,8 @@ export class Search {
     this.#isDiskComplete =
       ranges.length === 0 &&
       replica.log.retention.reclaimStatus.reclaimedBytes === 0 &&
-      // `reclaimedBytes` alone is not enough: it does not reflect every merge, and a sparse snapshot never contained
-      // the skipped records.
+      // From `SPARSE_LEVEL` on, records can be missing from this disk even if `reclaimedBytes` is 0. The counter does
+      // not include every segment merge, and records that a sparse snapshot skipped were never on this disk.
       replica.levels.current < SPARSE_LEVEL &&
       replica.log.tiering.status.coldSegments === 0 &&
       this.#deps.log.entries.firstIndex <= Math.max(1, firstId);
@@ -192,8 +197,8 @@ export class Search {
   async #searchDisk(): Promise<void> {
     const { log, signal } = this.#deps;
     const { topicIds, kind } = this.#sought;
-    // Only a search by key includes deleted topics and previous copies, which can be large and contain no consumer
-    // errors.
+    // A search by key also reads deleted topics and the output of earlier compactions. A search for consumer error
+    // messages skips them, because they can be large and contain no such messages.
     for await (const stored of log.entries.committed.removedBatches(topicIds, kind === "key")) {
       signal.throwIfAborted();
       await this.#take(stored);

@@ -8,20 +8,26 @@ import type { TopicTable } from "#storage/log";
 
 export type Sought =
   /**
-   * The records with a key in the first topic of `topicIds`, and their dead letters in the other topics and in deleted
-   * topics.
+   * Matches the records of topic `topicIds[0]` that have the given key. Also matches their dead letters, both in the
+   * other topics of `topicIds` and in deleted topics.
    */
   | {
       readonly kind: "key";
       readonly topicIds: readonly number[];
-      /** The topic names that a dead letter can have as its origin, beginning with the name of the first topic. */
+      /**
+       * The source topics that a matching dead letter may name in its headers. The first is the topic whose key is
+       * being erased, and the others are topics derived from it, such as its dead-letter topics.
+       */
       readonly names: readonly string[];
       /** The id of the topic that stores the delayed records. It is also in `topicIds`. */
       readonly delayedId?: number | undefined;
       /** In base64. */
       readonly key: string;
     }
-  /** The error messages in the consumer state that refer to erased records of `sourceIds` or of deleted topics. */
+  /**
+   * Matches the error messages that consumers have stored about records that are now erased. Those records must belong
+   * to a topic in `sourceIds`, or to a deleted topic.
+   */
   | {
       readonly kind: "errors";
       readonly topicIds: readonly number[];
@@ -29,8 +35,8 @@ export type Sought =
     };
 
 /**
- * Whether a derived topic with this name can have sought dead letters. A name of the maximum length may have been
- * truncated.
+ * Whether a topic's name suggests that it may contain dead letters of the searched topic. Such names begin with the
+ * searched topic's name. A name of the maximum length always qualifies, because that prefix may have been truncated.
  */
 export function mayHaveLetters(sought: Sought, name: string): boolean {
   if (sought.kind !== "key") return false;
@@ -65,7 +71,8 @@ export function testsOf(
   const isOrigin = (name: string): boolean =>
     sought.names.includes(name) ||
     (table.named(name) === undefined && sourcesOf(name).includes(topic));
-  // Check the origin: clients can append to a dead-letter topic too, and two source topics can share one.
+  // A matching key is not enough: the headers must also show that the dead letter came from the searched topic. Clients
+  // can append directly to a dead-letter topic, and two source topics can share one.
   const isLetter: RecordTest = (record) => {
     const isKeyless = record.keyStart < 0;
     if (record.headerCount === 0 || !(isKeyless || hasKey(record))) return false;

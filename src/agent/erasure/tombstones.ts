@@ -1,6 +1,7 @@
 /**
- * In a compacted topic, erasing the last record of a key would make its previous value the current one. A tombstone
- * prevents that. It is appended before the erasure, so a failure between the two revives nothing.
+ * In a compacted topic, erasing the last record of a key would make its previous value current again. A tombstone
+ * prevents that. The tombstone is appended first, so the previous value does not reappear even if the leader fails
+ * between the two steps.
  */
 import { encodeBatch, isTransactionalBatch, ProglogError } from "#base";
 import type { AppendStream, Clock, RecordCursor, RecordInput } from "#base";
@@ -33,7 +34,10 @@ interface Key {
   isPending: boolean;
 }
 
-/** Appends one batch of tombstones. `stream` lets the append bypass a hold on the partition. */
+/**
+ * Appends one batch of tombstones. If other appends to the partition are paused by `appends.hold`, `options.stream`
+ * must be the stream that is exempt from the pause.
+ */
 export async function appendTombstones(
   { replica, clock }: TombstonesDeps,
   { topic, partition }: Partition,
@@ -63,7 +67,10 @@ export class Tombstones {
   /** Indexed by the key's bytes, decoded as Latin-1. */
   readonly #keys = new Map<string, Key>();
   #keysBytes = 0;
-  /** For each partition, the offset below which all records are final and were read. */
+  /**
+   * The offset at which `#catchUp` resumes in each partition. All earlier records have been read, and none of them
+   * belongs to an open transaction.
+   */
   readonly #finalTo = new Map<Partition, number>();
 
   constructor(deps: TombstonesDeps, erasedIn: Partition, range: OffsetRange) {
@@ -95,7 +102,11 @@ export class Tombstones {
     }
   }
 
-  /** A tombstone must not delete a value that a client has just appended, so the append sets `expectedOffset`. */
+  /**
+   * Appends one batch of tombstones. A client may concurrently append a new value for one of the keys, which a
+   * tombstone must not delete. So the append sets `expectedOffset`, and after a conflict it reads the new records and
+   * retries.
+   */
   async #appendSome(partition: Partition): Promise<void> {
     const { replica, clock } = this.#deps;
     const stream: AppendStream = {};
@@ -144,8 +155,8 @@ export class Tombstones {
   }
 
   /**
-   * Whether the erased record is the key's latest, in the order that tables use: by offset within a partition, and by
-   * timestamp between partitions.
+   * Whether the record being erased is the latest one of its key. This uses the same order as client-side tables: by
+   * offset within a partition, and by timestamp across partitions.
    */
   #isCurrent({ erased, staying }: Key): boolean {
     return [...staying].every(([partition, last]) =>
@@ -155,7 +166,10 @@ export class Tombstones {
     );
   }
 
-  /** The keys that have a previous value in the partition, as many as fit into one batch. */
+  /**
+   * Returns the keys that still need a tombstone in this partition, because the erasure would make an older value
+   * current again. Returns only as many keys as fit into one batch.
+   */
   #revivedIn(partition: Partition): string[] {
     const names: string[] = [];
     let bytes = 0;
@@ -200,8 +214,10 @@ export class Tombstones {
   }
 
   /**
-   * Visits the records with a key that are not aborted. Transactional records from the stable offset on are not final.
-   * Batches that cannot be read are skipped, because no table can read past them either.
+   * Calls `visit` for each keyed record in the range. Below the stable offset, aborted records are skipped. From that
+   * offset on, transactional records have `isFinal` false, because their transaction may still be open.
+   *
+   * Unreadable batches are skipped, because a client-side table cannot read past them either.
    */
   async #read(
     partition: Partition,

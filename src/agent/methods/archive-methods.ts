@@ -1,4 +1,7 @@
-/** The admin method that gives up lost cold records. `storage/log/tiering/salvage.ts` does the work. */
+/**
+ * Handles `GiveUpRecords`, with which an operator accepts the permanent loss of records that were stored only in the
+ * archive. `storage/log/tiering/salvage.ts` does the work.
+ */
 import type { ControlRequest } from "#api/methods";
 import { invalid, ProglogError, sourcesOf, SPARSE_LEVEL } from "#base";
 import type { TopicLookup } from "#base";
@@ -51,8 +54,9 @@ export function archiveMethods(replica: Replica, log: Log): SomeHandlers {
 }
 
 /**
- * An ACL line that denies a topic, or its source, overrides the permission for the cluster. The error must not name
- * that topic.
+ * Throws if the ACL explicitly denies the client the right to administer this topic, or a topic from which its records
+ * were copied. Such a deny rule overrides the client's cluster-wide permission. The error must not reveal the topic's
+ * name.
  */
 function checkNotDenied(access: CallAccess | undefined, topic: string, topics: TopicLookup): void {
   if (access === undefined) return;

@@ -14,7 +14,8 @@ export class CommandSender {
   readonly #observer: Observer;
   readonly #operatorSlots = new Semaphore(limits.forwardedCommandsMax);
   /**
-   * Calls from programs have separate slots: they can be numerous and slow, and must not starve operators' commands.
+   * Application calls, such as requests about delayed records, have their own concurrency limit. They can be numerous
+   * and slow, so with a shared limit they would starve admin commands.
    */
   readonly #applicationSlots = new Semaphore(limits.forwardedProgramCallsMax);
 

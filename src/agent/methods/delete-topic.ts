@@ -1,4 +1,6 @@
-/** `DeleteTopic`. With `spareInternal`, it rejects the deletion of an intact internal topic. */
+/**
+ * Handles `DeleteTopic`. If the request sets `spareInternal`, an internal topic that is still usable is not deleted.
+ */
 import {
   CONSUMERS_TOPIC,
   internalContentOf,
@@ -49,16 +51,16 @@ async function isIntact(
       if (source === undefined) return false;
       await methods.handlerOf("ListDelayed")({ log: source.name }, undefined, signal);
     } else {
-      // `ListGroups` fails if the state of Kafka groups is unreadable, and reports a `problem` if the consumer state is
-      // unreadable.
+      // `ListGroups` reads two internal topics, and reports damage differently for each. It throws if the Kafka group
+      // state is unreadable, but returns a `problem` if the state of proglog's own consumers is unreadable.
       const { problem } = await methods.handlerOf("ListGroups")({ limit: 1 }, undefined, signal);
       return name !== CONSUMERS_TOPIC || problem === undefined;
     }
     return true;
   } catch (error) {
     if (!isDamage(error)) throw error;
-    // The damage may be in another topic: `ListDelayed` also reads the consumer state, and `ListGroups` also reads the
-    // state of Kafka groups.
+    // The error may be about a different topic, in which case this one counts as intact. `ListDelayed` and `ListGroups`
+    // each read the consumer state topic plus one other: the delayed records or the Kafka group state, respectively.
     const isConsumerStateDamaged = error.details["topic"] === CONSUMERS_TOPIC;
     return name === CONSUMERS_TOPIC ? !isConsumerStateDamaged : isConsumerStateDamaged;
   }

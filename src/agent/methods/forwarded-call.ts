@@ -7,14 +7,20 @@ import type { Caller } from "#server/service";
 /** The leader sends this to a server that it will remove. */
 export const DEPART = "Depart";
 
-/** Precedes the name of a command whose permission the leader must check. A 0.2.0 leader rejects it. */
+/**
+ * Marks a forwarded command that includes the client's identity, so that the leader checks the client's permissions. It
+ * is encoded before the method name, and a 0.2.0 leader rejects it as an unknown method.
+ */
 const CHECKED = "Checked";
 
 /** A forwarded command: the method name, and the request in the client API's encoding. */
 export interface ForwardedCall {
   readonly name: LeaderMethodName | typeof DEPART;
   readonly request: Buffer;
-  /** The client, if the leader must check its permission, or charge a topic or an erasure to its share. */
+  /**
+   * The identity of the client. Sent if the leader must check the client's permissions, or count a new topic or an
+   * erasure against the client's quota.
+   */
   readonly caller?: Pick<Caller, "subject" | "peer"> | undefined;
 }
 

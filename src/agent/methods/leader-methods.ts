@@ -57,12 +57,13 @@ const UNREACHABLE: ReadonlySet<string> = new Set([
 const CALLER_REJECTED: ReadonlySet<string> = new Set(["PERMISSION_DENIED", "UNKNOWN_METHOD"]);
 
 /**
- * Commands of operators. The leader executes them; other servers forward them to it, one hop, and return the response.
- * The server that receives the command checks the permission of the operator. The leader applies its own ACL to a
- * client that may use only some consumer groups.
+ * Routes admin commands to the leader, which executes them. Any other server forwards a command to the leader and
+ * relays the response. A command is forwarded over at most one hop.
  *
- * This class only routes a command to the leader. The handlers are in the files beside this one: each part of the
- * server registers its handlers when it starts.
+ * The server that receives a command from the client checks the client's permissions. If the client may access only
+ * some consumer groups, the leader also applies its own ACL.
+ *
+ * The handlers are in the other files of this folder. Each server component registers its handlers when it starts.
  */
 export class LeaderMethods implements ClusterControl {
   readonly #deps: LeaderMethodsDeps;
@@ -101,7 +102,10 @@ export class LeaderMethods implements ClusterControl {
     return handler;
   }
 
-  /** Call it when all parts have started, so that a missing handler is detected at startup instead of by a command. */
+  /**
+   * Asserts that every leader method has a handler. Call it once all components have started, so that a missing handler
+   * is detected at startup instead of when a client first calls the method.
+   */
   assertComplete(): void {
     for (const name of METHOD_NAMES.filter(isLeaderMethod)) {
       assert(this.#handlers[name] !== undefined, `a part has registered a handler for ${name}`);
@@ -188,9 +192,10 @@ export class LeaderMethods implements ClusterControl {
       keepsUnfinished(settings) && this.#deps.replica.levels.rejection(KEEP_UNFINISHED_LEVEL);
     if (tooEarly) throw tooEarly;
     const named = creator === "" ? undefined : { subject: creator, peer: "" };
-    // Only the leader can determine which topics these methods affect, so it needs the caller to check permissions.
+    // Only the leader can determine which topics these methods affect. Forward the client's identity, so that the
+    // leader can check the client's permissions on those topics.
     const findsTopics = ["EraseRecords", "EraseKey", "GiveUpRecords"].includes(name);
-    // The leader charges calls from programs to their subjects' shares.
+    // Application calls need the client's identity too, because the leader counts them against that client's quota.
     const needsCaller =
       findsTopics ||
       applicationCall !== undefined ||
@@ -206,8 +211,9 @@ export class LeaderMethods implements ClusterControl {
       if (longPoll) return this.#poll(leader, payload, subject, waitMs);
       return this.#sender.send(leader, payload, subject, timeoutMs, applicationCall);
     };
-    // The leader shows keys only to a caller that it has checked. An operator still gets the rest of the description if
-    // the leader has a different ACL, or runs release 0.2.0.
+    // The leader includes record keys in a `DescribeGroup` response only if it has checked the client's permissions
+    // itself, so forward the client's identity. The leader may reject that call if its ACL differs or it runs release
+    // 0.2.0. In that case, retry without the identity, so that an operator still gets the description without the keys.
     const response =
       name === "DescribeGroup" && access?.allowsAllGroups === true
         ? sendAs(access.caller).catch((caught: unknown) => {
@@ -226,7 +232,10 @@ export class LeaderMethods implements ClusterControl {
     );
   }
 
-  /** A cancelled poll keeps its slot at the leader, so it also counts here until the leader responds. */
+  /**
+   * Forwards a long poll to the leader. Cancelling a poll does not free its slot on the leader, so the poll counts
+   * against the client's quota on this server until the leader responds.
+   */
   async #poll(
     leader: ConfigurationMember,
     payload: Uint8Array,

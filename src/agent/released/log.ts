@@ -1,4 +1,4 @@
-/** The released form of `openDataLog`, for embedding programs. The server itself uses `../data-log.ts`. */
+/** The public `openDataLog`, for applications that embed proglog. The server itself uses `../data-log.ts`. */
 import { realLogOf, releasedLogOf } from "#storage/log";
 import type { DataDirectory, ReleasedLog } from "#storage/log";
 import type { ProducerTable } from "#cluster/replica";

@@ -1,6 +1,6 @@
 /**
- * `agent.replica` and the result of `startReplica`: a replica with the public API of release 0.4.0. The server itself
- * uses `Replica`. Add no member here unless it is meant to be released.
+ * The type of `agent.replica` and of the result of `startReplica`: a wrapper that preserves the public API of release
+ * 0.4.0. The server itself uses `Replica`. Anything added here becomes part of the public API.
  */
 import { DEFAULT_TARGET, DEFAULT_TOPIC } from "#base";
 import type {
@@ -37,8 +37,8 @@ import { startReplica } from "../data-log.ts";
 import { realDataLogOf } from "./log.ts";
 import type { ReleasedDataLog } from "./log.ts";
 
-// Programs get the replica's real components, narrowed to these members. Renaming a released member causes a type error
-// here.
+// The public API exposes the replica's internal components directly, with their types narrowed to the properties below.
+// Renaming one of these properties would break that API, so it causes a type error here.
 type Appends = Pick<
   Replica["appends"],
   | "agreed"
@@ -116,7 +116,10 @@ export async function startReleasedReplica(
 
 const replicas = new WeakMap<ReleasedReplica, Replica>();
 
-/** The replica that the server itself uses, for tests that observe or replace its members. Not released. */
+/**
+ * Returns the internal `Replica` that a `ReleasedReplica` wraps, so that tests can inspect it or stub its methods. Not
+ * part of the public API.
+ */
 export function replicaBehind(released: ReleasedReplica): Replica {
   return replicas.get(released) as Replica;
 }
@@ -335,12 +338,15 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.levels.topicsRejection;
   }
 
-  /** Whether the leader is known, and has said that it checks `partitionCount` of appends. */
+  /**
+   * Whether the current leader is known to validate the `partitionCount` of appends. Such a leader rejects an append
+   * whose keys were assigned to partitions using a different partition count from the topic's.
+   */
   get isPlacementChecked(): boolean {
     return this.#replica.levels.isPlacementChecked;
   }
 
-  /** Whether `isPlacementChecked` also holds for any future leader. */
+  /** Whether every server performs the check of `isPlacementChecked`, so that it survives a leader change. */
   get isPlacementAlwaysChecked(): boolean {
     return this.#replica.levels.isPlacementAlwaysChecked;
   }
@@ -366,7 +372,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.retention.totalBytesMax;
   }
 
-  /** The current retention rule of `default`, as last decided. */
+  /** The current retention rule of the `default` topic, as stored in the log. */
   get retention(): RetentionRule {
     return this.#replica.retention.rule;
   }
@@ -420,7 +426,9 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.eraser.eraseAll(erasures);
   }
 
-  /** Throws `RESOURCE_EXHAUSTED` unless the log can remember `count` more ranges of erased records. */
+  /**
+   * Throws `RESOURCE_EXHAUSTED` if `count` more erased offset ranges would exceed the number that the log can track.
+   */
   checkRoomForErasures(count: number): void {
     this.#replica.eraser.checkCapacity(count);
   }

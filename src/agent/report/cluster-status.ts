@@ -19,8 +19,8 @@ export function clusterStatusOf(
   const { term, commitIndex, lastIndex, configuration, damaged } = replica.status;
   const { clusterId, id } = servers.describeOwn();
   const members = membersOf(configuration);
-  // A new server sees old configurations while it replays the log. Showing its own name among those members would look
-  // like a finished replacement.
+  // A replacement server applies old configurations while it replays the log, and they may list its predecessor under
+  // the same name. Reporting those members would wrongly suggest that the replacement has already joined.
   const isNew =
     !members.some(({ replicaId }) => replicaId === replica.replicaId) &&
     (clusterId === "" || members.some(({ name }) => name === id));

@@ -15,7 +15,7 @@ export interface ReachedLimit {
 interface History {
   latest: ReachedLimit;
   atMs: number;
-  /** The subjects with an event in the interval that began at `loggedAtMs`. */
+  /** The clients for which `limit.reached` has already been logged in the interval that began at `loggedAtMs`. */
   readonly logged: Set<string>;
   loggedAtMs: number;
   omitted: number;

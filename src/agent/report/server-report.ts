@@ -59,7 +59,8 @@ export class ServerReport {
   }
 
   /**
-   * The response to `GetStatus` as this server knows it. Followers get the warnings of the others from their leader.
+   * Builds this server's response to `GetStatus`. It queries the other servers for their warnings only if it is the
+   * leader or knows no leader. A follower gets those warnings with the leader's status instead.
    */
   async ownStatus(): Promise<ClusterStatus> {
     const { replica, peers } = this.#deps;
@@ -159,8 +160,9 @@ export class ServerReport {
   }
 
   /**
-   * Updates the gauges of groups, which date from the previous request, possibly hours ago. If the update is slow, only
-   * a later response shows its result.
+   * Refreshes the consumer group gauges, which may be hours old because they are updated only on request. Waits for at
+   * most `statusGroupsWaitMs`. A slower update continues in the background, and the current response uses the old
+   * values.
    */
   #refreshGroups(): Promise<void> {
     return new Promise((resolve) => {
