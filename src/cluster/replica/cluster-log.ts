@@ -187,8 +187,9 @@ export class ClusterLog {
       return Promise.reject(rejectEarly(rejection, {}));
     }
     const startedAt = this.#clock.monotonic();
-    // The server's own state is never forwarded, because this leader decided it. On the next leader, it would displace
-    // that leader's first entry, and fail the calls in that entry.
+    // Never forward a write of the server's own state, such as consumer progress, because it is based on this leader's
+    // decisions. On the next leader, it would take the offset that the new leader expects for its first state write.
+    // That write would be rejected, and the client calls that depend on it would fail.
     const appended =
       options.isOfServer === true
         ? this.#replica.appends.appendAll(batches, options)
@@ -290,7 +291,8 @@ export class ClusterLog {
   #forwardBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendResponse> {
     if (options.assignsTimes !== true) return this.#forwarder.appendBatch(batch, options);
     const timestampMs = this.#clock.now();
-    // Copy the batch, because this server may lead by the next attempt and then needs the original.
+    // Set the timestamps in a copy. If the append is retried after this server has become the leader, the retry needs
+    // the unmodified batch.
     const timed = withDefaultTime(new Uint8Array(batch), timestampMs);
     return this.#forwarder.appendBatch(timed, options).then((response) => {
       const settings = options.to && this.named(options.to.topic)?.settings;
@@ -308,7 +310,8 @@ export class ClusterLog {
 
   /** Lets appends pass the gate, or returns the reason to reject them. */
   #enter(options: AppendOptions, count: number): ProglogError | undefined {
-    // A leader of an older version could not read the forwarded append.
+    // Reject appends to topics other than `default` until all servers support topics. An older leader could not decode
+    // the forwarded append.
     const tooEarly = leaderTarget(options.to) && this.#replica.levels.topicsRejection;
     const rejection = tooEarly ?? this.#gate.enter(count);
     if (rejection === undefined) return undefined;

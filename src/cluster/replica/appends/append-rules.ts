@@ -5,7 +5,7 @@ import type { ProducerDecision } from "../producers/producers.ts";
 import { needsSpace } from "./compaction-rules.ts";
 import type { Content, Proposal } from "./proposals.ts";
 
-/** The state that applies to one round of decisions. */
+/** The inputs shared by all proposals in one decision round, which is one synchronous run of `Decider.decide`. */
 export interface DecisionRound {
   readonly term: number;
   readonly committedIndex: number;
@@ -13,7 +13,7 @@ export interface DecisionRound {
   readonly appendedAt: number;
   /** The reason to reject new data: a voter's disk is nearly full. Undefined if there is none. */
   readonly admission: ProglogError | undefined;
-  /** The state of groups is exempt from `admission`. */
+  /** Whether consumer groups may store their progress even if `admission` is set. See `isExempt`. */
   readonly admitsProgress?: boolean;
   /** Another replica may already lead, so a rejection is sent only after a quorum has confirmed this leader. */
   readonly confirmsRejections: boolean;
@@ -69,13 +69,14 @@ export function decide(
   return APPEND;
 }
 
-/** Whether a proposal stores the progress of groups, and may use the reserve for that. */
+/** Whether a proposal may be appended although a disk is nearly full, because it stores consumer group progress. */
 export function isExempt(
   { content, to, subject }: Proposal,
   { admitsProgress }: DecisionRound,
 ): boolean {
   if (admitsProgress !== true || subject !== undefined) return false;
-  // A permanently failed job is finished only once its dead letter is stored, which may need a new topic.
+  // Also allow the server to create a dead-letter topic. A group cannot finish a permanently failed record until its
+  // dead letter is stored.
   if (content.kind === "topic") {
     return content.request.isOfServer === true && isDerivedName(content.request.name);
   }
@@ -85,8 +86,8 @@ export function isExempt(
 
 /** False for changes that free space. They may use the disk reserve, because a full disk would otherwise stay full. */
 function isNewData(content: Content): boolean {
-  // Every topic update is exempt, because clients send a lower retention together with the topic's other settings and
-  // its partition count.
+  // A topic update may lower the retention and so free space. Clients send that change together with the topic's other
+  // settings and its partition count, so every update is allowed. Only a creation counts as new data.
   if (content.kind === "topic") return content.request.kind === "create";
   if (content.kind === "compaction") return needsSpace(content);
   return content.kind !== "logStart" && content.kind !== "removal" && content.kind !== "level";

@@ -95,7 +95,11 @@ export interface AppendsDeps {
  */
 export class Appends {
   newTopics: NewTopics = { retention: {} };
-  /** Set while a topic keeps unfinished records. A full disk then stays full unless its groups can store progress. */
+  /**
+   * Whether consumer groups may store their progress even if a disk is nearly full. Set while any topic has
+   * `retention.unfinished=keep`. Such a topic deletes only records that its groups have finished, so the disk would
+   * otherwise stay full.
+   */
   admitsProgress = false;
   /** Without a validator, topics with `schema.validation` reject all records. */
   validator: RecordValidator | undefined;
@@ -181,7 +185,7 @@ export class Appends {
     producers.register({ log, observer, isLeading: () => this.isLeading });
   }
 
-  /** Whether this replica decides appends. */
+  /** Whether this replica is the leader, has committed an entry of its term, and has a log that has not failed. */
   get isLeading(): boolean {
     return this.#failure === undefined && this.#consensus.isEstablished;
   }
@@ -320,7 +324,10 @@ export class Appends {
     return content.identity;
   }
 
-  /** See `ProposeTransaction`. `outcome` replaces the result as the metric label of the transactions that this ends. */
+  /**
+   * See `ProposeTransaction`. Each transaction that the request ends is counted in `transactions_ended_total`. The
+   * metric's label is `outcome` if it is given, and otherwise the transaction's result (commit or abort).
+   */
   async changeTransaction(
     asked: TransactionRequest,
     { origin, signal }: Pick<AppendOptions, "origin" | "signal">,
@@ -414,7 +421,8 @@ export class Appends {
     if (this.#failure !== undefined) return this.#failure;
     if (this.#closed) return shutdownError();
     if (!this.#consensus.isLeader && !this.#consensus.isAlone) return this.notLeader();
-    // A diverged sole voter never campaigns, so its appends would wait forever.
+    // A sole voter normally queues appends until it has elected itself. If its log has diverged, it never starts an
+    // election, so the appends would wait forever.
     if (this.#consensus.divergedIndex > 0) return this.notLeader();
     if (this.#queue.hasCapacityFor(content, bytes, options)) return undefined;
     const full = limitError("pending_appends", "too many appends are pending; retry later");
@@ -439,9 +447,10 @@ export class Appends {
     this.#rejections.seal(() => this.#confirm());
   }
 
-  /** Updates the gauges of the tables that clients share, and of open transactions. */
+  /** Updates the gauges for the usage of the topic and producer tables, and for open transactions. */
   reportTables(): void {
-    // Batches age out of the recent set even if nothing is appended.
+    // The producer table's usage counts recent batches. Advance its time here, so that the usage also falls while
+    // nothing is appended.
     if (this.isLeading) this.#producers.beginRound(this.#consensus.nextPosition.appendedAt);
     this.#tables.report(this.isLeading);
     const { open } = this.#log.committedTopics.table.transactions;
@@ -468,7 +477,8 @@ export class Appends {
       if (error.code === "UNAVAILABLE") this.#abandon(leadershipLost());
       else this.#consensus.fail(error);
     }
-    // A completed write triggers the next round. If this round wrote nothing, the next must be scheduled here.
+    // The next decision round normally starts when this round's disk write completes. If this round wrote nothing,
+    // schedule the next one here, or the remaining proposals would stay in the queue.
     const isIdle = this.#consensus.lastIndex === lastIndex;
     if (this.#queue.length > 0 && isIdle) this.#consensus.wake();
     this.#resolveIdleWaiters();
@@ -544,8 +554,8 @@ export class Appends {
   }
 
   /**
-   * The next leader may commit or discard uncommitted entries. Holds them until that is known, or a
-   * timeout.
+   * Call this when leadership ends. The next leader may commit or discard this replica's uncommitted entries, so their
+   * responses are delayed until the outcome is known. After a timeout, they fail with an unknown outcome.
    */
   #hold(): void {
     this.#responses.hold(this.notLeader());
@@ -575,7 +585,8 @@ export class Appends {
     const notAppendedError = notAppended(error);
     const { isAlone, commitIndex } = this.#consensus;
     this.#timeouts.stop();
-    // A sole voter campaigns again only for a proposal. Without clients, a transaction timeout must provide it.
+    // A sole voter starts a new election only when a proposal is queued. Keep the transaction timers running, so that a
+    // timeout proposes its abort and triggers that election even if no client sends anything.
     if (isAlone && !this.#closed) this.#timeouts.watch([]);
     this.#responses.fail(
       commitIndex,

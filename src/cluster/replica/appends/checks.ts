@@ -76,8 +76,9 @@ const UNCHECKED_CODECS: ReadonlySet<number> = new Set([
 ]);
 
 /**
- * Whether the records of a batch must be decompressed and validated before it is appended. Topics store batches with
- * snappy, lz4 and zstd as they came; `default` rejects them, because released clients cannot read them.
+ * Whether a batch must be decompressed and its records validated before it is appended. Batches compressed with snappy,
+ * lz4 or zstd are stored without this check, except in the `default` topic. There, the check rejects them, because
+ * released clients cannot read these codecs.
  */
 function mustInflate(batch: Uint8Array, to: TopicPartition | undefined): boolean {
   const isTopic = !isForDefault(to);
@@ -145,8 +146,9 @@ export function checkBatches(
 }
 
 /**
- * Like `checkBatches`, for batches that the server has built. Record limits do not apply: a dead letter is larger than
- * its original record, and a rejection would fail the groups of all subjects.
+ * Like `checkBatches`, for batches that the server has built. The topic's record size limit does not apply, because a
+ * dead letter is larger than its original record and could exceed it. Rejecting the append would fail the consumer
+ * groups of all clients.
  */
 export function checkOwnBatches(batches: readonly TargetedBatch[]): void {
   for (const { batch } of batches) {

@@ -3,7 +3,7 @@ import { ProglogError, withFields } from "#base";
 import { checkCompaction, encodeCompaction, ENTRY_TYPE } from "#storage/log";
 import type { CompactionStep, EntryType, PartitionId, TopicTable } from "#storage/log";
 
-/** Batches that continue the unfinished copy. */
+/** The next batches to append to the compacted copy that is being written. */
 export interface CopyAppend {
   readonly kind: "batches";
   readonly copyId: number;
@@ -13,11 +13,14 @@ export interface CopyAppend {
   readonly payload: Uint8Array;
 }
 
-/** One entry of a round. */
+/** A proposal for one entry of a compaction round: it begins, extends, switches to or cancels the compacted copy. */
 export interface CompactionContent {
   readonly kind: "compaction";
   readonly step: CompactionStep | CopyAppend;
-  /** The term in which the round began. In a later term, the copy's id can be the index of a different entry. */
+  /**
+   * The term in which the compaction round began. The proposal is rejected in any other term: a copy's id is the index
+   * of the entry that created it, and a later leader may have replaced that entry.
+   */
   readonly term: number;
   /** For `begin`: the result of `basisOf` before marking. */
   readonly basis?: string | undefined;
@@ -26,8 +29,9 @@ export interface CompactionContent {
 }
 
 /**
- * A fingerprint of the partition state that marking depends on; undefined if the partition does not exist. After
- * `begin`, the topic table itself deletes the copy if that state changes.
+ * A fingerprint of the partition state that determines which records compaction removes; undefined if the partition
+ * does not exist. The `begin` step is rejected if the fingerprint has changed since the records were scanned. Later
+ * steps need no such check, because the topic table deletes the unfinished copy when that state changes.
  */
 export function basisOf(topics: TopicTable, id: PartitionId): string | undefined {
   const partition = topics.partition(id);
@@ -43,7 +47,10 @@ export function needsSpace({ step }: CompactionContent): boolean {
   return step.kind === "begin" || step.kind === "batches";
 }
 
-/** Builds the entry for a proposal, or throws if it must be rejected. The log must have all earlier entries. */
+/**
+ * Builds the entry for a compaction proposal, or throws if the proposal must be rejected. All entries decided earlier
+ * must have been passed to the log, so that `topics` is up to date.
+ */
 export function compactionEntry(
   content: CompactionContent,
   { term, appendedAt }: { readonly term: number; readonly appendedAt: number },

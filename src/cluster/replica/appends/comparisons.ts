@@ -46,8 +46,11 @@ export class Comparisons {
   }
 
   /**
-   * Returns undefined if the comparison has started; `onOutcome` is called when it ends. `appended`
-   * is the original if it was appended in this round, because the log does not return it yet.
+   * Compares a retry with the original batch. Returns the outcome if it is known immediately. Otherwise, it returns
+   * undefined, continues in the background, and calls `onOutcome` when it is done.
+   *
+   * If the original was appended in the current decision round, pass it as `appended`, because it cannot be read from
+   * the log yet.
    */
   compare(
     proposal: Proposal,
@@ -59,7 +62,8 @@ export class Comparisons {
     if (comparison?.index === batch.index && comparison.term === batch.term) {
       return comparison.outcome;
     }
-    // The original was deleted, so only the stamps can be compared.
+    // If the original batch was deleted, its records cannot be compared. The producer id, epoch and sequence match, so
+    // treat the retry as a duplicate.
     const location = { batch, partition };
     if (this.#originals.isDeleted(location)) return "same";
     const original = appended ?? this.#originals.cached(location);
@@ -84,15 +88,16 @@ export class Comparisons {
     });
     let outcome: Outcome;
     try {
-      // Two separate waits, so that during the disk read only the proposal keeps the repeated batch
-      // in memory.
+      // Await the disk read and the comparison separately. A read that outlasts the timeout then has no reference to
+      // the retried batch, and does not keep it in memory.
       const original =
         cached ?? (await Promise.race([limit, this.#originals.read(location, proposal.subject)]));
       const comparison = this.#haveSameRecords(original, batchOf(proposal.content), late.signal);
       outcome = (await Promise.race([limit, comparison])) ? "same" : "other";
     } catch (caught) {
       if (!(caught instanceof ProglogError)) throw caught;
-      // Appends do not wait for the archive, so a cold original counts as deleted.
+      // Appends never wait for the archive. If the original batch is only there, treat it like a deleted one, and
+      // accept the retry as a duplicate without comparing the records.
       const isCold = caught instanceof ColdRead || "cold" in caught.details;
       outcome = isCold || this.#originals.isDeleted(location) ? "same" : this.#unknown(caught);
     } finally {
@@ -130,7 +135,8 @@ function compareNow(original: Uint8Array, repeated: Uint8Array): "same" | "other
       original.subarray(BATCH_OVERHEAD_BYTES),
       repeated.subarray(BATCH_OVERHEAD_BYTES),
     ) === 0;
-  // If records of the original were removed or erased, only the stamps can be compared.
+  // If records of the original were removed or erased, the batches cannot be compared. The producer id, epoch and
+  // sequence match, so treat the retry as a duplicate.
   if (areEqual || isIncompleteBatch(original)) return "same";
   if (isCompressed(original) || isCompressed(repeated)) return undefined;
   return digestOfPlain(original) === digestOfPlain(repeated) ? "same" : "other";
@@ -160,7 +166,9 @@ type Range = Parameters<PartitionReads["readBatches"]>;
 class Originals {
   readonly #log: ComparisonsDeps["log"];
   readonly #readSlots = new Semaphore(limits.originalsMax);
-  /** Running and queued reads; at most one for each batch in the table. */
+  /**
+   * The running and queued disk reads. Retries share a read, so there is at most one per batch in the producer table.
+   */
   readonly #reading = new Map<string, Promise<Uint8Array>>();
   /** Batches read from disk, oldest first. */
   readonly #kept = new Map<string, Uint8Array>();
@@ -207,8 +215,8 @@ class Originals {
   }
 
   /**
-   * Retention may have deleted the first records, but the batch remains until its last one is
-   * deleted.
+   * The arguments for reading the original batch. Retention may have moved the partition's lowest offset into the
+   * batch, so the read starts no lower than that offset. The batch stays stored until its last record is deleted.
    */
   #rangeOf(location: Location): Range {
     const { batch } = location;

@@ -8,7 +8,7 @@
  * commit or timer comes between two of its decisions. `Appends` feeds the queue, and tells
  * `PendingResponses` and `PendingRejections` about commits and failures.
  *
- * ## What it decides against
+ * ## The state that decisions are based on
  *
  *     committed entries │ uncommitted entries │ entries of this round
  *     └─── in the log, and applied to its ────┘└─ in `RoundEntries` ─┘
@@ -17,7 +17,8 @@
  * Each decision takes all three into account, because an entry that this leader appends is committed only with all
  * entries before it. The log applies an entry to those tables when it gets it, before the fsync, and undoes that if the
  * entry is truncated. To *hand over* is to pass the round's entries so far to the log. That happens at the end of the
- * round, and before any decision that needs more from those entries than next offsets and next sequences.
+ * round, and before any decision that needs up-to-date tables. Ordinary appends need only the next offsets and producer
+ * sequences, which the round tracks itself.
  *
  * ## The states of a proposal
  *
@@ -34,9 +35,10 @@
  *        ▼          ▼            ▼
  *                settled
  *
- * `waitIndex` is the last entry on which the result depends: its own, or the original of a duplicate. `PendingResponses` sends
- * the result when that entry is committed. A rejection that depends on no entry, such as that for a nearly full disk,
- * is sent immediately. A sole voter needs no quorum, so its rejections wait in `PendingResponses`.
+ * `waitIndex` is the last entry on which the result depends: the proposal's own entry or, for a duplicate, the entry of
+ * the original batch. `PendingResponses` sends the result when that entry is committed. A rejection that depends on no
+ * entry, such as that for a nearly full disk, is sent immediately. A sole voter needs no quorum, so its rejections wait
+ * in `PendingResponses`.
  *
  * ## Invariants
  *
@@ -46,21 +48,22 @@
  * 2. **A result is sent only when the entries that it depends on are committed.** Until then another leader can replace
  *    them, and the offset, the duplicate or the reason for a rejection would be gone with them.
  * 3. **A result without an entry also waits for a quorum:** a rejection because of the log's content, or the response
- *    that nothing had to change. No commit proves that this replica still leads, and a deposed leader would report an
- *    offset or a topic that is out of date. A duplicate needs no quorum, because a committed original stays committed
- *    under every leader.
+ *    that nothing had to change. Such a result has no entry whose commit would prove that this replica still leads, and
+ *    a deposed leader could report an offset or a topic that is out of date. A duplicate needs no quorum, because a
+ *    committed original stays committed under every leader.
  * 4. **An error has `notAppended` only if this attempt can never be committed.** Clients retry such an append even
- *    without a producer. From the hand-over on, followers may have the entry, whatever the leader's own disk does. So a
- *    later error says "unknown", unless the committed log disproves the entry, or there are no followers.
- * 5. **A batch is appended at most once, as long as `ProducerTable` remembers its producer.** The table is a function
- *    of the entries, so each leader whose log has the batch knows its sequence. It keeps the last 5 batches of a
+ *    without an idempotent producer. After the hand-over, followers may have the entry even if the leader's own write
+ *    fails. A later error therefore reports an unknown outcome, unless the committed log shows that the entry can never
+ *    be committed, or there are no followers.
+ * 5. **A batch is appended at most once, as long as its producer is in `ProducerTable`.** The table is derived from
+ *    the entries, so each leader whose log has the batch also has its sequence. It keeps the last 5 batches of a
  *    producer in a partition, and no sixth is accepted while the oldest is uncommitted. A repeated sequence gets the
  *    offsets of the original if the records are equal (`Comparisons`), and is rejected otherwise.
  * 6. **What must be atomic is one entry:** an append to several topics, and the end of a
  *    transaction with its markers and offsets. The entries of a round are not atomic, and a failure
  *    can keep any prefix of them. So the entries that prepare an append come before it and are
- *    valid alone: a feature level, a new topic, an adopted producer, the abort of a transaction
- *    that is in the way.
+ *    valid without it: raising the feature level, creating a topic, registering an unknown producer, or
+ *    aborting a transaction that blocks the request.
  * 7. **A stream has no gaps.** A rejection sets `stream.failed`, and that rejects every later append of the stream,
  *    unless its owner clears the field to begin again.
  *
@@ -85,7 +88,7 @@
  *
  * ## A full disk
  *
- * - **Below the reserve,** on the leader or another voter, `round.admission` rejects new data with `notAppended`.
+ * - **If any voter's free space is below the disk reserve,** `round.admission` rejects new data with `notAppended`.
  *   Duplicates are still acknowledged, and changes that free space are still appended: deletions, removals, topic
  *   settings, and the ends of open transactions.
  * - **If a write finds no space** despite the reserve, the log truncates its unsynced entries, and Raft restarts from
@@ -108,7 +111,7 @@
  * | after the commit, before responding | is committed, although its client never learned that    |
  *
  * The second row includes a crash before the leader's own fsync, because followers write at the same time. If that next
- * leader lacks the entry, it is truncated everywhere. A sole voter commits all that the recovery of its log keeps. In
+ * leader lacks the entry, it is truncated everywhere. A sole voter commits every entry that survives log recovery. In
  * each row, a producer that retries its batch gets it stored exactly once, by invariant 5.
  */
 import {
@@ -170,7 +173,10 @@ import { missedValidation } from "./schema-validation.ts";
 const PROPOSALS_PER_TOPIC = 32;
 /** How many later proposals of a stream are scanned, to create their topics together with the first proposal's. */
 const TOPICS_AHEAD_MAX = 127;
-/** The relative cost of a topic that is created ahead. It is cheaper because it needs no hand-over of its own. */
+/**
+ * The cost of creating a topic for one of those later proposals, relative to a normal creation. It is lower because all
+ * these topics are passed to the log in one call.
+ */
 const TOPIC_AHEAD_COST = 1 / 8;
 
 export interface DeciderDeps {
@@ -206,7 +212,10 @@ export class Decider {
   readonly #entries = new RoundEntries();
   /** One of `#entries` changes a topic, so the log's topic table is out of date. */
   #hasTopicChange = false;
-  /** The feature level to which this round has raised the log. The log may not have that entry yet. */
+  /**
+   * The highest feature level for which this decision round has added an entry. It is tracked here because the log
+   * reports the old level until that entry is passed to it.
+   */
   #raisedLevel = 0;
 
   constructor(deps: DeciderDeps) {
@@ -244,7 +253,10 @@ export class Decider {
     }
   }
 
-  /** A proposal stays in the queue until it is decided, so a failed hand-over leaves it without an entry. */
+  /**
+   * Decides queued proposals until the queue is empty or the round reaches its limits. A proposal is dequeued only once
+   * it is decided. If `#handOver` fails before that, the proposal is still queued and has certainly not been appended.
+   */
   #decideQueued(round: DecisionRound): void {
     let bytes = 0;
     let count = 0;
@@ -285,7 +297,8 @@ export class Decider {
         count += packed.count;
       } else {
         count += 1;
-        // Only a record or a batch can be decided before the log's tables include the round's earlier entries.
+        // Pass the round's earlier entries to the log first, so that the topic and producer tables are up to date. Only
+        // a record or a batch can skip this, and only if its producer check does not depend on those entries.
         const isCurrent = isRecordOrBatch(head) && !this.#stamps.needsHandOver(head, partition);
         if (!isCurrent && !this.#handOver()) return;
         if (head.adoptsProducer && !this.#adoptProducer(head, round, partition)) return;
@@ -297,15 +310,16 @@ export class Decider {
         this.#queue.shift();
         bytes += head.bytes;
         this.#carryOut(head, round, decision, partition);
-        // A later batch must not be accepted for a producer that has expired.
+        // Update the producer table now. Otherwise, this round could still accept a batch from an expired producer.
         if (head.content.kind === "expiry" && !this.#handOver()) return;
       }
     }
   }
 
   /**
-   * The partition of a proposal, or the reason to reject it. Appends to `default` arrive without a target. So do
-   * proposals that do not address a single partition, and their responses carry the next offset of `default`.
+   * Returns the proposal's partition, or the error to reject it with. A proposal without a target gets the partition of
+   * the `default` topic. This includes proposals that are not for a single partition, such as topic changes, so their
+   * responses carry the next offset of `default`.
    */
   #partitionOf(
     { to, subject, stamp }: Proposal,
@@ -315,7 +329,10 @@ export class Decider {
     return this.#topics.partitionFor(to, subject, admission, stamp !== undefined);
   }
 
-  /** Passes the entries so far to the log and to the other replicas. Returns false if the log has failed. */
+  /**
+   * Appends the entries decided so far to the log and starts to replicate them. This also updates the log's topic and
+   * producer tables. Returns false if the log has failed.
+   */
   #handOver(): boolean {
     const entries = this.#entries.take();
     if (entries.length === 0) return true;
@@ -326,7 +343,10 @@ export class Decider {
     return this.#consensus.append(entries);
   }
 
-  /** Returns undefined while the records are compared with those of the earlier batch. */
+  /**
+   * Decides one proposal. Returns undefined if it is a retry whose records must first be compared asynchronously with
+   * the original batch. The proposal is decided again when that comparison ends.
+   */
   #decide(
     proposal: Proposal,
     round: DecisionRound,
@@ -444,7 +464,7 @@ export class Decider {
     partition: TargetPartition,
   ): Pick<Proposal, "bytes" | "count"> {
     const { to, isChecked } = this.#queue.peek() as Proposal;
-    // The size of the batch is not known yet, so it joins an open entry that is not full.
+    // The batch's size is not known yet. Pass 0, so that it can join the open entry unless that is already full.
     const index = this.#entries.prepareBatch(partition, 0, undefined);
     const baseOffset = this.#entries.nextOffset(partition);
     const bytesMax = this.#entries.packedBytesMax(partition, remainingBytes);
@@ -455,7 +475,8 @@ export class Decider {
       if (!head?.isPackable || !isSameTarget(head.to, to)) break;
       if (count > 0 && bytes + head.bytes > bytesMax) break;
       if (this.#queue.isHeldUp(head)) break;
-      // `missedValidation` saw only the first proposal, and might reject a later one that is unchecked.
+      // `missedValidation` ran only for the first proposal. Its result holds for this one only if both have the same
+      // `isChecked`. Otherwise, a record could be appended without schema validation.
       if (head.isChecked !== isChecked) break;
       if (!this.#pack(head, round, baseOffset + count, partition)) break;
       this.#queue.shift();
@@ -468,7 +489,7 @@ export class Decider {
     return { bytes, count };
   }
 
-  /** Adds the records of a proposal to the batch in `#builder`, all or none. Returns false if it is full. */
+  /** Adds a proposal's records to the batch in `#builder`. Returns false and adds none if they do not all fit. */
   #pack(
     { content, bytes }: Proposal,
     { term, appendedAt }: DecisionRound,
@@ -488,14 +509,17 @@ export class Decider {
     return true;
   }
 
-  /** Appends all batches in one entry, or rejects all of them. The log has all earlier entries. */
+  /**
+   * Appends all batches in one entry, or rejects all of them. Call `#handOver` first, because the offsets are read from
+   * the log's topic table.
+   */
   #appendBatches(proposal: Proposal, content: BatchesContent, round: DecisionRound): void {
     const offsets = new Map<Partition, number>();
     const appended: AppendedBatch[] = [];
     const parts: TopicPart[] = [];
     const hasGaps = content.batches.some(({ batch }) => isGapBatch(batch));
-    // Gap batches need a feature level, because older versions would mistake them for batches whose records were
-    // removed.
+    // A gap batch skips offsets and has no records. Older versions would mistake it for a batch whose records were
+    // removed, so it is accepted only if all servers support `TRANSACTIONS_LEVEL`.
     const tooEarly = hasGaps ? this.#topics.rejectionOf(TRANSACTIONS_LEVEL) : undefined;
     for (const { to, batch, expectedOffset } of content.batches) {
       const partition =
@@ -529,7 +553,7 @@ export class Decider {
     const index = this.#entries.lastIndex + 1;
     const created = this.#stamps.create(content.name, index, subject, nowMs);
     this.#entries.add(ENTRY_TYPE.producerCreated, encodeProducerCreated(created));
-    // In the entry, the id 0 stands for its own index, which no other entry of the log has.
+    // An id of 0 in the payload means that the producer's id is the index of this entry, which is unique in the log.
     content.identity = { id: created.id === 0 ? index : created.id, epoch: created.epoch };
   }
 
@@ -539,8 +563,8 @@ export class Decider {
   }
 
   /**
-   * Registers a batch's producer if Kafka would accept it (`ProducerTable.adopted`). Returns false if the log has
-   * failed.
+   * Appends an entry that registers the batch's unknown producer id or new epoch, in the cases where a Kafka broker
+   * would accept the batch (see `ProducerTable.adopted`). Returns false if the log has failed.
    */
   #adoptProducer(proposal: Proposal, round: DecisionRound, partition: TargetPartition): boolean {
     if (round.admission !== undefined) return true;
@@ -555,9 +579,11 @@ export class Decider {
 
   /**
    * Decides one step of the transaction request at the head of the queue. Returns the size of its entry, or undefined
-   * if the log has failed. Entries are passed to the log before the step, because end markers take the offsets after
-   * all decided batches, and again after it, because a later batch must not be accepted for a transaction that has
-   * ended.
+   * if the log has failed.
+   *
+   * Earlier entries are passed to the log first, because commit and abort markers must get the offsets after all
+   * batches decided so far. The step's own entry is passed to the log immediately too. Otherwise, a later batch could
+   * be accepted for a transaction that this step has ended.
    */
   #decideTransaction(
     proposal: Proposal,
@@ -578,7 +604,8 @@ export class Decider {
       return 0;
     }
     this.#raiseLevel(TRANSACTIONS_LEVEL);
-    // After a step that only prepares, the proposal stays first in the queue and is decided again.
+    // Only an `append` step completes the request. Any other step aborts a transaction that blocks the request, so the
+    // proposal stays at the front of the queue and is decided again.
     if (step.kind === "append") {
       this.#queue.shift();
       content.producer = step.producer;
@@ -599,7 +626,8 @@ export class Decider {
     if (tooEarly) {
       return tooEarly.retryable ? tooEarly : rejection("older-servers", tooEarly.message);
     }
-    // A new producer's id is the index of its entry, and an entry for the level may come before that.
+    // Predict the index of the transaction entry, because it becomes the id of a new producer. If the feature level
+    // must be raised, the entry for that comes first.
     const needsLevel = this.#log.control.featureLevel < TRANSACTIONS_LEVEL;
     const index = this.#entries.lastIndex + (needsLevel ? 2 : 1);
     try {
@@ -615,9 +643,11 @@ export class Decider {
   // --- topics --------------------------------------------------------------------------------------
 
   /**
-   * Brings the log's topic table up to date, and creates the missing topics of an append that asks for it. Returns the
-   * cost, in topic creations; undefined if the log has failed. If a topic cannot be created, `#partitionOf` finds the
-   * reason.
+   * Creates the topics that an append needs, if it asks for automatic creation. Earlier topic changes are passed to the
+   * log first, so that the topic table is up to date.
+   *
+   * Returns the work done, where one topic creation counts as 1, or undefined if the log has failed. A topic that
+   * cannot be created is skipped, and `#partitionOf` returns the error later.
    */
   #createMissingTopics(proposal: Proposal, round: DecisionRound): number | undefined {
     if (this.#hasTopicChange && !this.#handOver()) return undefined;
@@ -631,7 +661,8 @@ export class Decider {
       if (!this.#handOver()) return undefined;
     }
     if (count === 0) return 0;
-    // Each creation closes the open entry. If all topics are created first, their batches can share one entry.
+    // Also create the topics that the next appends on this stream need. Their batches can then share one entry.
+    // Otherwise, each topic's creation entry would come between two batches and force them into separate entries.
     for (const change of this.#topics.missingAhead(this.#queue.following(TOPICS_AHEAD_MAX))) {
       count += TOPIC_AHEAD_COST;
       this.#appendTopic(change);
@@ -639,7 +670,10 @@ export class Decider {
     return this.#handOver() ? count : undefined;
   }
 
-  /** Appends a topic change, a feature level or a background cleanup entry. The log must have all earlier entries. */
+  /**
+   * Appends a topic change, a feature level, or a cleanup entry (record removal, producer expiry or compaction). Call
+   * `#handOver` first, because the proposal is checked against the log's tables.
+   */
   #appendChange(
     proposal: Proposal,
     content: TopicContent | LevelContent | CleanupContent,
@@ -676,8 +710,8 @@ export class Decider {
   }
 
   /**
-   * Call this before the first entry that needs the level: an older version then rejects the log, and does not misread
-   * it.
+   * Adds an entry that raises the log's feature level, unless it is high enough already. Call this before adding an
+   * entry that needs the level, so that an older server version rejects the log instead of misreading that entry.
    */
   #raiseLevel(level: number): void {
     if (Math.max(this.#log.control.featureLevel, this.#raisedLevel) >= level) return;
@@ -712,7 +746,7 @@ export class Decider {
     this.#responses.add(proposal);
   }
 
-  /** Like `#awaitBatch`, for a proposal without records, whose entry is added next. */
+  /** Makes a proposal without records wait until its entry is committed. The caller must add that entry next. */
   #awaitNextEntry(proposal: Proposal, round: DecisionRound): void {
     this.#setEmptyResponse(proposal, round, this.#entries.lastIndex + 1);
     this.#responses.add(proposal);
@@ -748,7 +782,10 @@ export class Decider {
     this.#respondOrWait(proposal, round);
   }
 
-  /** `waitIndex` is 0 if the rejection does not depend on the log's content. */
+  /**
+   * Rejects a proposal once the entry at `waitIndex` is committed. Pass 0 if the rejection does not depend on the log's
+   * content, to send it immediately.
+   */
   #reject(proposal: Proposal, round: DecisionRound, error: ProglogError, waitIndex: number): void {
     const { content, subject } = proposal;
     const isCreation = content.kind === "topic" && content.request.kind === "create";
@@ -784,13 +821,16 @@ function timed(batch: Uint8Array, { topic }: TargetPartition, round: DecisionRou
   return batch;
 }
 
-/** The timestamp of a single record in the log. The records of a batch have their own. */
+/**
+ * The timestamp to report in an append response. For a single record, this is the timestamp that the log stores. For a
+ * batch, `record` is undefined and the result is the append time, whatever timestamps its records have.
+ */
 function timeOf(
   record: RecordInput | undefined,
   appendedAt: number,
   { topic }: TargetPartition,
 ): number {
-  // Check the settings last, because this runs forevery record and most records have no timestamp.
+  // Check the settings last, because this runs for every record and most records have no timestamp.
   if (!record?.timestampMs || hasAppendTimes(topic.settings)) return appendedAt;
   return record.timestampMs;
 }

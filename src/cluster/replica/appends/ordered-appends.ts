@@ -37,7 +37,7 @@ export interface OrderedAppendsDeps {
 
 /** Identifies appends whose order must be kept: a connection, a stream, or a producer. */
 type Source = string | AppendStream;
-/** The source of this process's own appends without a stream. */
+/** The `Source` shared by all appends that the server itself makes outside a stream. */
 const THIS_PROCESS = "";
 
 /** An accepted append that is neither proposed nor rejected yet. */
@@ -82,8 +82,8 @@ export class OrderedAppends {
   }
 
   /**
-   * Proposes an append after the earlier ones of its sources, when its unchecked batches are
-   * validated. Rejects with the errors of `validateBatch`, and with `RESOURCE_EXHAUSTED` if too many
+   * Waits for the earlier appends of the same connection, stream or producer, validates the batches in `unchecked`, and
+   * then proposes the append. Rejects with the errors of `validateBatch`, or with `RESOURCE_EXHAUSTED` if too many
    * appends are waiting.
    */
   propose(
@@ -93,8 +93,8 @@ export class OrderedAppends {
   ): Promise<AppendResponse> {
     const sources = sourcesOf(options);
     const subject = options.origin?.subject;
-    // Keep the order per topic and subject, because a follower forwards the appends of one call separately and without
-    // identifying their connection.
+    // A follower forwards the records of one client call as separate appends, without identifying the connection.
+    // Schema validation could reorder them, so also keep appends in order per topic and authenticated client.
     if (options.origin?.connection === undefined && this.#deps.needsValidation(content, options)) {
       sources.push(`topic ${options.to?.topic} ${subject}`);
     }
@@ -180,8 +180,8 @@ export class OrderedAppends {
       if (waiting.rejection !== undefined) throw waiting.rejection;
       check.add(chunk);
     };
-    // The limit is lower for codecs other than gzip, which are decompressed in one go and not counted by
-    // `InflationBacklog`.
+    // `isOnlyForTime` implies a codec other than gzip. Such batches get a lower size limit, because they are not
+    // decompressed in chunks, and `InflationBacklog` does not count their decompressed size.
     const bytesMax = isOnlyForTime
       ? baseLimits.smallInflatedBytesMax
       : Math.max(baseLimits.inflatedBatchBytesMax, batchLimitOf(recordLimit));
@@ -209,9 +209,10 @@ function closeStream(stream: AppendStream | undefined, caught: ProglogError): Pr
 }
 
 function sourcesOf({ origin, stream, stamp }: AppendOptions): Source[] {
-  // A caller without known origin has no order to keep, so it gets a unique source.
+  // An append whose origin has neither a connection nor a stream has no order to keep. `{}` is a unique key for it.
   const caller = origin?.connection ?? stream ?? (origin === undefined ? THIS_PROCESS : {});
-  // Includes the subject: another subject that uses this producer's id must not delay its owner.
+  // The producer's key includes the authenticated client. Otherwise, a client could delay another client's appends by
+  // sending the same producer id.
   return stamp === undefined ? [caller] : [caller, `${stamp.id} ${origin?.subject ?? ""}`];
 }
 
@@ -222,18 +223,21 @@ function tooMuchWaits(): ProglogError {
 }
 
 /**
- * Limits the appends that wait for decompression. Each is charged with the decompressed size that
- * its batch claims, and at least with `inflationChargePerHeldByte` for each byte that it holds in
- * memory.
+ * Limits the total size of the appends that wait for decompression. An append counts with the decompressed size that
+ * its batch declares, or with `inflationChargePerHeldByte` times its size in memory if that is more.
  *
- * An owner may use at most as much as remains free after it, so that there is always capacity for another owner. A
- * subject can have many owners, so it has a share too.
+ * An *owner* is the connection or stream that sent an append. An append is rejected if it would bring its owner's usage
+ * above the capacity that is currently free, which leaves room for other owners. An authenticated client can open many
+ * connections, so each client is also limited to a share.
  */
 export class InflationBacklog {
   readonly #bytes = new Quota(limits.inflationBacklogBytesMax);
   readonly #bytesOf = new Map<unknown, number>();
 
-  /** Charges the owner. Returns a function that releases the charge, or undefined if there is no capacity. */
+  /**
+   * Reserves capacity for an append from the connection or stream `owner`. Returns a function that releases the
+   * capacity, or undefined if there is not enough.
+   */
   enter(owner: unknown, content: Content, subject = ""): (() => void) | undefined {
     const bytes = chargeOf(content);
     const ownBytes = this.#bytesOf.get(owner) ?? 0;
@@ -253,7 +257,7 @@ export class InflationBacklog {
 
 function chargeOf(content: Content): number {
   const heldBytes = limits.inflationChargePerHeldByte * proposalBytes(content);
-  // Charge only the largest batch, because batches are decompressed one at a time.
+  // Batches are decompressed one at a time, so use the largest decompressed size instead of the sum.
   return Math.max(heldBytes, ...batchesIn(content).map(claimedBytes));
 }
 

@@ -1,4 +1,7 @@
-/** Divides the capacity for pending appends among subjects, on the leader and on a forwarding follower. */
+/**
+ * Limits pending appends, and gives each authenticated client (subject) a share of the limit. Used by the leader, and
+ * by followers for the appends that they forward.
+ */
 import { Quota } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -23,7 +26,10 @@ export class PendingAppends {
   }
 }
 
-/** An append's cost in round-robin quanta. Many small appends fit into one quantum, so they can still share a batch. */
+/**
+ * The cost of an append in quanta, where a quantum is how much one client may append before the round-robin queue
+ * serves the next client. Many small appends fit into one quantum, so they can still share a batch.
+ */
 export function quantaOfAppend(count: number, bytes: number): number {
   return Math.max(count / limits.quantumAppendsMax, bytes / limits.quantumAppendBytesMax);
 }

@@ -17,7 +17,7 @@ interface ConfirmationRound {
 export class PendingRejections {
   readonly #queue: ProposalQueue;
   #rounds: ConfirmationRound[] = [];
-  /** The proposals added since the last `seal`. */
+  /** The proposals of the current decision round. `seal` moves them into a `ConfirmationRound`. */
   #fresh: Proposal[] = [];
 
   constructor(queue: ProposalQueue) {
@@ -29,9 +29,11 @@ export class PendingRejections {
   }
 
   /**
-   * Call this after a round of decisions. `begin` starts a ReadIndex request and returns its id, or
-   * undefined if it cannot start yet. It starts after the decisions, so its quorum shows that no
-   * other leader had committed anything when they were made.
+   * Starts to confirm leadership for the rejections added so far. Call this after each decision round. `begin` starts a
+   * ReadIndex request and returns its id, or undefined if the request cannot start yet.
+   *
+   * The request starts after the rejections were decided. If a quorum confirms it, no newer leader can have committed
+   * anything before those decisions.
    */
   seal(begin: () => number | undefined): void {
     if (this.#fresh.length > 0) {

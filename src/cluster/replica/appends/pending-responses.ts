@@ -44,15 +44,19 @@ export class PendingResponses {
     return this.#heldCount;
   }
 
-  /** Holds all pending proposals after leadership has ended. Later appends on the same streams are rejected. */
+  /**
+   * Call this when leadership ends. All waiting proposals become *held*: they wait until it is known whether the next
+   * leader commits their entries. Later appends on their streams fail with `rejection`.
+   */
   hold(rejection: ProglogError): void {
     this.#heldCount = this.#waiting.length;
     for (const { stream } of this.#waiting) if (stream !== undefined) stream.failed ??= rejection;
   }
 
   /**
-   * Settles the held proposals whose outcome is known. A proposal that can never be committed fails with `rejection`. It
-   * fails with `lost` if this log no longer has its index, so that the terms cannot be compared.
+   * Responds to the proposals that were uncommitted when leadership ended, as far as `committed` shows their outcome. A
+   * proposal whose entry can never be committed fails with `rejection`. If the entry at its index has already been
+   * deleted, the term there cannot be checked. The outcome is then unknown, and the proposal fails with `lost`.
    */
   resolveHeld(committed: Committed, rejection: ProglogError, lost: ProglogError): void {
     while (this.#heldCount > 0) {

@@ -20,23 +20,25 @@ export interface ProducerRulesDeps {
   readonly transactions: TransactionRules;
 }
 
-/** A producer in one partition, after its decided batches that the log does not have yet. */
+/** A producer's state in one partition, including batches that were accepted but not yet passed to the log. */
 interface ProducerAhead {
   readonly subject: string | undefined;
   readonly epoch: number;
   readonly nextSequence: number;
-  /** The number of its uncommitted batches, including those in the log. */
+  /** The number of the producer's uncommitted batches, whether or not they have been passed to the log. */
   readonly pendingCount: number;
 }
 
 /**
- * Decides on the producer stamps of a round, for idempotent and for transactional producers.
+ * Checks the producer id, epoch and sequence of idempotent and transactional batches during a decision round.
  *
- * `ProducerTable` changes only when the log gets an entry, so during a round some producers are
- * *ahead* of it. The usual batch of such a producer is simply its next one, and `#ahead` suffices
- * to accept that. For any other batch, `needsHandOver` makes the decider pass its entries to the
- * log first. So duplicates, gaps and fenced epochs are always decided by a current table, and their
- * rules exist only there.
+ * `ProducerTable` is updated only when entries are passed to the log, so it can lack batches that were accepted earlier
+ * in the round. `#ahead` tracks the next sequence of their producers, which is enough to accept the common case: a
+ * batch with exactly that sequence.
+ *
+ * For any other batch of such a producer, `needsHandOver` makes the decider pass its entries to the log first.
+ * Duplicates, sequence gaps and fenced epochs are therefore always checked against an up-to-date `ProducerTable`, and
+ * only that class implements their rules.
  */
 export class ProducerRules {
   readonly #producers: ProducerTable;
@@ -59,7 +61,10 @@ export class ProducerRules {
     return this.#hasNewProducer || (ahead !== undefined && !isNextOf(ahead, stamp, subject));
   }
 
-  /** Decides on the stamp of a proposal for which `needsHandOver` is false. */
+  /**
+   * Checks the proposal's producer id, epoch and sequence, and decides whether its batch is new, is a duplicate or must
+   * be rejected. Call this only if `needsHandOver` is false.
+   */
   decide(proposal: Proposal, round: DecisionRound, partition: TargetPartition): ProducerDecision {
     const { stamp, subject, adoptsProducer } = proposal;
     if (stamp === undefined) return APPEND;
@@ -93,7 +98,8 @@ export class ProducerRules {
       return { kind: "refuse", error };
     }
     if (isAhead) return APPEND;
-    // In version 2 of the transaction protocol, each transaction has its own epoch, whose sequences start at 0.
+    // In version 2 of Kafka's transaction protocol, each transaction has its own epoch. Its first batch in a partition
+    // must therefore have sequence 0.
     const isFirst = transaction.addsPartition && !row.open?.partitions.get(partition)?.records;
     const to = { partition, acceptsAnySequence: adoptsProducer && !isFirst };
     return this.#producers.decideTransactional(stamp, recordCount, committedIndex, row, to);
@@ -123,7 +129,10 @@ export class ProducerRules {
     return this.#producers.nextIdentity(name, index, subject);
   }
 
-  /** The content of an entry that frees capacity for a new producer with this name, if one is needed. */
+  /**
+   * If the producer table is full, returns the payload of an entry that evicts transient producers to make room for a
+   * producer with this name. Returns undefined if no such entry is needed or possible.
+   */
   evictionFor(name: string): ProducerCreated | undefined {
     return name === TRANSIENT_PRODUCER_NAME ? undefined : this.#producers.makeRoom();
   }

@@ -76,7 +76,7 @@ export interface TransactionContent {
   readonly asked: TransactionRequest;
   /** Set when the proposal is decided: see `TransactionStep`. */
   producer: ProducerIdentity | undefined;
-  /** The results of the open transactions that its entries end. */
+  /** The result (commit or abort) of each transaction that this request has ended. */
   readonly ended: TransactionResult[];
 }
 
@@ -99,11 +99,14 @@ export interface RemovalContent {
   readonly kind: "removal";
   /** Encoded by `encodeRemovals`. */
   readonly payload: Uint8Array;
-  /** Called when the proposal is decided. Throws if an earlier decision has outdated it. */
+  /** Called just before the leader builds the entry. Throws if an earlier proposal has made the removal out of date. */
   readonly verify?: () => void;
 }
 
-/** Raises the feature level, for work that each server does without an entry of its own. */
+/**
+ * Only raises the log's feature level. Normally, the first entry that uses a feature raises the level. This proposal is
+ * for features that each server uses locally, without appending an entry.
+ */
 export interface LevelContent {
   readonly kind: "level";
   readonly level: number;
@@ -219,7 +222,7 @@ export class Proposal {
     else if (this.response !== undefined) this.#resolve(this.response);
   }
 
-  /** Rejects the caller because the decided result did not take effect. */
+  /** Sends `error` to the caller instead of any decided result. Later appends on the same stream fail too. */
   fail(error: ProglogError): void {
     if (this.stream !== undefined) this.stream.failed ??= error;
     this.#reject(error);
@@ -290,12 +293,13 @@ function requestBytes({ kind, request }: TransactionRequest): number {
 }
 
 /**
- * Undecided appends. Subjects are served round robin, and the appends of each keep their order of arrival. The queue
- * also counts pending appends that were removed from it, in `PendingAppends`.
+ * The queue of proposals that the leader has not decided yet. Authenticated clients (subjects) are served round robin,
+ * and each client's proposals stay in arrival order. A dequeued proposal counts toward the limits on pending appends
+ * until it gets its response.
  *
- * An append that cannot be decided yet is set aside, with the later appends that must not overtake
- * it: those of its stream, or without a stream, those of its producer. Two streams of one producer
- * may overtake each other, because the producer's sequences define the order.
+ * A proposal that cannot be decided yet is *set aside*, so that it does not block the queue. To preserve order, later
+ * proposals on the same stream are set aside too. For proposals without a stream, the same applies per producer. Two
+ * streams of one producer may overtake each other, because the producer's sequence numbers define the order.
  */
 export class ProposalQueue {
   readonly #waiting = new RoundRobinQueue<Proposal>();
@@ -303,10 +307,10 @@ export class ProposalQueue {
   readonly #pending = new PendingAppends();
   /** The number of pending topic deletions and partition count changes, by topic name. */
   readonly #changes = new UsageBySubject();
-  /** The active holds, each with the proposals that it has set aside. */
+  /** For each paused partition (`Hold`), the proposals that wait for the pause to end. */
   readonly #holds = new Map<Hold, Proposal[]>();
 
-  /** The number of queued proposals, without those set aside. */
+  /** The number of proposals that are ready to be decided. Proposals that were set aside are not counted. */
   get length(): number {
     return this.#waiting.length;
   }
@@ -347,7 +351,10 @@ export class ProposalQueue {
     return found;
   }
 
-  /** Removes the first proposal. It counts as pending until `settle` or `fail`. */
+  /**
+   * Dequeues the first proposal. It still counts toward the limits on pending appends until `settle` or `fail` is
+   * called.
+   */
   shift(): Proposal | undefined {
     const first = this.#waiting.peek();
     return first && this.#waiting.shift(quantaOfAppend(first.count, first.bytes));
@@ -368,7 +375,7 @@ export class ProposalQueue {
     return false;
   }
 
-  /** Returns the function that ends the hold. */
+  /** Pauses the appends to a partition (see `Hold`). Returns a function that resumes them. */
   hold(hold: Hold): () => void {
     const held: Proposal[] = [];
     this.#holds.set(hold, held);
@@ -388,8 +395,8 @@ export class ProposalQueue {
   }
 
   /**
-   * Moves a proposal that was set aside, and its successors, back to the head of the queue. Does nothing if the
-   * proposal has been settled in the meantime.
+   * Moves a proposal that was set aside back to the front of the queue, together with the proposals that were set aside
+   * behind it. Does nothing if the proposal has received its response in the meantime.
    */
   restore(proposal: Proposal): void {
     const aside = this.#aside.get(orderKeyOf(proposal));
@@ -408,7 +415,7 @@ export class ProposalQueue {
     proposal.settle();
   }
 
-  /** Rejects a removed proposal. */
+  /** Fails a dequeued proposal with `error`, and stops counting it as pending. */
   fail(proposal: Proposal, error: ProglogError): void {
     this.#count(proposal, -1);
     proposal.fail(error);
@@ -429,8 +436,9 @@ export class ProposalQueue {
 }
 
 /**
- * Compaction and group state bypass the limit on pending appends, and have their own limits. A rejection would discard
- * all the work of a compaction round, or fail the groups of all subjects.
+ * Whether this is a write by compaction or of consumer group state. These have their own limits, and bypass the limit
+ * on pending appends. A rejection would discard all the work of a compaction round, or fail the consumer groups of all
+ * clients.
  */
 function isServerWrite(content: Content, { origin, to }: AppendOptions): boolean {
   if (content.kind === "compaction") return true;

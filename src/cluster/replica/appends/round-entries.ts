@@ -7,34 +7,37 @@ import { isDefault } from "../target-partition.ts";
 import type { TargetPartition } from "../target-partition.ts";
 
 /**
- * The entries that a round has decided and the log does not have yet, and where the log ends with them.
- * Only this class chooses the type of entry for a batch that is appended:
+ * Collects the entries of a decision round until they are passed to the log, and tracks the last index and the next
+ * offsets that result from them. Only this class chooses the entry type for an appended batch:
  *
- * - A batch for `default` is an entry of the type `records`, as in release 0.1.0. The header of every
- *   entry, of whichever type, has the next offset of `default`.
- * - Batches for other topics are the parts of an entry of the type `topicRecords`. That entry stays *open* for further
- *   parts, because one entry for many small batches costs less than one for each. Any other entry closes it first, so
- *   entries appear in the log in decision order.
+ * - Each batch for the `default` topic gets its own `records` entry, as in release 0.1.0. The header of every entry,
+ *   whatever its type, contains the next offset of `default`.
+ * - Batches for other topics become *parts* of a `topicRecords` entry. That entry stays *open* for further batches,
+ *   because one entry for many small batches is cheaper than one entry each. It is *closed* before any other entry is
+ *   added, so that entries appear in the log in the order of the decisions.
  */
 export class RoundEntries {
   #appendedAt = 0;
   #lastClosedIndex = 0;
   #nextDefaultOffset = 0;
-  /** The next offsets of the other partitions that have batches here. */
+  /**
+   * The next offset of each partition whose latest batches have not been passed to the log yet. The `default` topic
+   * uses `#nextDefaultOffset` instead.
+   */
   readonly #nextOffsets = new Map<Partition, number>();
   #closed: NewEntry[] = [];
 
   #openParts: TopicPart[] = [];
   #openBytes = 0;
   /**
-   * All parts of an entry have the same producer, or none. `ProducerTable` orders producers by the
-   * index of their last entry, and two with the same index would have no order.
+   * The producer of the open entry's batches; undefined if they have none. Batches of different producers never share
+   * an entry: `ProducerTable` sorts producers by the index of their last entry, so that index must be unique.
    */
   #openProducerId: number | undefined;
 
   /**
-   * The payloads of the round from `#firstIndex` on, including those that `take` has removed: the log cannot return
-   * them before they are written.
+   * The payloads of this decision round's entries, starting at `#firstIndex`. They are kept even after `take`, because
+   * `batchOf` may need one before it is written and can be read from the log.
    */
   #payloads: Uint8Array[] = [];
   #firstIndex = 0;
@@ -47,7 +50,7 @@ export class RoundEntries {
     this.#appendedAt = appendedAt;
   }
 
-  /** Ends the round, and drops the entries that were not taken. */
+  /** Ends the decision round, and discards any entries that `take` has not returned. */
   end(): void {
     this.#closed = [];
     this.#openParts = [];
@@ -76,8 +79,8 @@ export class RoundEntries {
   }
 
   /**
-   * Returns the index of the entry that will have the next batch. Closes the open entry if the
-   * batch cannot be a part of it.
+   * Returns the index of the entry that will contain the next batch. That is the open entry, which is still collecting
+   * batches, if the batch can join it. Otherwise, the open entry is closed and the batch starts a new one.
    */
   prepareBatch(partition: TargetPartition, bytes: number, producerId: number | undefined): number {
     const joins =
@@ -120,7 +123,10 @@ export class RoundEntries {
     this.#close(type, payload, 0);
   }
 
-  /** Removes the entries. The caller must pass them to the log before it asks for an offset again. */
+  /**
+   * Removes and returns the entries decided so far. Pass them to the log before calling `nextOffset` again: it now
+   * reads the offsets from the log's topic table, and would otherwise return offsets that are already assigned.
+   */
   take(): readonly NewEntry[] {
     this.#closeOpen();
     const entries = this.#closed;
@@ -130,7 +136,10 @@ export class RoundEntries {
     return entries;
   }
 
-  /** The bytes of a producer's batch, if a closed entry of this round has it. */
+  /**
+   * Returns a producer's batch if it was appended in this decision round and its entry is closed, so that a retry can
+   * be compared with it.
+   */
   batchOf(
     partition: TargetPartition,
     { index, baseOffset }: ProducerBatch,

@@ -37,7 +37,7 @@ export function withOlderServers(
   const tooEarly =
     bytes <= storedLimit(to, deps) ? levelRejection(LARGE_RECORDS_LEVEL, deps) : undefined;
   if (tooEarly === undefined) return error;
-  // A server that has not responded yet may only be starting.
+  // A server that has not reported its version may just be starting, so let the client retry.
   if (tooEarly.retryable) return tooEarly;
   const message = `max.message.bytes allows ${bytes} bytes, but this size requires a newer version of proglog on ${tooEarly.details["servers"] ?? ""}: upgrade all servers first`;
   return new ProglogError(code, message, { details });

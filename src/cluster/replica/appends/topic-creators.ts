@@ -23,8 +23,9 @@ export function topicsLeft({ partitionCount, encodedBytes }: TableSize): number 
 }
 
 /**
- * Counts the topics that each subject has created on first use under this leader, and divides the
- * reserve beyond the limit of topics among them. The log does not store who created a topic.
+ * Counts the topics that each authenticated client (subject) has created. A full topic table still has some reserved
+ * capacity, and these counts divide it among the clients. They cover only the current leader's term, because the log
+ * does not store who created a topic.
  */
 export class TopicCreators {
   readonly #creatorByTopic = new Map<string, string>();
@@ -56,8 +57,9 @@ export class TopicCreators {
   }
 
   /**
-   * Whether a subject may create a topic in a full table: it has created fewer than are left in the reserve. So the
-   * subject that filled the table gets none of the reserve, and any other subject takes at most half of what is left.
+   * Whether a client may create a topic in the reserved capacity of a full topic table. It may if the number of topics
+   * that it has created is lower than the number that still fit into the reserve. So a client that filled the table
+   * gets none of the reserve, and any other client gets at most half of what is left.
    */
   mayUseReserve(subject: string, { partitionCount, encodedBytes }: TableSize): boolean {
     const beyond = Math.max(

@@ -57,7 +57,10 @@ export type CleanupContent = RemovalContent | ExpiryContent | CompactionContent;
 
 /** How this server treats the topics that clients create while it leads. */
 export interface NewTopics {
-  /** The default limits. They are copied into each topic, so that a changed default deletes nothing. */
+  /**
+   * The default retention settings. They are copied into each topic when it is created, so that lowering the default
+   * later does not delete records of existing topics.
+   */
   readonly retention: TopicSettings;
   readonly onCreate?: (name: string) => void;
 }
@@ -82,16 +85,19 @@ export class TopicRules {
 
   /** Call this before the decisions of a round. */
   beginRound(term: number): void {
-    // The counts cover only this leadership. Since the previous one, other leaders may have deleted the topics.
+    // Reset the per-client counts of created topics in each new term. Other leaders may have deleted those topics since
+    // this replica last led.
     if (term !== this.#term) this.#deps.creators.clear();
     this.#term = term;
     this.#hasCompared = false;
   }
 
   /**
-   * The partition for an append, or the reason to reject it. `admission` is the reason to reject new data, if there is
-   * one. If the batch may be a retry (`mayRepeat`), the partition count is not checked: call `partitionCountRejection`
-   * once the batch is known to be new.
+   * Returns the partition for an append, or the error to reject it with. `admission` is set while a voter's disk is
+   * nearly full, and is returned if the append would have to create its topic.
+   *
+   * Set `mayRepeat` if the batch may be a retry. The partition count is then not checked, because a duplicate must
+   * succeed even if the count has changed. Call `partitionCountRejection` once the batch is known to be new.
    */
   partitionFor(
     to: AppendTarget,
@@ -120,8 +126,8 @@ export class TopicRules {
   }
 
   /**
-   * The entries that create the missing topics of an append that asks for it. The log must get each entry before the
-   * generator is resumed, so that the limits count the new topic.
+   * Yields a creation for each topic that does not exist and that the append asks to create automatically. Pass each
+   * one to the log before resuming the generator, so that the next check of the topic limits includes it.
    */
   *missing({ to, content, subject }: Proposal): Generator<TopicChange, void> {
     const targets = content.kind === "batches" ? content.batches.map((each) => each.to) : [to];
@@ -135,8 +141,9 @@ export class TopicRules {
   }
 
   /**
-   * Like `missing`, for several appends. It returns only entries that can be passed to the log together: their topics
-   * fit into the table, and need no further feature level.
+   * Like `missing`, for several queued appends at once. The resulting entries are passed to the log together, so the
+   * limits are not rechecked between them. It therefore returns only as many topics as certainly fit into the topic
+   * table, and only topics that need no higher feature level.
    */
   missingAhead(proposals: readonly Proposal[]): Iterable<TopicChange> {
     const changes = new Map<string, TopicChange>();
@@ -170,8 +177,9 @@ export class TopicRules {
   }
 
   /**
-   * Only the server's own requests may use the topic table's reserve, or change the internal values that the server
-   * keeps in a topic's settings.
+   * Converts a topic request into the change to store. A request from the server itself has two privileges over a
+   * client's: it may create a topic in the reserved capacity of a full topic table, and it may change the internal
+   * values that the server keeps in a topic's settings.
    */
   #planned(request: TopicRequest): TopicChange | undefined {
     const { topics } = this.#deps.log;
@@ -192,7 +200,10 @@ export class TopicRules {
     }
   }
 
-  /** Adds the default retention. Dead letters await manual review, so only an explicit setting limits their topic. */
+  /**
+   * Adds the default retention to a new topic's settings. Dead-letter topics are among the exceptions: their records
+   * await manual review, so only an explicit setting may delete them.
+   */
   #withDefaults(name: string, settings: TopicSettings): TopicSettings {
     const isExempt = isInternalName(name) || isDerivedName(name) || !allowsDeletion(settings);
     return isExempt ? settings : withFields(this.#deps.newTopics().retention, settings);
@@ -208,7 +219,8 @@ export class TopicRules {
       const payload = encodeProducersExpired(content.throughIndex);
       return { level: PRODUCER_EXPIRY_LEVEL, type: ENTRY_TYPE.producersExpired, payload };
     }
-    // Even a removal may have to raise the level, because records of `default` can be erased before any topic exists.
+    // A removal entry needs `TOPICS_LEVEL`. The log may still be below that feature level, because records of the
+    // `default` topic can be erased before any other topic has been created.
     const level = content.kind === "removal" ? TOPICS_LEVEL : COMPACTION_LEVEL;
     this.checkAllowed(level);
     if (content.kind === "removal") {
@@ -218,7 +230,10 @@ export class TopicRules {
     return { level, ...compactionEntry(content, round, this.#deps.log.topics) };
   }
 
-  /** The change as it is stored. Throws unless all servers support it. */
+  /**
+   * Throws unless all servers support the topic change. Returns the change to store: the internal schema and consumer
+   * topics are always created with one partition and fixed settings.
+   */
   #allowed(change: TopicChange): TopicChange {
     // Deleting must always be possible, because it frees capacity.
     if (change.kind === "delete") return change;
@@ -253,7 +268,10 @@ export class TopicRules {
     }
   }
 
-  /** Anonymous clients cannot be told apart, so they get no share of the reserve. */
+  /**
+   * Whether the topic may be created in the reserved capacity of a full topic table. The reserve is divided per client.
+   * Anonymous clients cannot be told apart, so they get none of it.
+   */
   #mayUseReserve(name: string, subject: string | undefined): boolean {
     if (isInternalName(name)) return true;
     const { creators, log } = this.#deps;
@@ -274,9 +292,11 @@ export class TopicRules {
 }
 
 /**
- * A new topic has only partition 0, so an append to any other partition is rejected and creates nothing. If the
- * partition was chosen by key, the topic is created, the error reports its partition count, and the client
- * repartitions.
+ * Whether an append to this target may create its topic automatically. Such a topic has only partition 0, so an append
+ * that names another partition is rejected and creates nothing.
+ *
+ * The exception is a partition that the client computed from a key (`partitionCount` is set). The topic is then
+ * created, and the rejection reports its real partition count, so that the client can recompute the partition.
  */
 function fitsNewTopic({ partition, partitionCount }: AppendTarget): boolean {
   return partition === 0 || partitionCount !== undefined;

@@ -5,7 +5,10 @@
 import type { CommittedTopics, Partition } from "#storage/log";
 import * as limits from "../limits.ts";
 
-/** Besides the bytes that clients have appended since the last round, a round may copy this multiple of them. */
+/**
+ * For each byte that clients have appended since the last compaction round, the next round may copy that byte and this
+ * many already compacted bytes without being throttled.
+ */
 const COPIED_PER_APPENDED = 3;
 /** Topics up to this size have no limit, so that a user who tries compaction sees its rounds immediately. */
 const SMALL_BYTES = 1024 * 1024;
@@ -14,8 +17,8 @@ const HOUR_MS = 3_600_000;
 type Topic = Partition["topic"];
 
 /**
- * The bytes that unfinished rounds have copied since the last successful one. They count toward the allowance, because
- * settings changes could cancel every round.
+ * The bytes that cancelled or failed rounds have copied since the partition's last successful round. They count against
+ * its budget. Otherwise, repeated settings changes could cancel every round and cause unlimited copying.
  */
 interface Waste {
   readonly copyId: number | undefined;
@@ -25,8 +28,8 @@ interface Waste {
 }
 
 /**
- * The copy budget of each partition. It accrues from the stored time of the last switch to a compacted copy, so a
- * leader change does not grant it again.
+ * Tracks how many bytes compaction may copy for each partition. The budget grows with the time since the partition's
+ * last completed round. That round's time is stored in the log, so a new leader does not start with a fresh budget.
  */
 export class Allowance {
   readonly #bytesPerHour: number;
@@ -34,13 +37,16 @@ export class Allowance {
   readonly #waste = new WeakMap<Partition, Waste>();
   readonly #copyBytes = new WeakMap<Topic, { readonly removals: number; readonly bytes: number }>();
 
-  /** `bytesPerHour` is how much each topic's rounds may copy beyond `COPIED_PER_APPENDED`; 0 means no limit. */
+  /**
+   * `bytesPerHour` is how much compaction may copy per topic, on top of what `COPIED_PER_APPENDED` allows. 0 means no
+   * limit.
+   */
   constructor(bytesPerHour: number, topics: Pick<CommittedTopics, "removals">) {
     this.#bytesPerHour = bytesPerHour;
     this.#topics = topics;
   }
 
-  /** How long the next round of a partition must wait, unless clients append more. */
+  /** How long until the partition's budget allows its next compaction round. Further appends can shorten the wait. */
   waitMs(partition: Partition, nowMs: number): number {
     const bytesPerHour = this.#bytesPerHour;
     const { copy, ownBytes, topic } = partition;
@@ -52,15 +58,17 @@ export class Allowance {
     if (topicBytes + (waste === undefined ? 0 : ownBytes) <= SMALL_BYTES) return 0;
     const fraction = copyBytes > 0 ? copyBytes / topicBytes : 1 / topic.partitions.length;
     const neededMs = (HOUR_MS * lackingBytes) / (fraction * bytesPerHour);
-    // Use the absolute value, because the previous leader's clock may have been ahead.
+    // The stored time can be in the future if the previous leader's clock was ahead. Use the absolute difference, so
+    // that such a time does not extend the wait.
     const passedMs = Math.abs(nowMs - (copy?.state.switchedAt ?? waste?.sinceMs ?? nowMs));
-    // The wait is capped at `compactionWaitMsMax`, after which even the default settings give a topic a round.
+    // Never wait longer than `compactionWaitMsMax` after the last round or aborted attempt. Even a topic with default
+    // settings is compacted that often.
     const restedMs = waste === undefined ? passedMs : Math.abs(nowMs - waste.lastMs);
     const waitMs = Math.min(neededMs - passedMs, limits.compactionWaitMsMax - restedMs);
     return Math.max(0, Math.ceil(waitMs));
   }
 
-  /** Records the bytes copied by a round that ended without a switch. */
+  /** Charges the partition's budget for the bytes copied by a compaction round that was cancelled or failed. */
   wasted(partition: Partition, bytes: number, nowMs: number): void {
     if (bytes === 0) return;
     const { sinceMs = nowMs, bytes: earlier = 0 } = this.#wasteOf(partition) ?? {};

@@ -3,7 +3,10 @@ import type { CommittedTopics, Partition } from "#storage/log";
 import type { CompactedTopic } from "./compacted-topics.ts";
 
 interface DueRound {
-  /** The partition's copy when the round became due. A different copy shows that some leader has finished the round. */
+  /**
+   * The id of the partition's compacted copy when the round became due. If the id has changed since, this leader or
+   * another one has completed the round.
+   */
   readonly copyId: number | undefined;
   /** In monotonic time. */
   dueAtMs: number;
@@ -49,7 +52,7 @@ export class Backlog {
     return round === undefined ? 0 : this.#clock.monotonic() - round.dueAtMs;
   }
 
-  /** Call this before each search. In a new term, it marks all partitions as inherited. */
+  /** Call this before each search for due partitions. In a new term, it sets `isInherited` for all partitions. */
   enterTerm(term: number, topics: readonly CompactedTopic[]): void {
     if (term === this.#term) return;
     this.#term = term;
@@ -70,7 +73,7 @@ export class Backlog {
     else round.dueAtMs = Math.min(round.dueAtMs, dueAtMs);
   }
 
-  /** Notes that this leader knows whether the partition is due, and since when. */
+  /** Clears `isInherited`. Call this once this leader has determined whether the partition is due, and since when. */
   examined(partition: Partition): void {
     this.#inherited.delete(partition);
   }

@@ -26,7 +26,9 @@ export class Compaction {
   #isOn: boolean;
   readonly #allowance: Allowance;
   readonly #compactor: Compactor;
-  /** The partitions that get a round in the next `look`, keyed by `keyOf`. */
+  /**
+   * The partitions passed to `relocate`, as `keyOf` strings. The next `look` compacts them even if they are not due.
+   */
   readonly #relocations = new Set<string>();
   readonly #loop: BackgroundLoop;
 
@@ -69,7 +71,7 @@ export class Compaction {
     return this.#loop.run(task);
   }
 
-  /** Whether a round has begun to read the partition. A removal of its records would cancel it. */
+  /** Whether the partition is being compacted. Removing any of its records now would cancel that compaction round. */
   isRunningOn(id: PartitionId): boolean {
     const running = this.#compactor.running;
     return running?.topicId === id.topicId && running.partition === id.partition;

@@ -51,7 +51,10 @@ interface Notes {
   /** The index of its last erasure. */
   readonly erasedAt: number;
   first?: FirstBatch | undefined;
-  /** Planning hit cold records. Later searches read nothing for this partition until its round is next in the queue. */
+  /**
+   * Set if planning needed records that are only in the archive. Later searches for due partitions then do not plan
+   * this partition. It is planned when its round reaches the front of the queue.
+   */
   needsFetch?: boolean | undefined;
   checkpoint?: Checkpoint | undefined;
   skipped?: (Skipped & { readonly copyId: number | undefined }) | undefined;
@@ -67,7 +70,10 @@ interface Candidate {
 
 type Queued = Candidate & QueuedRound;
 
-/** The read strategy for planning. `Pace` waits for records to be fetched from the archive; a search does not. */
+/**
+ * How planning reads records. Just before a round, it uses `Pace`, which waits for records to be fetched from the
+ * archive. During the search for due partitions, such a read throws `ColdRead` instead.
+ */
 type Reads = Pick<Pace, "count" | "fetching">;
 
 type BatchTimes = (offset: number) => Promise<Pick<FirstBatch, "appendedAt">>;
@@ -79,7 +85,7 @@ interface Due {
 
 interface Plan extends RoundPlan {
   readonly waiting: Pick<Waiting, "bytes" | "endOffset">;
-  /** How long the round has been due, if it was inherited from an earlier term; otherwise 0. */
+  /** How long the round has been due, estimated from the log. 0 unless it may have become due before this term. */
   readonly overdueMs: number;
 }
 
@@ -89,13 +95,13 @@ export class Compactor {
   readonly #topics: CompactedTopics;
   readonly #allowance: Allowance;
   /**
-   * The ids of the topics that miss `max.compaction.lag.ms` because of their `Allowance`, in the previous and the
-   * current search.
+   * The ids of the topics that exceed `max.compaction.lag.ms` because `Allowance` throttles their compaction. `#late`
+   * is the result of the last completed search for due partitions, and the running search fills `#lateNow`.
    */
   #late = new Set<number>();
   #lateNow = new Set<number>();
   readonly #notes = new WeakMap<Partition, Notes>();
-  /** Invalid settings that were reported. */
+  /** The topics whose invalid compaction settings have been logged, so that the warning is not repeated. */
   readonly #reported = new WeakSet<CompactedTopic>();
   readonly #backlog: Backlog;
   /** The index of each topic's last erasure, recomputed for each search. */
@@ -143,7 +149,8 @@ export class Compactor {
     let searchAtMs = clock.monotonic() + given.intervalMs;
     await this.#compactAll(queue, pace, async (next) => {
       if (clock.monotonic() < searchAtMs) return;
-      // Unfinished relocations stay in the backlog. They do not overtake, because the queue would repeat them.
+      // Include unfinished relocations in the search, so that they stay in the backlog. Do not run them early, though:
+      // they are still in `queue`, and a relocation always copies, so it would run twice.
       const found = await this.#search((each) => relocates(each) && this.#backlog.has(each), pace);
       const others = found.filter((each) => !each.relocates && each.partition !== next.partition);
       await this.#compactAll(overtaking(others, next), pace);
@@ -174,7 +181,10 @@ export class Compactor {
 
   // --- choosing ------------------------------------------------------------------------------------
 
-  /** The rounds that can begin now; none if this replica has ceased to lead. */
+  /**
+   * Finds the partitions that are due for compaction, and updates the backlog. Returns the rounds that can start now,
+   * or none if this replica has lost leadership.
+   */
   async #search(relocates: (partition: Partition) => boolean, pace: Pace): Promise<Queued[]> {
     this.#backlog.enterTerm(this.#deps.consensus.term, this.#topics.all);
     this.#lateNow = new Set();
@@ -193,7 +203,8 @@ export class Compactor {
       coldEnds.length - firstIndexWhere(coldEnds.length, (at) => (coldEnds[at] as number) > index);
     // The id of a topic or a copy is the index of the entry that created it.
     const firstIndex = this.#notesOf(candidate).first?.index ?? partition.topicId;
-    // Uncompacted records can be spread over all later segments, but a copy was written in one go.
+    // Estimate the number of archive requests. Uncompacted records can be in every archived segment from `firstIndex`
+    // on, but need at most one request each. The compacted copy was written contiguously, so it counts as one.
     const fetches =
       Math.min(nextOffset - ownLowestOffset, coldSegmentsFrom(firstIndex)) +
       Math.min(1, coldSegmentsFrom(copy?.topicId ?? Infinity));
@@ -202,8 +213,10 @@ export class Compactor {
   }
 
   /**
-   * Resolves with undefined if this replica has ceased to lead. A slow archive must not delay the rounds of local
-   * records, so a partition whose plan needs cold records counts as due, and is planned in its turn.
+   * Finds the partitions that are due for compaction. Resolves with undefined if this replica has lost leadership.
+   *
+   * This never waits for the archive, because a slow archive would delay partitions whose records are all local. If
+   * planning needs archived records, the partition is assumed to be due, and is planned just before its round.
    */
   async #findDue(
     relocates: (partition: Partition) => boolean,
@@ -297,7 +310,10 @@ export class Compactor {
     return notes;
   }
 
-  /** Plans a round if one is due, and adds it to the backlog. Returns the `ColdRead` if `reads` has not fetched records. */
+  /**
+   * Plans a round if one is due, and adds it to the backlog. Returns the `ColdRead` error if planning needs archived
+   * records that `reads` did not fetch.
+   */
   async #tryPlan(candidate: Candidate, reads: Reads): Promise<Plan | ColdRead | undefined> {
     const { compacted, partition } = candidate;
     if (compacted.compaction.state !== "enabled") return undefined;
@@ -313,8 +329,9 @@ export class Compactor {
         : undefined;
       if (!isSame()) return undefined;
       if (plan === undefined) {
-        // After startup, an overdue round may have to wait until the clock is trusted. Until then, the partition stays
-        // marked as inherited from an earlier term.
+        // After startup, an overdue partition may get no plan because the wall clock is not trusted yet. If it may be
+        // due, leave `Backlog.isInherited` set, so that a later plan still derives from the log how long it has been
+        // due.
         if (!this.#mayBeDue(candidate, { left: 1 })) this.#backlog.examined(partition);
         this.#backlog.delete(partition);
         return undefined;
@@ -355,7 +372,8 @@ export class Compactor {
     const isOver = state === "expired" || state === "doubtful";
     const cause = isOver ? "tombstones" : relocates ? "relocation" : due?.cause;
     if (cause === undefined) return undefined;
-    // Relocations are exempt from the allowance: the operator's size limit causes them, not a topic setting.
+    // Relocations are not throttled. The allowance guards against topic settings that cause excessive copying, whereas
+    // a relocation is caused by the operator's size limit.
     const waitMs = relocates ? 0 : this.#allowance.waitMs(partition, nowMs);
     if (waitMs > 0) {
       if ((due?.waiting.ageMs ?? 0) >= rule.lagMsMax) this.#noteLate(partition, waitMs);
@@ -370,7 +388,8 @@ export class Compactor {
       agedOffset,
       keptTombstones: state === "kept" ? tombstones : undefined,
       expiredOffset: state === "expired" ? (tombstones?.offset ?? 0) : 0,
-      // An internal topic need not keep its last record: only the server reads it, and never waits for that record.
+      // The last record is normally kept because some consumers wait for it (see `RoundPlan.lastOffset`). Internal
+      // topics are exempt: only the server reads them, and it does not wait for that record.
       lastOffset: isInternalTopic(partition.topic) ? Infinity : partition.visibleEnd - 1,
       waiting: due?.waiting ?? { bytes: 0, endOffset },
       overdueMs: this.#backlog.isInherited(partition)
@@ -414,13 +433,17 @@ export class Compactor {
     return Math.max(0, nowMs - dueAtMs);
   }
 
-  /** Like `#overdueMsByLog`, if planning has failed or needs cold records. Local metadata replaces unreadable times. */
+  /**
+   * Like `#overdueMsByLog`, for a partition that has no plan because planning failed or needs records from the archive.
+   * If a batch cannot be read, its append time is estimated from local metadata.
+   */
   async #overdueMsWithoutPlan(candidate: Candidate, reads: Reads): Promise<number> {
     const { compacted, partition } = candidate;
     if (!this.#backlog.isInherited(partition) || !this.#topics.isCurrent(compacted)) return 0;
     const { ownLowestOffset, stableOffset: endOffset, ownBytes: bytes, lastAppendedAt } = partition;
     const nowMs = this.#deps.clock.now();
-    // The last append alone would hide the age of a partition that keeps growing.
+    // Use the time of the last round if it is earlier than the last append. Otherwise, a partition that receives
+    // appends continuously would never appear overdue.
     const assumedAtMs = Math.min(nowMs, lastAppendedAt, partition.lastRound?.timeMs ?? Infinity);
     if (compacted.compaction.state !== "enabled") return nowMs - assumedAtMs;
     const batchAt: BatchTimes = (offset) =>
@@ -446,7 +469,11 @@ export class Compactor {
     this.#deps.observer.log("warn", "compaction.deferred", fields);
   }
 
-  /** Reads one batch after each round, and searches by time only if a round may be due. */
+  /**
+   * Checks whether the size or age of the uncompacted records makes a round due. To save reads, the append time of the
+   * oldest uncompacted batch is cached until the next round. The offset at which records become too recent to compact
+   * is looked up only if a round may be due.
+   */
   async #dueByRecords(
     candidate: Candidate,
     rule: CompactionRule,
@@ -476,7 +503,10 @@ export class Compactor {
     return this.#dueUpTo(candidate, rule, first, endOffset);
   }
 
-  /** Whether the records below an offset make a round due. Their size is estimated by their number. */
+  /**
+   * Checks whether the uncompacted records below `endOffset` make a round due. Their total size is estimated from the
+   * average size of all uncompacted records.
+   */
   #dueUpTo(
     candidate: Candidate,
     rule: CompactionRule,

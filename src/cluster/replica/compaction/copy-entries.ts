@@ -52,7 +52,7 @@ export class CopyEntries {
     }
   }
 
-  /** Ends the current entry, if it has a batch. */
+  /** Encodes the batches collected so far as one entry, and adds it to `finished`. Does nothing if there are none. */
   finish(): void {
     const [first] = this.#parts;
     if (first === undefined) return;

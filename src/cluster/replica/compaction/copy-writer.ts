@@ -6,7 +6,10 @@ export interface CopyWriterDeps {
   readonly limits: Pick<CompactionLimits, "uncommittedBytesMax">;
   readonly pace: Pick<Pace, "burstBytes" | "copy" | "isBusy">;
   readonly steps: Steps;
-  /** Resolves when the entry is committed. After a rejection, the later promises are not awaited. */
+  /**
+   * Resolves when the entry is committed. Once one of these promises rejects, the writer stops awaiting the later ones,
+   * so the implementation must handle their rejections.
+   */
   readonly propose: (append: CopyAppend) => Promise<unknown>;
 }
 
@@ -21,7 +24,7 @@ export class CopyWriter {
     this.#deps = deps;
   }
 
-  /** Rejects with the rejection of these or of earlier entries. */
+  /** Proposes the entries. Rejects if it has to wait for an entry that fails, even one from an earlier call. */
   async write(entries: readonly CopyAppend[]): Promise<void> {
     const { limits, pace, steps, propose } = this.#deps;
     for (let at = 0; at < entries.length;) {

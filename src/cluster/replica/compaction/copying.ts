@@ -16,15 +16,16 @@ export interface CopyBatch {
   readonly batch: Uint8Array;
   /** The append time of the newest source batch. */
   readonly appendedAt: number;
-  /** One of its sources was compressed. */
+  /** Set if any of the batch's records came from a compressed batch. */
   readonly wantsCompression: boolean;
 }
 
 export interface CopyingRules extends Pick<CompactionLimits, "batchBytesMax" | "stepBytes"> {
   readonly lowestOffset: number;
   /**
-   * Sources share a batch only if their append times are in the same period of this length. Retention sees only the
-   * newest time of a batch, so each round could otherwise make old records look newer.
+   * Time is divided into periods of this length, and source batches are merged only if they were appended in the same
+   * period. Retention uses a batch's newest append time. Without this rule, each round could merge old records with
+   * newer ones and so postpone their deletion.
    */
   readonly periodMs: number;
 }
@@ -42,16 +43,18 @@ export interface CopyingState {
 }
 
 /**
- * Builds the batches of a copy from the surviving records. The batches cover all offsets. Removed offsets belong to the
- * following batch, so that no batch extends past the end of its term: Kafka consumers would interpret that as a
- * truncation.
+ * Builds the batches of a compacted copy from the surviving records.
+ *
+ * Every offset lies in the offset range of some batch, even if its record was removed. The offsets of removed records
+ * are assigned to the following batch. Extending the preceding batch could take it past the last offset of its term
+ * (leader epoch), which Kafka consumers would interpret as a log truncation.
  */
 export class Copying {
   readonly #rules: CopyingRules;
   readonly #removed: Bitmap;
   readonly #builder: CopyBatchBuilder;
   #finished: CopyBatch[] = [];
-  /** The source and the time of the last record. */
+  /** The source batch and the timestamp of the record that was copied last. */
   #source: Source;
   #timestampMs: number;
   #wantsCompression: boolean;
@@ -71,7 +74,10 @@ export class Copying {
     this.#firstTombstone = state?.firstTombstone ?? Infinity;
   }
 
-  /** Lets another instance continue with the next source batch. Finished batches are not included. */
+  /**
+   * The state from which another instance can continue with the next source batch. It omits completed output batches,
+   * so collect those with `takeFinished`.
+   */
   get state(): CopyingState {
     return {
       unfinished: this.#builder.unfinished,

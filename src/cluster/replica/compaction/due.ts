@@ -6,8 +6,14 @@ import * as limits from "../limits.ts";
 import type { CompactionLimits } from "./options.ts";
 
 /**
- * Why a round is due. After marking, a `size` round copies only if it removes at least a quarter, and an `age` round
- * only if it removes something or has a new tombstone. A `tombstones` or `relocation` round always copies.
+ * Why a compaction round is due. This also determines whether the round writes a new copy after it has found the
+ * records to remove:
+ *
+ * - `size`: enough uncompacted bytes have accumulated. It copies only if that removes at least a quarter of the bytes.
+ * - `age`: the oldest uncompacted record has waited too long. It copies only if that removes something, or if there is
+ *   a new tombstone.
+ * - `tombstones`: tombstones have expired, or their timer must be restarted. It always copies.
+ * - `relocation`: the records must be moved to the end of the log. It always copies.
  */
 export type Cause = "size" | "age" | "tombstones" | "relocation";
 
@@ -45,7 +51,7 @@ export function lagMsOf(rule: CompactionRule, recentMs: number): number {
 export interface Checkpoint {
   readonly endOffset: number;
   readonly atMs: number;
-  /** The end at the previous checkpoint. The records below it are older than the lag. */
+  /** The previous checkpoint's `endOffset`. Records below it are older than `lagMsOf`, so they may be compacted. */
   readonly agedOffset: number;
 }
 
@@ -77,8 +83,9 @@ export function causeOf(
 }
 
 /**
- * `segment.ms` applies only to cheap rounds, because applications set it to minutes, and each round rewrites all live
- * data.
+ * How long an uncompacted record may wait before a round is due. Applications often set `segment.ms` to minutes, but
+ * each round rewrites all live data. So unless the round is cheap, `segment.ms` is raised to at least
+ * `compactionWaitMsMax`.
  */
 function ageMsMaxOf(rule: CompactionRule, isCheap: boolean): number {
   const segmentMs = Math.max(rule.segmentMs, isCheap ? 0 : limits.compactionWaitMsMax);
@@ -88,7 +95,10 @@ function ageMsMaxOf(rule: CompactionRule, isCheap: boolean): number {
 /** A round is due once the waiting records have this size, and the first one has this age. */
 export type Threshold = Pick<Waiting, "bytes" | "ageMs">;
 
-/** The conditions of `causeOf` without a skipped round, in a form that shows since when they have held. */
+/**
+ * Expresses the rules of `causeOf` as thresholds, any one of which makes a round due. The caller uses them to calculate
+ * when a round became due. They ignore the back-off after a skipped round.
+ */
 export function thresholdsOf(
   rule: CompactionRule,
   copyBytes: number,
@@ -104,8 +114,9 @@ export function thresholdsOf(
 }
 
 /**
- * Divides due partitions into groups, in their order. Small batches of many partitions lie in the same entries, so the
- * first round of a group also loads the other partitions' batches.
+ * Splits the due partitions into groups that share one scan of the log, without reordering them. One entry can contain
+ * small batches of many partitions. The compaction round for a group's first partition therefore also caches the
+ * batches of the others, so that their rounds need not read the same entries again.
  */
 export function* groupsForOneScan<
   Due extends { readonly partition: { readonly ownBytes: number } },
@@ -131,7 +142,10 @@ export function* groupsForOneScan<
 export interface Gain {
   readonly bytes: number;
   readonly removedBytes: number;
-  /** A new tombstone needs a copy, because its `delete.retention.ms` timer runs only there. */
+  /**
+   * Whether there is a tombstone whose `delete.retention.ms` timer has not started. The timer runs only for tombstones
+   * in a compacted copy, so copying is useful even if it removes nothing.
+   */
   readonly hasNewTombstone: boolean;
 }
 
@@ -141,8 +155,9 @@ export function isWorthCopying(cause: Cause, gain: Gain): boolean {
 }
 
 /**
- * The state of the tombstones that have been in a copy since `sinceMs`. `old` is the range of times that are certainly
- * older than `delete.retention.ms`. `doubtful` means that a wrong clock wrote `sinceMs`, so the timer restarts.
+ * Whether the tombstones of a compacted copy have expired. `sinceMs` is when their `delete.retention.ms` timer started,
+ * and `old` is the range of start times that have certainly expired. Returns `doubtful` if `sinceMs` must have come
+ * from a wrong clock, in which case the timer has to be restarted.
  */
 export function tombstoneState(
   sinceMs: number,

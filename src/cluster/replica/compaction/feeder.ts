@@ -26,8 +26,8 @@ export class Feeder {
   #sources = emptySourceBuffer();
   #openedBytes = 0;
   /**
-   * Stays true even for the small remainder of a pass: V8 has not compiled the job's code on the main thread, so its
-   * steps would be slow there.
+   * Whether jobs run in a worker thread. Once set, this stays true even for small jobs, such as the last one of a pass.
+   * V8 has not compiled the job's code on the main thread, so it would run slowly there.
    */
   #usesThread = false;
 
@@ -75,16 +75,16 @@ export class Feeder {
     const { start, end, bytes } = sources;
     const input = { sources, inflatedBytesMax: JOB_STEPS.inflated * limits.stepBytes, ...fields };
     let output: Output;
-    // A large job goes to a worker thread, because it would take too long on the event loop.
+    // Run a large job in a worker thread, so that it does not occupy the event loop.
     const isLarge = end >= JOB_STEPS.threadMin * limits.stepBytes;
-    // A session that has begun on the event loop stays there.
+    // If an earlier job of this session ran on the main thread, its state is there, so later jobs must run there too.
     this.#usesThread ||= jobs !== sameThread && isLarge && session?.kept === undefined;
     if (!this.#usesThread) {
       output = await job.run(input, codecs, this.#steps, session);
     } else {
       const options = { transfer: [bytes.buffer, ...transfer], session };
       output = await jobs.run(inThread(job, codecs), input, options);
-      // A drained buffer resets its positions to 0.
+      // If the job consumed all batches, the buffer's `start` and `end` were reset to 0, so use the original `end`.
       const takenEnd = output.sources.end === 0 ? end : output.sources.start;
       // Count the event loop's part of the work: reading the batches that the job consumed, and verifying their
       // checksums.

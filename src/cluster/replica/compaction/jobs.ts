@@ -51,7 +51,7 @@ export interface MarkingInput extends RoundJobInput {
 }
 
 export interface MarkInput extends MarkingInput {
-  /** Whether the batches are the first ones of a further pass. */
+  /** Set for the first job of each pass over the records, except the first pass. */
   readonly beginsPass: boolean;
   /** Whether the copy can have large records. */
   readonly mayBeLarge: boolean;
@@ -108,7 +108,7 @@ export interface Marks {
   readonly removed: BitmapState;
 }
 
-/** Frees the key table, and gives the marks to the caller. */
+/** The last marking job. It frees the key table, and returns the statistics and the bitmap of records to remove. */
 export const END_MARKING: RoundJob<
   MarkingInput & { readonly recordCount: number },
   RoundJobOutput & Marks
@@ -147,7 +147,10 @@ export interface CopyInput extends RoundJobInput {
   readonly rules: CopyingRules & CopyEntryRules;
   readonly removed: BitmapState;
   readonly progress: CopyProgress;
-  /** Given if no batch follows those in `sources`. `last` is the batch that ends at `offset`. */
+  /**
+   * Set if `sources` contains the round's final batches, so that the job completes the copy. `offset` is the copy's end
+   * offset, and `last` describes the source batch that ends there.
+   */
   readonly end: { readonly offset: number; readonly last: Source } | undefined;
 }
 

@@ -9,7 +9,7 @@ export const TABLE_FULL = -2;
 
 /** The exclusive upper bound of the hashes that divide the keys into ranges. */
 const HASHES = 2 ** 30;
-/** An entry in words of 32 bits: the number of the record, its size, the size of the key, the key. */
+/** The layout of a key table entry, as positions in 32-bit words: record number, record size, key size, key bytes. */
 const ENTRY = { record: 0, recordBytes: 1, keyBytes: 2, key: 3 } as const;
 const SLOTS_FIRST = 1_024;
 const WORDS_FIRST = 4_096;
@@ -36,7 +36,7 @@ export interface KeyTableState {
   count: number;
   hashesFrom: number;
   hashesTo: number;
-  /** The size of the last records of all keys in the table. */
+  /** The size of each key's latest record, summed over all keys in the table. */
   recordBytes: number;
 }
 
@@ -59,17 +59,20 @@ export function emptyKeyTable(bytesMax: number, random: Random): KeyTableState {
 }
 
 /**
- * The last record of each key, in a limited amount of memory. It stores whole keys, so a collision of
- * hashes cannot delete a record, and the hashes are seeded, so a client cannot cause collisions.
+ * A hash table of bounded size that maps each key to its latest record. It stores whole keys, so a hash collision
+ * cannot cause a record to be deleted. The hashes are seeded, so a client cannot craft collisions.
  *
- * The table takes only the keys whose hash is in its _hash range_. At first that is all of them. If it is
- * full, it drops a part of the range, which is left for a later pass over the records.
+ * The table stores only keys whose hash is in its _hash range_, which initially covers all hashes. When the table is
+ * full, it narrows the range and evicts the keys outside it. A later pass over the records handles those keys.
  *
- * It changes its state in place.
+ * It mutates the `KeyTableState` that is passed to the constructor.
  */
 export class KeyTable {
   readonly #state: KeyTableState;
-  /** Masks the bits of a slot that hold its entry's position plus 1. The remaining bits come from the hash. */
+  /**
+   * Selects the low bits of a slot, which store the entry's position in `#words` plus 1, so that 0 means an empty slot.
+   * The high bits store a part of the key's hash.
+   */
   readonly #positionMask: number;
   readonly #seeds: Int32Array;
   #slots: Int32Array;
@@ -96,7 +99,10 @@ export class KeyTable {
     return this.#slots.byteLength + 4 * this.#state.usedWords;
   }
 
-  /** An estimate of `recordBytes` for this range and all later ones; exact in the last one. */
+  /**
+   * Extrapolates `recordBytes` from the current hash range to include the ranges that later passes would process. The
+   * result is exact in the last pass.
+   */
   get remainingRecordBytes(): number {
     const state = this.#state;
     return state.recordBytes * ((HASHES - state.hashesFrom) / (state.hashesTo - state.hashesFrom));
@@ -216,7 +222,10 @@ export class KeyTable {
     }
   }
 
-  /** Reinserts `count` entries from the position `first`. Returns the position of the next entry to read. */
+  /**
+   * Rehashes `count` table entries, starting at `#words[first]`, and drops those outside the hash range. Returns the
+   * position of the next entry in `#words`.
+   */
   #insertEntries(first: number, count: number): number {
     const state = this.#state;
     const slots = this.#slots;
@@ -253,7 +262,10 @@ export class KeyTable {
     return true;
   }
 
-  /** Returns the hash for the range, and sets an independent one for the slot. */
+  /**
+   * Computes two independent hashes of a key. The returned one is compared with the table's hash range. The other
+   * selects the key's slot, and is stored in `#slotHash`.
+   */
   #hash(source: Uint8Array, start: number, end: number): number {
     let a = this.#seeds[0] as number;
     let b = this.#seeds[1] as number;

@@ -7,8 +7,9 @@ import { buffersOf } from "./marking.ts";
 import type { MarkingRules, MarkingState } from "./marking.ts";
 
 /**
- * Runs the jobs of one `Marking`. The key table stays in their thread: V8 counts a buffer that a thread returns as new
- * memory, so a large table would cause a full collection on the event loop after nearly each job.
+ * Runs the jobs of one `Marking`. The key table stays in the worker thread between jobs. V8 counts a buffer that is
+ * transferred back as newly allocated memory, so returning a large table would trigger a full garbage collection on the
+ * main thread after almost every job.
  */
 export class Marker {
   needsAnotherPass: boolean = false;
@@ -22,7 +23,7 @@ export class Marker {
     this.#initial = initial;
   }
 
-  /** The next batches belong to a further pass. */
+  /** Makes the next job start another pass over the records, for keys that did not fit into the key table so far. */
   nextPass(): void {
     this.#beginsPass = true;
   }
@@ -37,7 +38,10 @@ export class Marker {
     return output;
   }
 
-  /** Call this once, with the number of records in one pass. The caller frees the marks. */
+  /**
+   * Ends marking. Call this once, with the number of records that each pass reads. The caller must free the returned
+   * bitmap.
+   */
   async finish(rules: MarkingRules, recordCount: number): Promise<Marks> {
     const { initial, options } = this.#nextJob();
     const marks = await this.#feeder.run(END_MARKING, { rules, initial, recordCount }, options);

@@ -14,9 +14,12 @@ export interface MarkingRules extends Pick<CompactionLimits, "stepBytes"> {
   readonly ownLowestOffset: number;
   /** Tombstones below this offset are removed. */
   readonly expiredOffset: number;
-  /** Tombstones from this offset on need a copy, which starts their `delete.retention.ms` timer. */
+  /**
+   * Tombstones at or above this offset count as new: their `delete.retention.ms` timer has not started. It starts only
+   * after compaction has written them to a compacted copy.
+   */
   readonly newTombstonesOffset: number;
-  /** Sorted. */
+  /** The offset ranges of erased records, in ascending order. */
   readonly erased: readonly OffsetRange[];
 }
 
@@ -35,7 +38,7 @@ export interface Tally {
 /** The progress of `Marking`, as plain data. Records are numbered from 0, in the order of their offsets. */
 export interface MarkingState {
   readonly table: KeyTableState;
-  /** The numbers of the records that do not survive. */
+  /** The records that compaction will remove, by record number. */
   readonly removed: BitmapState;
   readonly tally: Tally;
   belowLowest: number;
@@ -66,19 +69,21 @@ export function buffersOf({ table, removed }: MarkingState): Resizable[] {
 }
 
 /**
- * Finds the records that a round removes: those with a later record for the same key, erased ones, and expired
- * tombstones. Each pass must give it the same batches, in order.
+ * Finds the records that a compaction round removes, and *marks* them in a bitmap: records with a later record for the
+ * same key, erased records, and expired tombstones.
  *
- * A mark stays valid even if the key table later drops that key, so a full table never forces a pass to restart.
+ * If the keys do not all fit into the key table, marking takes several passes. The caller must supply the same batches
+ * in the same order in each pass. A mark stays valid even if its key is later evicted from the table, so a full table
+ * never forces a pass to restart.
  *
- * It changes its state in place. Between two batches, another instance can continue with that state.
+ * All progress is stored in the `MarkingState`, so another instance can take over between two batches.
  */
 export class Marking {
   readonly #rules: MarkingRules;
   readonly #state: MarkingState;
   readonly #table: KeyTable;
   readonly #removed: Bitmap;
-  /** The first erased range that does not end before the current record. */
+  /** The index in `rules.erased` of the first range that contains or follows the current record. */
   #erasedAt = 0;
 
   constructor(rules: MarkingRules, state: MarkingState) {
@@ -97,8 +102,8 @@ export class Marking {
   }
 
   /**
-   * Takes the records of a batch whose first record has the number `firstRecord`, and yields the work done, in bytes.
-   * After an error of the cursor, the marks must not be used.
+   * Processes one batch. `firstRecord` is the record number of its first record. Yields the work done, in bytes. If the
+   * cursor throws, the batch is only partly processed, and the bitmap of removed records must be discarded.
    */
   *take(cursor: RecordCursor, firstRecord: number): Generator<number, void> {
     const { stepBytes } = this.#rules;
@@ -127,7 +132,10 @@ export class Marking {
     yield* this.#table.nextHashRange();
   }
 
-  /** Call this once, with the number of records in one pass. Before the last pass, it only estimates the sizes. */
+  /**
+   * Completes and returns the statistics. Call this once, with the number of records that each pass reads. If the last
+   * pass has not run, `keptBytes` is extrapolated from the keys processed so far.
+   */
   finish(recordCount: number): Readonly<Tally> {
     const { tally, removed, belowLowest } = this.#state;
     tally.keptBytes += this.#table.remainingRecordBytes;
@@ -136,7 +144,10 @@ export class Marking {
     return tally;
   }
 
-  /** Returns false, and changes nothing, if the table needs capacity for the key. */
+  /**
+   * Processes one record. Returns false and changes nothing if its key does not fit into the key table. The caller must
+   * then call `ensureCapacity` and retry.
+   */
   #mark(cursor: RecordCursor, record: number, bytes: number): boolean {
     const { offset, keyStart } = cursor;
     const { lowestOffset, ownLowestOffset, expiredOffset, newTombstonesOffset } = this.#rules;

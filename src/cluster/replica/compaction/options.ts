@@ -11,14 +11,18 @@ export interface CompactionCodecs {
 
 /** The memory that a round shares with the clients of the server. */
 export interface CompactionMemory {
-  /** `onCut` is called if the memory is needed for clients. */
+  /**
+   * Starts to account for one compaction round's memory. Pass each change in usage to `hold`. `onCut` is called if the
+   * server needs the memory for clients, and the round must then stop.
+   */
   open(onCut: () => void): { hold(bytes: number): void; close(): void };
 }
 
 export interface CompactionOptions {
   readonly limits?: Partial<CompactionLimits> | undefined;
   /**
-   * How many bytes per hour a topic's rounds may copy beyond a multiple of its appended bytes. Default: 0, no limit.
+   * Compaction may always copy a fixed multiple of the bytes that clients append to a topic (see `allowance.ts`). This
+   * is how many more bytes it may copy, per topic and hour. Default: 0, which means no limit.
    */
   readonly extraBytesPerHour?: number | undefined;
   /** Without codecs, a round ends before the first compressed batch. */

@@ -15,7 +15,10 @@ export function costBytesOf(bytes: number, fetches: number): number {
   return limits.compactionRoundCostBytes + bytes + fetches * limits.compactionFetchCostBytes;
 }
 
-/** Cheapest first, with ageing. Without ageing, the same cheaper rounds could use up every leader's term. */
+/**
+ * Sorts rounds by cost, cheapest first. A round's cost is discounted the longer it has been due. Otherwise, cheap
+ * rounds that keep becoming due could fill every leader's term, and an expensive round would never run.
+ */
 export function inOrder<Round extends QueuedRound>(rounds: readonly Round[]): Round[] {
   const rankOf = ({ costBytes, overdueMs }: Round): number =>
     costBytes /

@@ -9,15 +9,18 @@ import type { CompactionLimits } from "./options.ts";
 const UNMEASURED_BYTES_PER_MS = 512 * 1024;
 /** The timer resolution. */
 const SLEEP_MS_MIN = 1;
-/** A copy that is behind its rate may catch up by at most this time, which is how long a job with gzip can take. */
+/**
+ * While nothing is written to the compacted copy, unused rate limit accumulates for at most this long. This lets the
+ * writer make up for the time that one job with gzip compression can take.
+ */
 const CREDIT_MS_MAX = 50;
-/** The read size as a multiple of `stepBytes`, with and without active clients. */
+/** The size of one read, as a multiple of `stepBytes`. `busy` applies while clients are appending. */
 const READ_STEPS = { busy: 4, idle: 32 } as const;
 
 /** The part of `Pace` that a task needs in order to run in steps. */
 export type Steps = Pick<Pace, "count" | "isDue" | "advance" | "pause">;
 
-/** Steps that never pause, for use in a worker thread. */
+/** An implementation of `Steps` that runs all work without pausing, for use in a worker thread. */
 export const WITHOUT_PAUSES: Steps = {
   count: () => undefined,
   isDue: false,
@@ -74,7 +77,7 @@ export class Pace {
     return this.#deps.limits.stepBytes * (this.isBusy ? READ_STEPS.busy : READ_STEPS.idle);
   }
 
-  /** Whether the step is used up, so that `pause` must be called. */
+  /** Whether `stepBytes` of work have been done since the last pause, so that the caller must call `pause`. */
   get isDue(): boolean {
     return this.#workBytes >= this.#deps.limits.stepBytes;
   }
@@ -84,7 +87,10 @@ export class Pace {
     this.#workBytes += bytes;
   }
 
-  /** Runs a generator that yields the work done, in bytes, until `isDue`. Returns true once the generator is done. */
+  /**
+   * Runs the generator until it finishes or a pause is due, and returns true if it has finished. Each value that it
+   * yields is an amount of work, in bytes.
+   */
   advance(work: Iterator<number, void>): boolean {
     const { clock } = this.#deps;
     const startedAt = clock.monotonic();
@@ -126,7 +132,7 @@ export class Pace {
     return (this.#deps.limits.bytesPerSecond * CREDIT_MS_MAX) / 1_000 || Infinity;
   }
 
-  /** Waits until the rate allows these bytes of the copy. */
+  /** Waits until the rate limit allows `bytes` more bytes to be written to the compacted copy. */
   async copy(bytes: number): Promise<void> {
     const { clock, limits: given } = this.#deps;
     if (given.bytesPerSecond === 0) return;

@@ -10,7 +10,7 @@ const ResizableBuffer = ArrayBuffer as unknown as new (
   options: { maxByteLength: number },
 ) => Resizable;
 
-/** Shrinking overwrites the memory, so it is done in steps. */
+/** Shrinking a buffer overwrites the released memory. Do it in steps of this size, to avoid blocking the event loop. */
 const FREED_BYTES_PER_STEP = 256 * 1024;
 
 export function resizableWords(length: number, lengthMax: number): Resizable {

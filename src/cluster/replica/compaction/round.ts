@@ -51,24 +51,31 @@ const PERIOD_FRACTION = 1 / 16;
 export interface RoundPlan {
   /** The partition's row in the committed topic table. */
   readonly partition: Partition;
-  /** The result of `basisOf` when the plan was made. */
+  /** The partition's fingerprint (`basisOf`) when the plan was made. The round is cancelled if it changes. */
   readonly basis: string | undefined;
   readonly cause: Cause;
-  /** A batch boundary from the partition's own lowest offset up to its stable offset. */
+  /**
+   * The round compacts at most the records below this offset. It is a batch boundary between the partition's first
+   * uncompacted offset (`ownLowestOffset`) and its last stable offset.
+   */
   readonly endOffset: number;
   /**
-   * The round ends before the first uncompacted batch at or above `agedOffset` that was appended at or after this time.
+   * Uncompacted batches appended at or after this time are too recent to compact, and the round stops at the first of
+   * them. Batches below `agedOffset` are exempt.
    */
   readonly appendedBefore: number;
-  /** Batches below this offset are old enough, whatever their time. */
+  /**
+   * Batches below this offset are old enough to compact, even if their append time says otherwise (see `Checkpoint`).
+   */
   readonly agedOffset: number;
   /** The tombstones of the current copy, if they have not expired. */
   readonly keptTombstones: Tombstones | undefined;
   /** Tombstones below this offset are removed. */
   readonly expiredOffset: number;
   /**
-   * The partition's last committed record, which markers and aborted records can follow. As in Kafka, it stays
-   * even if it is a tombstone, because readers such as Faust wait for it. It is dropped only if it is erased.
+   * The offset of the partition's last committed record, ignoring transaction markers and aborted records. As in Kafka,
+   * this record is kept even if it is a tombstone, because consumers such as Faust wait until they have read it. It is
+   * dropped only if it was erased.
    */
   readonly lastOffset: number;
 }
@@ -92,15 +99,18 @@ interface Marked {
   readonly tally: Readonly<Tally>;
 }
 
-/** The batches that the first pass has taken. */
+/** Describes the batches that a compaction round covers, as determined by the first marking pass. */
 interface Extent {
   readonly spans: Spans;
   endOffset: number;
   last: Source | undefined;
-  /** The original size of the batches not compacted before, and of the subset that has no visible record. */
+  /**
+   * `ownBytes` is the size of the batches that are compacted for the first time, as they were appended. `hiddenBytes`
+   * is the part of it from batches in which consumers see no record.
+   */
   ownBytes: number;
   hiddenBytes: number;
-  /** The size of all batches with records, as they are stored. */
+  /** The total stored size of the batches that contain records. Compressed batches count with their compressed size. */
   storedBytes: number;
   /** Whether the pass ended early at `recordsMax`. */
   isCut: boolean;
@@ -120,31 +130,41 @@ export class RunningCompactionRound {
   readonly #plan: RoundPlan;
   readonly #pace: Pace;
   readonly #records: Pick<CommittedPartition, "readFound">;
-  /** The steps of `#pace`, except that a pause throws if the round can no longer succeed. */
+  /** Wraps `#pace` so that each pause calls `#check`, which throws if the round can no longer succeed. */
   readonly #steps: Steps;
   readonly #feeder: Feeder;
   readonly #term: number;
   readonly #lowestOffset: number;
   readonly #ownLowestOffset: number;
-  /** The value of `CommittedTopics.removals` when the basis was last compared. */
+  /**
+   * The value of the change counter `CommittedTopics.removals` at the last `#check`. While the counter is unchanged,
+   * `#check` need not recompute the partition's fingerprint (`basisOf`).
+   */
   #removals = -1;
   #memory: ReturnType<CompactionMemory["open"]> | undefined;
   #heldBytes = 0;
   #marker: Marker | undefined;
-  /** The marks, once marking has ended. A running job owns their buffer. */
+  /**
+   * The bitmap of records to remove, set when marking has ended. Its buffer is transferred to each copying job, so it
+   * must not be used while a job runs.
+   */
   #removed: BitmapState | undefined;
   #isCutOff = false;
   #isClosed = false;
   /**
-   * Whether marking only estimates the gain, in one pass with a small key table. Compacting a topic of delayed records
-   * often gains nothing.
+   * Whether marking is a trial that only estimates how much compaction would remove, in one pass with a small key
+   * table. Full marking follows if the estimate is high enough. This saves work for topics of delayed records, where
+   * compaction often removes nothing.
    */
   #isTrial: boolean;
   #copyId: number | undefined;
   /** The first proposal that failed. */
   #rejection: ProglogError | undefined;
 
-  /** `companions` are the partitions of the next rounds that share a pass over the log with this one. */
+  /**
+   * `companions` are the partitions that will be compacted next. This round's reads also cache their batches (see
+   * `groupsForOneScan`).
+   */
   constructor(
     deps: CompactorDeps,
     plan: RoundPlan,
@@ -177,7 +197,7 @@ export class RunningCompactionRound {
     return recordLimitOf(this.#plan.partition.topic.settings) > recordBytesMax;
   }
 
-  /** Ends the round at its next step. The next leader deletes its copy. */
+  /** Aborts the round at its next step. The unfinished copy is left for the next leader to delete. */
   close(): void {
     this.#isClosed = true;
   }
@@ -214,7 +234,8 @@ export class RunningCompactionRound {
       removedBytes: tally.recordBytes + hiddenBytes - tally.keptBytes,
       hasNewTombstone: tally.hasNewTombstone,
     };
-    // If `recordsMax` ended the round, waiting for more records cannot improve its gain, so any gain is enough.
+    // A `size` round that removes too little is normally skipped until more records arrive. If marking stopped at
+    // `recordsMax`, a later round would see the same records. So use the rule for `age`, which accepts any gain.
     const cause = isCut && this.#plan.cause === "size" ? "age" : this.#plan.cause;
     if (last === undefined || endOffset < this.#ownLowestOffset || !isWorthCopying(cause, gain)) {
       if (isCut) this.problem = tooManyRecords(this.#deps.limits.recordsMax);
@@ -250,7 +271,8 @@ export class RunningCompactionRound {
         return await this.#mark(limitOffset, extent);
       } catch (error) {
         if (!isUndecodable(error) || extent.endOffset >= limitOffset) throw error;
-        // The bad batch's first records may already have marked others as replaced, so marking starts again.
+        // Mark again from the beginning, and stop before the undecodable batch. Its first records may already have
+        // caused earlier records to be marked as superseded, so the current marks cannot be used.
         limitOffset = extent.endOffset;
         this.problem = endedEarly(limitOffset, error);
       }
@@ -265,7 +287,8 @@ export class RunningCompactionRound {
       lowestOffset: this.#lowestOffset,
       ownLowestOffset: this.#ownLowestOffset,
       expiredOffset: Math.min(expiredOffset, lastOffset),
-      // A copy whose `delete.retention.ms` timer is not running can have a tombstone that was the last record.
+      // If the current copy has no `delete.retention.ms` timer, treat its tombstones as new too. It can contain one
+      // that started no timer because it was the partition's last record (see `#switch`).
       newTombstonesOffset: partition.copy?.state.tombstones ? this.#ownLowestOffset : 0,
       erased: log.committedTopics.table.erasures.within(this.of, range),
       stepBytes: limits.stepBytes,
@@ -296,7 +319,10 @@ export class RunningCompactionRound {
     return { extent, spans, tally };
   }
 
-  /** The first pass fills the `extent`, and can end before the range does. */
+  /**
+   * Runs one marking pass over the batches in `range`. The first pass records in `extent` which batches the round
+   * covers. It stops early at a batch that is too recent to compact, or that would exceed `recordsMax`.
+   */
   async #pass(
     marker: Marker,
     rules: MarkingRules,
@@ -328,7 +354,7 @@ export class RunningCompactionRound {
     if (record !== extent.spans.recordCount) throw otherRecords();
   }
 
-  /** Marks the batches in the feeder, which have these offsets. */
+  /** Runs marking jobs until the feeder is empty. `fed` is the offset range of the batches in the feeder. */
   async #markFed(
     marker: Marker,
     all: MarkingRules,
@@ -454,7 +480,9 @@ export class RunningCompactionRound {
     return progress.copying.firstTombstone;
   }
 
-  /** Feeds the batches that have a survivor. */
+  /**
+   * Reads a span, and queues each batch with a surviving record in the feeder. Calls `copyFed` when the feeder is full.
+   */
   async #copySpan(span: Span, copyFed: () => Promise<void>): Promise<void> {
     const feeder = this.#feeder;
     const steps = this.#steps;
@@ -494,10 +522,11 @@ export class RunningCompactionRound {
       endOffset === nextOffset
         ? appendedBytes
         : Math.min(appendedBytes, partition.removedBytes + ownBytes);
-    // A copy has only one tombstone timer. Newer tombstones start it when the older ones are gone.
+    // A compacted copy has only one `delete.retention.ms` timer. Keep the running timer if any tombstone that it covers
+    // has survived. The timer for newer tombstones starts only after those have been removed.
     const tombstones = firstTombstone < (keptTombstones?.offset ?? 0) ? keptTombstones : undefined;
-    // A tombstone that is the last record starts no timer, because an idle partition would otherwise be compacted again
-    // after each expiry.
+    // Start no timer if the only tombstone is the partition's last record. Compaction always keeps that record, so an
+    // idle partition would be compacted in vain each time the timer expired.
     const startsTombstones =
       tombstones === undefined && firstTombstone < Math.min(endOffset, lastOffset);
     const fields = { copyId, offset: endOffset, removedBytes, removedRecords, tombstones };
@@ -578,7 +607,10 @@ function tooManyRecords(recordsMax: number): ProglogError {
   );
 }
 
-/** Marks identify records by their number, so after a differing read they would remove the wrong records. */
+/**
+ * The error for a reread that returns a different number of records. The bitmap identifies records by their position in
+ * the first read, so continuing would remove the wrong records.
+ */
 function otherRecords(): ProglogError {
   return new ProglogError("DATA_LOSS", "a second read of the partition returned different records");
 }

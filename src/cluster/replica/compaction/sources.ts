@@ -31,7 +31,10 @@ export async function* batchesIn(
   { from, to }: OffsetRange,
   pace: Pick<Pace, "readBytes" | "fetching">,
 ): AsyncGenerator<readonly FoundBatch[], void> {
-  /** `fraction` is the part of the work that is not per-batch overhead. It shrinks the reads of small batches. */
+  /**
+   * Starts a read of `fraction` times the usual size. Each batch has a fixed processing cost, so small batches cost
+   * more per byte. `fraction` is lower after a read of small batches, so that each read causes about the same work.
+   */
   const read = (
     offset: number,
     fraction: number,
@@ -74,7 +77,7 @@ function missing(offset: number): ProglogError {
   return new ProglogError("DATA_LOSS", `the batch at offset ${offset} is missing on this server`);
 }
 
-/** Opens batches with one cursor. */
+/** Decompresses batches, and provides one reusable cursor for reading their records. */
 export class Opener {
   readonly cursor: RecordCursor = new RecordCursor({ inflate: () => this.#records });
   /** The total decompressed size of all batches so far. */
@@ -102,8 +105,9 @@ export class Opener {
   }
 
   /**
-   * Throws `BATCH_TOO_LARGE` if a record of the decompressed batch cannot be in a copy. Topics accept snappy, lz4 and
-   * zstd without validating the records, and these codecs can compress better than gzip.
+   * Throws `BATCH_TOO_LARGE` if a record of the decompressed batch is too large for the compacted copy, even with gzip.
+   * Such a record can exist because snappy, lz4 and zstd batches are appended without a check of their records, and
+   * these codecs can compress better than gzip.
    */
   async checkSizes(batch: Uint8Array, mayBeLarge: boolean): Promise<void> {
     const bytesMax = mayBeLarge ? limits.largeCopiedRecordBytesMax : limits.copiedRecordBytesMax;

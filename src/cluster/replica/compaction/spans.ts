@@ -1,7 +1,7 @@
 import type { OffsetRange } from "#storage/log";
 import type { Bitmap } from "./bitmap.ts";
 
-/** The cost of checking one record's mark, in equivalent bytes read. */
+/** The cost of looking up one record in the bitmap of removed records, relative to reading one byte. */
 const MARK_WORK_BYTES = 1 / 8;
 
 /** A run of whole batches, with its range of record numbers. */
@@ -10,7 +10,10 @@ export interface Span extends OffsetRange {
   readonly endRecord: number;
 }
 
-/** Numbers the records of a round from 0, and divides its batches so that copying can skip those without survivors. */
+/**
+ * Numbers the records of a compaction round from 0, and groups consecutive batches into spans. If all records of a span
+ * are removed, the copying phase does not read that span.
+ */
 export class Spans {
   readonly #recordsMin: number;
   /** The first offset and the first record of each span. */
@@ -26,7 +29,9 @@ export class Spans {
     return this.#recordCount;
   }
 
-  /** Takes the next batch, which begins at offset `from`. */
+  /**
+   * Registers the next batch, whose first offset is `from`. Starts a new span if the current one has enough records.
+   */
   add(from: number, recordCount: number): void {
     if (this.#recordCount - (this.#records.at(-1) ?? -Infinity) >= this.#recordsMin) {
       this.#offsets.push(from);
@@ -36,8 +41,8 @@ export class Spans {
   }
 
   /**
-   * Adds the spans that contain surviving records to `spans`. `endOffset` is the end of the last batch. Yields the work
-   * done, in bytes.
+   * Appends to `spans` each span that has a record not in `removed`, and merges adjacent ones. `endOffset` is the
+   * offset after the last batch. Yields the work done, in bytes.
    */
   *findSurvivors(removed: Bitmap, endOffset: number, spans: Span[]): Generator<number, void> {
     for (const [at, firstRecord] of this.#records.entries()) {

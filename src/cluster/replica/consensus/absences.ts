@@ -14,7 +14,10 @@ export class Absences {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #tickMs: number;
   readonly #electionMs: number;
-  /** The total time for which this replica has listened. The next three fields are points on this time scale. */
+  /**
+   * A clock that advances only while this replica leads and its process is not paused. `#heardAtMs`, `#countsFromMs`
+   * and `#electedAtMs` are readings of this clock.
+   */
   #listenedMs = 0;
   readonly #heardAtMs = new Map<ReplicaId, number>();
   #countsFromMs = 0;
@@ -50,12 +53,13 @@ export class Absences {
     this.#electedAtMs = undefined;
   }
 
-  /** 0 unless this replica leads. */
+  /** How long the given replica has been silent while this one was listening. Returns 0 unless this replica leads. */
   missedMs(replicaId: ReplicaId): number {
     const ledMs = this.#listenedMs - (this.#electedAtMs ?? this.#listenedMs);
     const sinceMs = Math.max(this.#heardAtMs.get(replicaId) ?? 0, this.#countsFromMs);
     const missedMs = this.#listenedMs - sinceMs;
-    // The replica may have returned under another leader, so it first gets time to respond to this leader.
+    // The silent replica may have come back while another server was the leader. So, shortly after an election, count
+    // only the silence since that election. This gives the replica time to respond to the new leader.
     return ledMs < limits.absenceConfirmedMs ? Math.min(missedMs, ledMs) : missedMs;
   }
 

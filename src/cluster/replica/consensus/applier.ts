@@ -25,9 +25,9 @@ export interface ApplierDeps {
 export class Applier {
   readonly #deps: ApplierDeps;
   #tasks: StorageApply[] = [];
-  /** The number of applied entries of the first task. */
+  /** How many entries of `#tasks[0]` have been applied. */
   #done = 0;
-  /** The last log start among those entries. */
+  /** The latest log start set by the entries of `#tasks[0]` that have been applied. */
   #start: LogStart | undefined;
   #waiting = false;
   #life = 0;
@@ -73,8 +73,8 @@ export class Applier {
   }
 
   /**
-   * Runs after the task is applied: before that, readers do not know the new commit index, and the
-   * truncated entries may be above the old one.
+   * If the task contained a new log start, starts to delete the entries before it. This must run after `onApplied`,
+   * which advances the commit index that readers see. Otherwise, entries above that commit index could be deleted.
    */
   #startLog(): void {
     const start = this.#start;

@@ -2,8 +2,8 @@ import type { Clock } from "#base";
 import * as limits from "../limits.ts";
 
 /**
- * For each byte that the log grows, this many more are read without a pause, so that the follower
- * catches up.
+ * For each byte appended to the log, this many bytes may be read on top of the rate limit. A follower could otherwise
+ * never catch up with a log that grows faster than the limit.
  */
 const GAIN = 2;
 /** Shorter pauses are skipped. */
@@ -17,11 +17,11 @@ export interface LogProgress {
 }
 
 /**
- * Limits how fast old entries are read from disk for followers that catch up, to protect the latency of appends. One
- * pause follows each round, in which every follower gets one chunk.
+ * Limits how fast the leader reads old entries from disk for followers that are catching up, to protect the latency of
+ * appends. The leader reads one chunk for each such follower, and then pauses once.
  *
- * There is no pause for uncommitted entries, nor if entries are pending and the commit index has
- * not moved for a while: the majority may then depend on that follower.
+ * The limit does not apply if a commit may depend on the follower. That is the case if the follower needs uncommitted
+ * entries, or if there are uncommitted entries and the commit index has not advanced for a while.
  */
 export class CatchUpPace {
   readonly #clock: Clock;
@@ -67,7 +67,7 @@ export class CatchUpPace {
     const now = this.#clock.monotonic();
     const counted = Math.max(0, bytes - GAIN * this.#grownBytes);
     const nextAtMs = now + (1_000 * counted) / this.#bytesPerSecond;
-    // The reads of one round share one pause.
+    // If the read for another follower has already started a pause, do not extend it: all followers share one pause.
     this.#nextAtMs = this.#nextAtMs > now ? Math.min(this.#nextAtMs, nextAtMs) : nextAtMs;
     this.#grownBytes = 0;
   }

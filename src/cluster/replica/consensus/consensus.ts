@@ -224,7 +224,10 @@ export class Consensus {
   get nextPosition(): NextPosition {
     return this.#core.nextPosition;
   }
-  /** The election timeout, as it has adapted to slow votes, commits and writes. Waits for a leader scale with it. */
+  /**
+   * The current election timeout, which grows when votes, commits or disk writes are slow. The timeouts of requests
+   * that wait for a leader are scaled with it.
+   */
   get timeoutMs(): number {
     return this.#core.patienceTicks * this.timing.tickMs;
   }
@@ -270,7 +273,10 @@ export class Consensus {
     if (matched >= this.#commitIndex) return this.#commitOffset;
     return this.#offsetAfter(matched);
   }
-  /** Reads for a follower that was sent a sparse snapshot, at the catch-up rate; undefined for any other replica. */
+  /**
+   * Reads the entries of a sparse snapshot that a follower is fetching, subject to the catch-up rate limit. Returns
+   * undefined unless this leader has sent that follower a snapshot and is waiting for it to be installed.
+   */
   readForSparseSnapshot(
     follower: ReplicaId,
     low: number,
@@ -292,7 +298,7 @@ export class Consensus {
     this.wake();
   }
 
-  /** Reports that entries or calls to or from a replica did not arrive, although heartbeats did. */
+  /** Reports that heartbeats get through between this replica and `peer`, but entries or RPCs do not. */
   hung(peer: ReplicaId): void {
     if (!this.#isStopped) this.#core.reportHung(peer);
   }
@@ -304,8 +310,9 @@ export class Consensus {
   }
 
   /**
-   * Truncates the log at damage that no repair can fill, so that this follower catches up from there. It is `damaged`
-   * until then, as after a start that has lost the end of the log. The commit index can decrease.
+   * Truncates this follower's log from `index`, where it has damage that cannot be repaired, so that it catches up with
+   * the leader from there. The replica is marked `damaged` until it has caught up, just as if it had found the end of
+   * its log missing at startup. This can lower the commit index.
    */
   async giveUpFrom(index: number): Promise<void> {
     if (this.#isStopped || this.#core.role === "leader") return;
@@ -327,9 +334,12 @@ export class Consensus {
   }
 
   /**
-   * Runs work that changes the log's files, while nothing is appended, and reloads the terms. A leader corrects the
-   * terms when it reads entries instead, because it must never assume its own term for damaged entries
-   * (`contradictedIndex`).
+   * Runs work that changes the log's files, and blocks appends meanwhile. Afterwards, a follower reloads its cache of
+   * entry terms, because the work may have restored lost entries.
+   *
+   * A leader does not reload the cache, and instead corrects it as it reads entries. A reload guesses the terms of
+   * damaged entries. If it guessed the leader's own term, a follower could wrongly conclude that its log has diverged
+   * (see `contradictedIndex`).
    */
   readonly exclusively: Exclusively = (work) =>
     this.#persister.exclusively(() =>
@@ -398,21 +408,26 @@ export class Consensus {
     if (this.#hard.isConfigured()) return;
     this.#isStopped = true;
     await this.#persister.stop();
-    // A marker that was being installed may have brought a later configuration.
+    // Check again: a snapshot that was being installed during the wait may have stored a newer configuration.
     if (!this.#hard.isConfigured()) await writeBeginning(this.#log, this.#hard, configuration);
     if (!(await this.#renew())) return;
     this.#handler?.committed();
     if (this.isAlone) this.campaign();
   }
 
-  /** Applies the stored log start, if the whole log is committed. */
+  /**
+   * Starts to delete the segments before the stored log start. Does nothing unless all entries are committed, because
+   * an uncommitted entry may have set that log start.
+   */
   trim(): void {
     const { lastIndex, control } = this.#log;
     if (this.#commitIndex === lastIndex) this.trimmer.start(control.logStart);
   }
 
   /**
-   * Continues to delete segments. A deletion interrupted by a restart must not leave the log dependent on its archive.
+   * Resumes the deletion of segments before the log start. After a restart, the trimmer may not have been started yet.
+   * If some segments are only in the archive, this starts it. An interrupted deletion could otherwise leave the log
+   * dependent on the archive for segments that should be gone.
    */
   trimMore(): void {
     const { lastIndex, tiering } = this.#log;
@@ -521,7 +536,7 @@ export class Consensus {
         this.#sparseSnapshots.release();
         const fields = { fromIndex: marker.sparseSnapshot.fromIndex, toIndex: snapshot.index };
         this.#deps.observer.log("info", "replica.piece-installed", fields);
-        // Apply the marker's log start, because the entry that moved it may have been skipped.
+        // Apply the log start that came with the snapshot. A sparse snapshot may omit the entry that set it.
         this.trimmer.start(marker.logStart);
       }
     }
@@ -573,7 +588,8 @@ export class Consensus {
     if (this.#isStopped) return;
     if (error.code === "RESOURCE_EXHAUSTED") {
       this.#isStopped = true;
-      // The truncation is equivalent to a crash, so a new core starts from the durable state.
+      // The log has dropped its unsynced entries, as a crash would. Recover in the same way, by starting a new Raft
+      // core from the durable state.
       void this.#renew().then((isNew) => {
         if (isNew) this.#handler?.diskFull(error);
       });
@@ -598,7 +614,8 @@ export class Consensus {
   }
 
   /**
-   * The log rejected a sparse snapshot that the core has accepted but not acknowledged. This is equivalent to a crash.
+   * Called if the log refuses to install a sparse snapshot that the Raft core has already accepted. The snapshot has
+   * not been acknowledged to the leader, so it is safe to restart the core from the durable state, as after a crash.
    */
   #sparseSnapshotRejected(): void {
     if (this.#isStopped) return;
@@ -624,8 +641,9 @@ export class Consensus {
       return false;
     }
     if (this.isAlone) this.#commit(this.#log.lastIndex, this.#log.nextOffset);
-    // A sparse snapshot may have been installed without `#durable` being called, and the new core could not apply its
-    // skips.
+    // A sparse snapshot may have been installed while the core was stopped, without `#durable` advancing the commit
+    // index. Advance it now. Otherwise, the new core would try to apply the snapshot's skip entries, which it cannot
+    // do.
     const { commitIndex } = this.#log;
     if (commitIndex > this.#commitIndex) {
       this.#commit(commitIndex, await offsetAfter(this.#log, commitIndex));
@@ -636,7 +654,8 @@ export class Consensus {
     this.#wasLeader = false;
     this.#core = this.#newCore();
     this.#mail.forget();
-    // A configuration that was being saved is now active, and its entry is not applied again.
+    // If a configuration was being saved when the old core stopped, the new core starts with it and does not apply its
+    // entry again. So update the peer connections and the tick timer here.
     this.#configured();
     this.#isStopped = false;
     this.#handler?.coreRestarted();
@@ -672,10 +691,10 @@ export class Consensus {
     return { baseOffset: end.baseOffset, appendedAt };
   }
 
-  /** The offset after the entry at `index`, if it is known without a disk read. */
+  /** The `default` topic's next offset after the entry at `index`; undefined unless it is known without a disk read. */
   #offsetAfter(index: number): number | undefined {
-    // A damaged replica exposes its log only up to the loss, so its last index is not the end of
-    // the file.
+    // A damaged replica shows the Raft core only the entries before the first lost one. The core's last index can
+    // therefore be lower than the log's, so check both.
     const isEnd = index === this.lastIndex && index >= this.#log.lastIndex;
     if (isEnd) return this.nextPosition.baseOffset;
     const isDurable = index <= this.#storage.lastIndex() && index < this.lastIndex;
@@ -708,7 +727,8 @@ interface ConsensusHandler {
   diverged(): void;
   confirmed(reads: readonly ReadState[]): void;
   /**
-   * A new core has started. Its state includes the damage, but no earlier repairs.
+   * Called after the Raft core was restarted. The new core keeps the `damaged` flag, but a repair that was reported to
+   * the old core must be reported again.
    */
   coreRestarted(): void;
   /** The log truncated its unsynced tail, and a new core started from the remaining entries. */
@@ -717,7 +737,7 @@ interface ConsensusHandler {
   logFailed(error: ProglogError): void;
   /** A message that is not for the core. */
   received(message: PeerMessage): void;
-  /** Whether appends must be ignored for now. */
+  /** Whether new entries from the leader must be ignored for now, because the active segment awaits repair. */
   holdsAppends(): boolean;
   readonly fetchSparseSnapshot: FetchSparseSnapshot;
 }

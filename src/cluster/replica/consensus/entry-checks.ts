@@ -11,8 +11,11 @@ export interface LogEnd {
 }
 
 /**
- * Throws `UNAVAILABLE` unless the entries are consecutive and continue `before`, if it is known. They may have skips,
- * which the core rejects in an append. Throws `UNSUPPORTED_FORMAT` if a skip is malformed.
+ * Throws `UNAVAILABLE` unless the entries have consecutive indexes and offsets. If `before` is given, the first entry
+ * must directly follow it.
+ *
+ * Skip entries are allowed here, although the Raft core rejects them in an AppendEntries message. Throws
+ * `UNSUPPORTED_FORMAT` if a skip entry is malformed.
  */
 export function checkReceived(entries: readonly Entry[], before: LogEnd | undefined): void {
   let index = before?.index;

@@ -40,7 +40,10 @@ export class HardStateKeeper {
     return this.save({ configurationIndex, configuration });
   }
 
-  /** Reloads the state after a marker was installed, which writes the state itself. */
+  /**
+   * Reloads the hard state from the log. Call this after a snapshot was installed, because the installation writes
+   * `raft.state` without going through this class.
+   */
   reload(): void {
     this.#wanted = this.#log.hardState;
   }
