@@ -110,7 +110,7 @@ export class Security implements Disposable {
   /** Rejects with `CONFIGURATION` when a file cannot be used. No file is watched then. */
   static async open(config: AgentConfig, options: SecurityOptions): Promise<Security> {
     const files: Files = { ends: [] };
-    // Set the gauge even for files that are not configured: an alert needs a value to compare.
+    // Initialize the gauges to 0 even for files that are not configured, so that alert rules always find a value.
     for (const name of ["policy", "server_tls", "peer_tls", "kafka_users"]) {
       options.observer.gauge(`${name}_reload_failed`, 0);
     }
@@ -249,8 +249,9 @@ export class Security implements Disposable {
     const peerCas = peer?.value.authorities ?? [];
     return {
       clusterName: this.#clusterName,
-      // If both settings name the same file, it is still read twice. A new CA must not count as a peer-only CA between
-      // the two reads.
+      // If the client and peer CA settings name the same file, each still reloads it separately. Between the two
+      // reloads, a new CA could appear only in `peerCas`, and would be trusted as a peer-only CA. Merging the lists
+      // prevents that.
       clientAuthorities: this.#hasOneCaFile ? [...clientCas, ...peerCas] : clientCas,
       peerAuthorities: peerCas,
       allowsSharedPeers: this.#allowsSharedPeers,
@@ -336,8 +337,8 @@ function maySendPassword(socket: Socket, { insecurePasswords }: AgentConfig): bo
 }
 
 /**
- * An ACL line without effect is not an error, because it may refer to a log that only another version of the server
- * has.
+ * Logs a warning for ACL lines that cannot match any request. Such a line is not an error, because it may name a log
+ * that exists only in another version of the server.
  */
 async function warnOfUnmatched(
   policy: Policy,

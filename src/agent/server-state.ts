@@ -10,7 +10,7 @@ export class ServerState {
   readonly #onFailure: ((error: ProglogError) => void) | undefined;
   /** Why the process is not ready: it is starting, is shutting down, or has failed. */
   #reason: string | undefined = "the server is starting";
-  /** Why the server is not ready as a member of its cluster. */
+  /** The cluster-related reason why this server is not ready; undefined if there is none. */
   #clusterReason: string | undefined;
   #wasReady = false;
   #hasServed = false;

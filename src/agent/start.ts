@@ -151,7 +151,10 @@ interface Startup {
   readonly config: AgentConfig;
   readonly options: AgentOptions;
   readonly stops: StopStack;
-  /** Completes the running calls of clients. A removed server does that before it reports its failure. */
+  /**
+   * The steps that let in-flight client calls finish. A server that was removed from the cluster runs them before it
+   * reports the removal as a failure.
+   */
   readonly drains: StopStack;
   readonly telemetry: Observation;
   readonly spans: AppendSpans;
@@ -189,8 +192,8 @@ async function startMonitoring(
 }
 
 /**
- * The data directory, its archive, and the certificates, which are checked against the server name stored in the
- * directory.
+ * The components that `openStorage` creates. `security` is among them because the certificates are checked against the
+ * server name stored in the data directory.
  */
 interface Storage {
   readonly data: DataLog;
@@ -249,8 +252,9 @@ async function checkSecurity(config: AgentConfig): Promise<void> {
 }
 
 /**
- * How to open the data directory. A new server with seeds does not create a cluster, because it should join theirs. The
- * server that created the cluster has no seeds, so the gossip snapshot (`hadOthers`) tells whether it has peers.
+ * The cluster-related options for opening the data directory. A new server with seed addresses waits to join their
+ * cluster instead of creating its own. Having no seeds does not prove that a server is alone, because the server that
+ * created the cluster has none. So `hadOthers` looks for peers in the saved gossip snapshot.
  */
 function startsAs({ startJoinAddrs, bootstrapExpect, dataDir }: AgentConfig) {
   const hasOthers = startJoinAddrs.length > 0;
@@ -315,7 +319,7 @@ interface Services {
   readonly gate: Gate | undefined;
   readonly registry: SchemaRegistry;
   readonly tails: Tails;
-  /** Later steps register the methods of their parts. */
+  /** Routes admin commands to the leader. Components that start later register their command handlers here. */
   readonly methods: LeaderMethods;
 }
 
@@ -389,7 +393,10 @@ function startBothKindsOfGroups(
   return groups;
 }
 
-/** The eraser needs the consumers, because their state has errors that may quote an erased record. */
+/**
+ * Starts the eraser. It needs access to the consumer groups, because they store error messages that may quote an erased
+ * record.
+ */
 function startEraser(
   { telemetry: { observer } }: Startup,
   { data, store, archiving }: Storage,
@@ -578,7 +585,10 @@ async function joinOthers(
   return gossip;
 }
 
-/** From now on, health checks pass while the server is ready. They fail again before any part stops. */
+/**
+ * Makes the health checks report the server's readiness. This is the last startup step, so on shutdown the checks start
+ * to fail before any component stops.
+ */
 function beginServing(
   { stops, state, health }: Startup,
   listeners: Listeners,

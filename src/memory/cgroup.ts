@@ -15,10 +15,11 @@ export function readKernelFile(path: string): string {
 }
 
 /**
- * The lowest limit of the process's cgroup and its ancestors; Infinity or a huge number if there is none.
+ * The lowest memory limit of the process's cgroup and its ancestors; Infinity or a huge number if there is none.
  *
- * `process.constrainedMemory()` reads only the process's own cgroup, and prefers the soft limit of cgroup v1, which is
- * a reservation. Unless it equals the soft limit, its result is still used, because it also covers other systems.
+ * `process.constrainedMemory()` is not enough: it ignores ancestor cgroups, and on cgroup v1 it prefers the soft limit,
+ * which is only a reservation. But it also works on other systems, so its value is included in the minimum unless it
+ * equals the soft limit.
  */
 export function containerLimitBytes(
   read: (path: string) => string = readKernelFile,

@@ -1,11 +1,15 @@
-/** V8 sizes each heap without knowing what buffers and other threads need, so the server bounds the garbage itself. */
+/**
+ * Forces garbage collections to keep the process within its memory limit. V8 cannot ensure that alone, because it sizes
+ * each thread's heap without accounting for buffers or other threads.
+ */
 import { performance, PerformanceObserver } from "node:perf_hooks";
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { memoryPlan, usedMemoryBytes } from "./process-memory.ts";
 
 /**
- * A collection takes time in proportion to the live objects, so garbage may grow to this fraction of a large live heap.
+ * Garbage may always grow to this fraction of the live heap, even if that exceeds its budget. The cost of a collection
+ * is proportional to the live objects, so a large heap should be collected less often.
  */
 const GARBAGE_OF_LIVE_HEAP = 0.5;
 /** Beyond this heap, the pause of a forced collection could delay heartbeats enough to cause an election. */
@@ -40,20 +44,24 @@ export class Collector {
     this.#gc ??= gcOfNewContext() ?? exposeGc();
     this.#gc?.();
     if (shrinks) this.#gc?.({ type: "major", execution: "sync", flavor: "last-resort" });
-    // V8 frees dead buffers in the background. The next collection waits for that, so run a cheap minor collection.
+    // V8 frees dead buffers in the background, so the measurements below could still include them. A new collection
+    // first waits for that work to finish, so run a cheap minor one.
     this.#gc?.(true);
     this.liveHeapBytes = getHeapStatistics().used_heap_size;
     this.#floorBytes = usedBytes();
   }
 }
 
-/** Keeps the garbage of the calling thread within its share, while the process is near its limit. */
+/**
+ * Forces collections in the calling thread when the process is near its memory limit and the thread has too much
+ * garbage. `share` names the thread's garbage budget in the memory plan.
+ */
 export function boundGarbage(share: "garbageBytes" | "poolThreadGarbageBytes"): void {
   const collector = new Collector();
   afterCollections(() => {
     const plan = memoryPlan();
-    // V8 starts an incremental collection when the garbage reaches about its budget. A forced collection pauses the
-    // thread, so wait for twice the budget.
+    // At about one budget's worth of garbage, V8 starts an incremental collection by itself. A forced collection pauses
+    // the thread, so force one only when the garbage has reached twice the budget.
     if (
       collector.hasGrownBy(2 * plan[share]) &&
       mayPause() &&

@@ -2,7 +2,10 @@ import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
 import { afterCollections, boundGarbage, collectAfterBursts } from "./garbage.ts";
 import { dedicateProcess, memoryPlan, usedMemoryBytes } from "./process-memory.ts";
 
-/** The heap may grow by this fraction of the live data, to four times its size. V8 chooses the same if marking is fast. */
+/**
+ * How much the heap may grow between collections, as a percentage of the live data: 300 means to four times that size.
+ * V8 chooses the same factor by itself when its marking phase is fast.
+ */
 const HEAP_GROWING_PERCENT = 300;
 /** The minimum growth, which applies as the heap approaches its memory budget. */
 const HEAP_GROWING_PERCENT_MIN = 20;
@@ -14,18 +17,22 @@ const flags = new Map<string, number>();
 let nextCheckMs = 0;
 
 /**
- * Lets the heap grow to four times the live data between two garbage collections. V8 counts the bytes of buffers, but
- * chooses the growth by the allocation rate of objects, which is low in a server. By default it would mark 20 MB of
- * objects for each 20 MB of appended data, forty times a second, which costs more than all other work.
+ * Lets the heap grow to four times the live data between two garbage collections.
  *
- * Near the memory limit, garbage is collected sooner. The server's caches may also grow with a container's limit.
+ * V8's default suits a server badly. Buffer allocations count towards the next collection, but V8 derives the threshold
+ * from the allocation rate of JavaScript objects, which is low. It would mark 20 MB of objects for every 20 MB of
+ * appended data, forty times a second, which costs more than all other work.
  *
- * This changes the whole process, so only a process that runs nothing but a server or a command should call it.
+ * Near the memory limit, garbage is collected sooner. This function also calls `dedicateProcess`, which lets the caches
+ * scale with a container's memory limit.
+ *
+ * The effects are process-wide, so call it only in a process that runs nothing but a server or a command.
  */
 export function letHeapGrow(): void {
   if (flags.size > 0) return;
-  // Requests that wait survive collections, so V8 starts to allocate their objects in the old generation. Those then
-  // keep each finished request's records alive until a full collection, which doubles the time spent in pauses.
+  // Disable pretenuring. Waiting requests survive minor collections, so V8 would start to allocate request objects
+  // directly in the old generation. Those objects would keep a finished request's records alive until the next full
+  // collection, which doubles the total pause time.
   setFlagsFromString("--no-allocation-site-pretenuring");
   dedicateProcess();
   followPlan();
@@ -60,8 +67,8 @@ function followPlan(): void {
   );
   // This flag is set at each check, because Node 20 resets it whenever a thread starts.
   if (youngBytes >= 2 * semiSpaceBytes) setFlagsFromString("--semi-space-growth-factor=1");
-  // Node 25 has no such flag, and Node 26 does not need it. Setting it after startup does not shrink the young
-  // generation.
+  // The flag below makes V8 free short-lived buffers sooner (see `youngBufferBytes`). Despite its name, it does not
+  // shrink the young generation when set after startup. Node 25 lacks the flag, and Node 26 does not need it.
   if (process.versions.node.startsWith("24.")) {
     setFlag("scavenger-max-new-space-capacity-mb", youngBufferBytes / 2 ** 20);
   }

@@ -10,7 +10,10 @@ export function nodeFlags(): string {
   return [process.env["NODE_OPTIONS"], ...process.execArgv].join(" ");
 }
 
-/** The memory to which Node applies a percentage. It can differ from the real limit (`cgroup.ts`). */
+/**
+ * The amount of memory that `--max-old-space-size-percentage` refers to. Node's figure can differ from the process's
+ * real limit (see `cgroup.ts`).
+ */
 export function nodeMemoryBytes(): number {
   return Math.min(process.constrainedMemory() || Infinity, totalmem());
 }
@@ -27,9 +30,12 @@ export function oldSpaceFlagBytes(
 }
 
 /**
- * The heap size from which the request limits are derived. V8's limit includes the young generation, which cannot hold
- * long-running calls, and Node 24 gives it up to 192 MiB however small the old space is. V8 reports neither size, so
- * this reads the old-space flag. Without that flag, the young generation is a small part of the heap.
+ * The heap size from which the request limits are derived.
+ *
+ * V8's heap limit can overstate it, because that limit includes the young generation, while long-running calls end up
+ * in the old generation. Node 24 gives the young generation up to 192 MiB, however small the old one is. V8 does not
+ * report the two limits separately, so this reads `--max-old-space-size`. Without that flag, the young generation is a
+ * small part of the heap, and V8's limit is used as is.
  */
 export function usableHeapBytes(
   memoryBytes?: number,

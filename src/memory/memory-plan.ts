@@ -7,7 +7,10 @@
  */
 const MiB = 2 ** 20;
 
-/** The limits for which the tables have a column. Values between them are interpolated. */
+/**
+ * Each budget below lists four values, one for each of these process memory limits. For a limit in between, the budget
+ * is interpolated.
+ */
 const LIMITS_MIB = [256, 512, 1_024, 4_096] as const;
 type Row = readonly [number, number, number, number];
 
@@ -18,78 +21,105 @@ const SHARED_LIMIT_MIB = 1_024;
 
 /** Budgets that come on top of `requestBytes`, the runtime and the live objects. */
 const OWN_MIB = {
-  /** The newest batches, for readers at the end of a partition. */
+  /** The cache of the newest batches, which serves readers that have caught up with a partition. */
   tailCacheBytes: [2, 4, 8, 32],
-  /** The newest entries, for followers that are up to date. Two large entries count for 6 MiB, and must fit. */
+  /**
+   * The cache of the newest Raft entries, which serves followers that are caught up. It must hold at least two large
+   * entries, which together are accounted as 6 MiB.
+   */
   raftTailBytes: [7, 8, 8, 32],
   /** Older entries that were read for followers. */
   catchUpBytes: [4, 16, 40, 40],
   /** The indexes of sealed segments. */
   indexCacheBytes: [6, 24, 64, 256],
-  /** The blocks that partitions have in cold segments. */
+  /** The cache of index lookups that locate a partition's entries in cold (archive-only) segments. */
   coldBlockCacheBytes: [1, 4, 8, 32],
-  /** Encoded records that the readers of one wire format share. */
+  /** The cache of records that are already encoded for responses, shared by readers that use the same wire format. */
   pageCacheBytes: [2, 6, 16, 64],
-  /** The delayed records of one topic that are due, and those that are being rescheduled. */
+  /** Per topic: the limit for delayed records loaded because they are due, and for those loaded to be rescheduled. */
   delayedRecordBytes: [2, 8, 16, 16],
-  /** Appends of all gRPC streams that have no response yet. */
+  /** The limit for in-flight appends, summed over all gRPC streams. */
   grpcAppendingBytes: [6, 12, 24, 24],
-  /** In-flight Kafka appends: enough for the current write and the next, and at most half of one user's share. */
+  /**
+   * The limit for in-flight Kafka appends. It is large enough to fill the current disk write and the next, but at most
+   * half of the pending append bytes that one user is allowed.
+   */
   kafkaAppendingBytes: [4, 8, 12, 12],
-  /** A tail object of the archive, until its upload is confirmed. A larger backlog is split into several objects. */
+  /**
+   * The maximum size of a tail object (an archive object with the newest entries), which stays in memory until its
+   * upload is confirmed. A larger backlog is split into several objects.
+   */
   archiveTailBytes: [4, 8, 16, 16],
-  /** The objects that a restore reads more than once, and those that it downloads ahead. Others are streamed. */
+  /**
+   * The limits for archive objects that a restore keeps in memory: objects that it reads more than once, and objects
+   * that it prefetches. All other objects are streamed.
+   */
   restoreKeptBytes: [16, 32, 64, 64],
   restoreReadAheadBytes: [16, 32, 32, 32],
 } as const;
 
-/** Garbage is short-lived, so `SHARED_LIMIT_MIB` does not cap these budgets. */
+/**
+ * Budgets for uncollected garbage. That memory is used only briefly, so they scale with the full memory limit even if
+ * other programs share it (`SHARED_LIMIT_MIB` does not apply).
+ */
 const GARBAGE_MIB = {
-  /** The young generation of the main thread. V8 needs twice this size. */
+  /** The size of one semi-space of the main thread's young generation. V8 allocates two of them. */
   semiSpaceBytes: [2, 8, 16, 64],
   /**
-   * V8 frees short-lived buffers when they reach a multiple of this size. With Node 24's default of 32, a full
-   * collection would be triggered first, every 64 MB.
+   * V8 runs a minor collection, which frees short-lived buffers, when those buffers total a multiple of this size. Node
+   * 24's default of 32 MiB is too high: a full collection would be triggered first, after every 64 MB.
    */
   youngBufferBytes: [2, 4, 8, 8],
-  /** The dead objects and buffers of the main thread, while the process is above `pressureBytes`. */
+  /** How much garbage (objects and buffers) the main thread may accumulate while memory use exceeds `pressureBytes`. */
   garbageBytes: [16, 64, 192, 768],
   /** Like `garbageBytes`, for a background thread, and for a schema thread. */
   poolThreadGarbageBytes: [6, 16, 64, 256],
   schemaThreadGarbageBytes: [6, 16, 32, 32],
 } as const;
 
-/** The memory meter counts these as a part of `requestBytes`, so requests wait while they are in use. */
+/** Budgets whose usage counts against `requestBytes`. The more of them is in use, the sooner requests have to wait. */
 const METERED_MIB = {
-  /** The batches that readers of interleaved partitions have loaded together. */
+  /** The cache that lets readers of different partitions share one scan of a segment (see `shared-windows.ts`). */
   windowCacheBytes: [8, 16, 32, 128],
-  /** The positions of evicted batches that lagging readers still need. */
+  /** The file positions of batches that were evicted from the cache above before a lagging reader had read them. */
   windowPlacesBytes: [2, 6, 16, 64],
-  /** The frames that are sorted together. Sorting them takes three times this size for a moment. */
+  /**
+   * Segments are sorted by partition in chunks of this size. Sorting a chunk briefly takes three times as much memory.
+   */
   sortedChunkBytes: [2, 4, 8, 8],
-  /** The sorted chunks from which entries are being restored, in the log and in the archive. */
+  /**
+   * The cache of chunks of partition-sorted segments and packs, from which readers reconstruct the original entries.
+   */
   sortedChunkCacheBytes: [5, 10, 20, 64],
   /** Entries that were downloaded from the archive. */
   coldCacheBytes: [12, 28, 48, 192],
-  /** The records that wait for workers. */
+  /** The cache of records that consumer groups have read for delivery to their workers. */
   workerCacheBytes: [8, 24, 64, 256],
-  /** Part of `workerCacheBytes`: one read for the cursors of all partitions of a topic. */
+  /**
+   * Part of `workerCacheBytes`. A consumer group divides this by its partition count to get the size of each read, so
+   * that the cache can hold one read for every partition.
+   */
   cursorReadBytes: [2, 4, 8, 8],
   /** Part of `workerCacheBytes`: the cached portion of one large batch. The rest is decompressed again on demand. */
   largeBatchKeptBytes: [4, 8, 8, 8],
   /** The young generation of a background thread, and that of a schema thread. */
   poolThreadYoungBytes: [2, 4, 8, 8],
   schemaThreadYoungBytes: [3, 6, 24, 24],
-  /** A schema thread keeps its schemas parsed. Beyond this size, a new thread replaces it. */
+  /** A schema thread caches parsed schemas. When its live memory exceeds this size, the thread is replaced. */
   schemaCacheBytes: [24, 48, 80, 96],
 } as const;
 
 const COUNTS = {
-  /** The partitions that `mirror` follows with streams, and those that it visits at a time. Each needs about 6 MiB. */
+  /**
+   * How many partitions `mirror` streams continuously, and how many of the remaining ones it copies concurrently. Each
+   * partition being copied needs about 6 MiB.
+   */
   mirrorPartitions: [6, 16, 16, 16],
-  /** Background work has few jobs at a time, so further threads would be idle. */
+  /** The maximum number of background threads. Few jobs run concurrently, so more threads would be idle. */
   poolThreads: [1, 2, 4, 4],
-  /** Anonymous clients together may use all but one of the schema threads. */
+  /**
+   * The number of schema threads. At least 2, because anonymous clients must always leave one thread free for others.
+   */
   schemaThreads: [2, 2, 3, 3],
 } as const;
 
@@ -97,13 +127,13 @@ const COUNTS = {
 const REQUESTS = { ofLimit: 1 / 4, ofHeap: 3 / 8, bytesMin: 16 * MiB };
 export const REQUEST_BYTES_MAX: number = 1_024 * MiB;
 const KEY_TABLE_OF_REQUESTS = 1 / 4;
-/** The fraction of the heap for running calls. They need about as much memory again outside the heap. */
+/** The fraction of the heap that in-flight client calls may use. They use about the same amount off-heap as well. */
 const CALLS_OF_HEAP = 0.4;
 /** The fraction of the memory limit for the old generation. Buffers, threads and the page cache need the rest. */
 const HEAP_OF_LIMIT = 0.6;
 const PRESSURE_OF_LIMIT = 0.5;
 const CRITICAL_OF_LIMIT = 0.8;
-/** The young generation of Node 20, with which the shares of the heap were measured. */
+/** The size of Node 20's young generation. The heap fractions above were measured with this size. */
 export const MEASURED_YOUNG_BYTES: number = 48 * MiB;
 
 export interface AvailableMemory {
@@ -127,7 +157,10 @@ export interface MemoryPlan extends Columns<
   readonly criticalBytes: number;
   /** The limit of the memory meter: requests and unsent responses of all connections. */
   readonly requestBytes: number;
-  /** The part of `requestBytes` that the keys of a compaction round may take. More keys take more passes. */
+  /**
+   * The part of `requestBytes` for compaction's table of record keys. If the keys do not fit, compaction makes several
+   * passes.
+   */
   readonly keyTableBytes: number;
   /** The heap for the objects and headers of running calls. */
   readonly callBytes: number;

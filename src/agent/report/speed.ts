@@ -40,9 +40,12 @@ export function speedOf(readings: SpeedWatchDeps["readings"]): Speed {
 }
 
 /**
- * This process sees an fsync complete only when the event loop runs again, so a blocked loop looks like a slow disk.
- * Each block can delay one fsync. The loop is the cause if its blocks explain most of the slow fsyncs and most of their
- * time, and the remaining slow fsyncs are too few for a warning.
+ * Diagnoses why a server is slow. A blocked event loop looks like a slow disk, because an fsync's completion is
+ * observed only when the loop runs again. Each stall of the loop (`blocks`) can delay one fsync. So slow fsyncs are
+ * attributed to the loop rather than the disk if both of these are true:
+ *
+ * - The stalls account for more than half of the slow fsyncs, by count and by duration.
+ * - The remaining slow fsyncs are too few to justify a warning.
  */
 export function slownessOf(speed: Speed): Slowness[] {
   const { fsyncs, slowFsyncs, slowFsyncsMs, blocks, blockedMs, writeWaitMs, handOvers } = speed;
@@ -104,7 +107,8 @@ export class SpeedWatch {
   #beat(dueAtMs: number): void {
     const { replica, observer } = this.#deps;
     const nowMs = this.#nowMs;
-    // The event loop may have been blocked ever since the last beat, so the threshold is lowered by one interval.
+    // A late timer means that the event loop was blocked. The stall may have begun up to one timer interval before the
+    // timer was due, so subtract that interval from the threshold.
     if (nowMs - dueAtMs >= limits.slowFsyncMs - limits.speedBeatMs) {
       observer.count("event_loop_blocks_total");
       observer.count("event_loop_blocked_seconds_total", (nowMs - dueAtMs) / 1_000);

@@ -1,6 +1,7 @@
 /**
- * The advice that differs with tiering. The archive then has the only copy of the oldest records, which take almost no
- * disk space. So the usual remedies, less retention and a new disk, can lose records without solving anything.
+ * Operator advice that depends on whether tiered storage is enabled. With tiering, the oldest records exist only in the
+ * archive and use almost no local disk space. The usual remedies (lowering retention, replacing the disk) could then
+ * lose records without fixing the problem.
  */
 import type { ClusterStatus } from "#base";
 import * as limits from "../limits.ts";
@@ -31,8 +32,8 @@ export function diskSpaceAdvice(
   const { tiering } = views.own.storage ?? {};
   if (tiering === undefined) {
     if (isTiered(views)) return "Set --local-bytes to match the leader, or enlarge the disk.";
-    // Do not suggest `--retention-total-bytes`: another server may have cold segments, which the leader's total
-    // retention would delete.
+    // Do not suggest `--retention-total-bytes` if there is an archive. Another server may use tiered storage, and that
+    // limit on the leader would also delete the old segments which that server keeps only in the archive.
     if (views.own.archive !== undefined) {
       return "Enlarge the disk, or keep older records only in the archive with --local-bytes.";
     }
@@ -56,7 +57,7 @@ export function isAboveLimit({ storage }: Seen): boolean {
   return limitBytes > 0 && localBytes > limits.localBytesExcessRatio * limitBytes;
 }
 
-/** The advice for a server whose segments stay on its disk. */
+/** The advice for a server with tiered storage that is failing to evict old segments from its disk. */
 export function evictionAdvice(views: Views): string {
   const rule = "Only archived segments are evicted from the disk";
   if (hasFailingArchive(views)) {

@@ -33,7 +33,9 @@ export interface ServerFacts {
   readonly leaderStatus?: ClusterStatus | undefined;
   readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
   readonly damage?: Pick<Log["repairs"], "damagedFiles" | "orphanedFile"> | undefined;
-  /** Undefined until the server has searched its full disk for deleted records. */
+  /**
+   * How much space can be reclaimed from deleted records. Undefined until a full disk has made the server compute it.
+   */
   readonly reclaim: ReclaimOutlook | undefined;
   /** Why the log cannot be raised to the feature level that pending work needs. */
   readonly levelRejection?: string | undefined;
@@ -119,8 +121,8 @@ export function forwardedFrom(
   const { warnings: known = [] } = own;
   return others.flatMap((other) => {
     const differences = own.leader === own.answeredBy ? [...differencesOf(other, own)] : [];
-    // Duplicates arise because a slow follower also pushes its measurements to the leader, in case it does not respond
-    // in time.
+    // The leader may already have a follower's warning: a slow follower pushes its measurements to the leader, because
+    // it might not respond to a status request in time.
     const isKnown = (original: StatusWarning): boolean =>
       known.some(
         (each) =>
@@ -417,7 +419,10 @@ function* speedWarnings(
   }
 }
 
-/** These messages must not change: a follower of any release compares them with its own (`repeats`). */
+/**
+ * Do not reword these messages. The leader and a slow follower both generate them, possibly on different releases, and
+ * `repeats` compares the texts to drop the duplicate.
+ */
 export function* slownessWarnings(name: string, speed: Speed, prefix: string): Warnings {
   const { fsyncs, slowFsyncs, blocks, blockedMs, writeWaitMs } = speed;
   const texts: Record<Slowness, [message: string, advice: string]> = {
@@ -511,7 +516,8 @@ function* archiveWarnings(
   const { state, lagMs, problem } = archive;
   const reason = problem === null ? "." : `: ${problem.replace(/\.?$/, ".")}`;
   const keepDisks = isTiered(views) ? ` ${KEEP_DISKS}` : "";
-  // The status carries the problem only as text, so match the message with which the leader reports a frozen pack.
+  // Detect a pack that the object store has moved to an offline storage class ("frozen"). The status has no error code
+  // for that, so match the text of the leader's message.
   if (/^packs\/\S+ in the archive .* is frozen[,:]/.test(problem ?? "")) {
     yield critical(
       "archive-frozen",
@@ -649,7 +655,10 @@ function* groupWarnings(readings: ServerFacts["readings"]): Warnings {
   }
 }
 
-/** Names the group that has kept records beyond their retention the longest. Only the leader knows it. */
+/**
+ * A sentence naming the topic that has kept records past its retention limit for longest, and the consumer group
+ * responsible. Empty if there is no such topic, and on followers, because only the leader has this metric.
+ */
 function heldText(readings: ServerFacts["readings"]): string {
   const [oldest] = readings.series("retention_held_seconds").toSorted((a, b) => b.value - a.value);
   if (oldest === undefined) return "";

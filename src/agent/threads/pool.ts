@@ -67,7 +67,10 @@ export class ThreadPool implements JobRunner {
     return runner.run(job, input, options);
   }
 
-  /** Running jobs reject with `UNAVAILABLE`. Later ones run on the event loop, so that they leave no thread behind. */
+  /**
+   * Stops all threads, and rejects their running jobs with `UNAVAILABLE`. Jobs submitted later run on the event loop,
+   * because a newly started thread would outlive the pool.
+   */
   async close(): Promise<void> {
     this.#noStartBeforeMs = Infinity;
     await Promise.all([...this.#threads].map((thread) => thread.end()));

@@ -1,7 +1,9 @@
 /**
- * Long polls that are held on a follower. The leader accepts few concurrent calls from a follower, so a poll must not
- * wait there. Instead, one poll per group is resent when the topic grows, and also periodically, because the follower
- * does not see retries and expiries.
+ * Holds workers' long polls on a follower until records may be available. The polls cannot wait on the leader, because
+ * it accepts only a few concurrent calls from each follower.
+ *
+ * When the topic gets new records, the follower resends one poll per consumer group to the leader. It also resends one
+ * periodically, because a follower cannot see when a record's retry is due or a lease expires.
  */
 import { limitError, onAbort, Quota, reported } from "#base";
 import type { Clock, Observer, WorkRequest, WorkResponse } from "#base";
@@ -73,9 +75,12 @@ class PollGroup {
   readonly clock: Clock;
   /** Ordered by their last request to the leader, oldest first. */
   readonly waiting: Set<HeldPoll> = new Set<HeldPoll>();
-  /** The number of polls that are waiting or have a request in flight to the leader. */
+  /** The number of this group's polls: those in `waiting`, plus those with a request in flight to the leader. */
   polls = 0;
-  /** Something has changed since the in-flight requests were sent. */
+  /**
+   * True if records may have become available while a poll was in flight to the leader. Its response may miss them, so
+   * a poll must be resent when that response arrives.
+   */
   #isDue = false;
   #hasLag = false;
   #quietTicks = 0;
@@ -92,7 +97,8 @@ class PollGroup {
 
   left(mayBeMore: boolean): void {
     this.polls -= 1;
-    // Each finished poll wakes two more, so that a burst reaches many workers within few commits.
+    // More records may be available, so resend two waiting polls for each one that finishes. The number of active polls
+    // then doubles with each round trip, so a burst of records reaches many workers quickly.
     if (mayBeMore) this.wake(2);
     else if (this.#isDue) this.changed();
   }
@@ -103,7 +109,8 @@ class PollGroup {
   }
 
   tick(): void {
-    // A group without lag is polled less often: apart from new records in its topic, only an operator can give it work.
+    // Resend less often if the group has no unfinished records. New records trigger a resend by themselves, so the
+    // timer then only has to detect work caused by an operator's command.
     if (this.#hasLag || ++this.#quietTicks >= limits.idlePollTicks) this.changed();
   }
 
@@ -118,13 +125,13 @@ class PollGroup {
   }
 }
 
-/** The groups of one topic, which share their listeners. */
+/** The consumer groups that are polling one topic. They share one commit listener per partition. */
 class PollTopic {
   readonly groups = new Map<string, PollGroup>();
   #topicId: number | undefined;
   #unsubscribes: (() => void)[] = [];
 
-  /** Listens to the partitions that the topic has now. */
+  /** Subscribes to commits on all current partitions. Call it again to pick up new partitions or a recreated topic. */
   follow(topics: PollTopics, topic: string): void {
     const { id, partitionCount = 0 } = topics.named(topic) ?? {};
     if (id !== this.#topicId) this.close();
@@ -211,7 +218,10 @@ export class HeldPolls {
     for (const topic of this.#byTopic.values()) topic.close();
   }
 
-  /** Idle groups are removed only here, so that a worker's next poll finds the listeners still subscribed. */
+  /**
+   * Periodically resends polls, and removes groups and topics that have none. Removing them as soon as their last poll
+   * ends would unsubscribe the commit listeners, only for the worker's next poll to subscribe them again.
+   */
   #tick(): void {
     for (const [name, topic] of this.#byTopic) {
       for (const [groupName, group] of topic.groups) {

@@ -1,11 +1,14 @@
 /**
- * Forwards worker calls from a follower to the leader. They share a connection with Raft's entries, which drops
- * messages if too many bytes are queued. So only a few calls run at a time, and the follower fetches a long response in
- * chunks.
+ * Forwards worker calls from a follower to the leader. The calls use the same connection as Raft replication, and that
+ * connection drops messages if too many bytes are queued. So only a few calls run at a time, and the follower downloads
+ * a large response in chunks.
  *
- * `work`: the subject, prefixed with its length as a u16, then a WorkRequest. The reply: 0 and a WorkResponse, or 1 ·
- * ticket u32 · length u32. `workPiece`: ticket u32 · position u32. The reply has the bytes from there on. `schedule`:
- * the subject, then a ScheduleRequest. The reply: a ScheduleResponse.
+ * The peer methods and their payloads:
+ *
+ * - `work`: the subject, prefixed with its length as a u16, then a WorkRequest. The reply is 0 · WorkResponse, or for a
+ *   large response 1 · ticket u32 · length u32. The ticket identifies the response in `workPiece`.
+ * - `workPiece`: ticket u32 · position u32. The reply is the chunk of the response that starts at that position.
+ * - `schedule`: the subject, then a ScheduleRequest. The reply is a ScheduleResponse.
  */
 import {
   decodeScheduleRequest,
@@ -63,8 +66,11 @@ export class WorkSender {
   }
 
   /**
-   * `leaderNow` is called when the call gets a slot, and throws if the call should no longer be sent. A call that was
-   * sent is not cancelled when its client cancels, because only its response names the leases to release.
+   * Forwards a worker call to the leader. The call may have to queue, so `leaderNow` looks up the leader just before
+   * sending, and throws if the call should no longer be sent.
+   *
+   * Once sent, the call runs to completion even if the client cancels. The leader may have granted leases that must
+   * then be released, and only its response identifies them.
    */
   async send(
     request: WorkRequest,
@@ -126,7 +132,8 @@ export class WorkSender {
         const asked = Buffer.alloc(8);
         asked.writeUInt32LE(ticket, 0);
         asked.writeUInt32LE(at, 4);
-        // The call itself was carried out, so an error must not have `notAppended`.
+        // The leader has already executed the worker's call, and only the download of its response can fail here.
+        // Replace the error, because a `notAppended` flag on it would wrongly claim that the call had no effect.
         const chunk = await this.#call(leader, "workPiece", asked).catch((caught: unknown) => {
           throw new ProglogError("UNAVAILABLE", ProglogError.from(caught).message);
         });
@@ -154,12 +161,16 @@ interface KeptResponse {
 }
 
 /**
- * The leader's side of forwarded worker calls. A forwarded call never waits for a lease, and is never forwarded again.
+ * Handles, on the leader, the worker calls that followers forward. A forwarded poll returns even if there are no
+ * records to lease, because the follower does the waiting (`held-polls.ts`). A call is never forwarded a second time.
  */
 export class WorkReceiver {
   readonly #local: WorkControl;
   readonly #clock: Clock;
-  /** Responses that wait to be fetched, by follower and then by ticket, oldest first. */
+  /**
+   * Large responses that followers have yet to download in chunks. Keyed by the follower's replica id, then by the
+   * response's id (ticket), oldest first.
+   */
   readonly #kept = new Map<number, Map<number, KeptResponse>>();
   #ticket = 0;
 

@@ -104,7 +104,8 @@ export class WorkRouter implements WorkControl {
             mayBeMore = false;
             return response;
           }
-          // Pin the topic epoch. Otherwise, a topic that is recreated meanwhile would silently get a new group.
+          // Resend the poll with the epoch of the topic that it first reached. If the topic is deleted and recreated
+          // meanwhile, the poll would otherwise silently create a consumer group on the new topic.
           asked = Object.assign({}, asked, { topicEpoch: response.topicEpoch });
         } catch (caught) {
           failsAtMs ??= clock.monotonic() + limits.workLeaderWaitMs;
@@ -212,7 +213,11 @@ export class WorkRouter implements WorkControl {
   }
 }
 
-/** Whether the call may be retried: another leader could handle it, and a retry cannot report its results twice. */
+/**
+ * Whether a failed call may be retried. The error must be one that another leader could resolve. The retry must also
+ * not apply the worker's `results` twice: either nothing was appended, or `requestId` deduplicates the call, or it
+ * carries no results.
+ */
 function mayRepeat({ results, requestId }: WorkRequest, caught: unknown): boolean {
   if (!(caught instanceof ProglogError) || caught.details["retryable"] === "false") return false;
   if (caught.code !== "NOT_LEADER" && caught.code !== "UNAVAILABLE") return false;

@@ -4,8 +4,8 @@ import * as limits from "./limits.ts";
 import { Allocation, Pool } from "./memory-pool.ts";
 
 /**
- * Limits the batch bytes that all connections of a server have in flight to the log. The pool ignores the meter,
- * because the batches are already charged as part of their requests.
+ * Creates the pool that limits the bytes of in-flight appends across a server's Kafka connections. It does not check
+ * the process-wide request memory (`Meter`), because each batch is already counted there as part of its request.
  */
 export function appendingPool(): Pool {
   return new Pool(memoryPlan().kafkaAppendingBytes, { free: Infinity }, () => undefined);

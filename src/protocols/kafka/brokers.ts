@@ -18,7 +18,7 @@ export interface Availability {
   readonly isConnected: (name: string) => boolean;
   /** Whether another server is connected and serves clients. A server that is catching up does not. */
   readonly isAvailable: (name: string) => boolean;
-  /** Brings `isAvailable` up to date, and waits only briefly. */
+  /** Refreshes the data behind `isAvailable`. Resolves after a short wait at most. */
   readonly refresh: () => Promise<void>;
   /** Whether this server has had no known leader for longer than an election takes. */
   readonly isCutOff: () => boolean;
@@ -34,13 +34,14 @@ export interface Availability {
 export interface Brokers {
   readonly all: readonly Broker[];
   /**
-   * The available brokers. As in Kafka, the others are omitted: admin clients ask each listed broker for its groups,
-   * and franz-go keeps its coordinator for as long as that broker is listed. A server without a leader may be cut off
-   * itself, so it lists all brokers.
+   * The brokers to advertise. As in Kafka, unavailable brokers are omitted, because admin clients query every listed
+   * broker for its groups, and franz-go keeps using a coordinator as long as it is listed. There are two exceptions:
    *
-   * If the available voters are not a majority, connected servers stay listed: the leader depends on them, so they are
-   * about to catch up. Clients keep the list for minutes, and a client that knew only the leader would lose the cluster
-   * when the leader fails. Java's consumer would then bootstrap again, which rebalances its group.
+   * - A server that knows no leader lists all brokers, because it may be the one that is partitioned.
+   * - If the available voters are not a majority, servers that are connected but still catching up stay listed. The
+   *   leader needs them for a quorum, so they will be available soon. Clients cache the list for minutes, and a client
+   *   that knew only the leader would have no broker left if the leader failed. Java's consumer would then bootstrap
+   *   again, which rebalances its group.
    */
   readonly live: readonly Broker[];
   /** The ids of the servers that are down or out of service. Their replicas are not in sync. */

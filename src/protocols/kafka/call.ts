@@ -67,7 +67,10 @@ export interface ConnectionState {
   readonly name: string;
   /** The connection's sequence number on this server, starting at 1. */
   readonly number: number;
-  /** A separate small object, because the state of a transactional id references it after the connection closes. */
+  /**
+   * Lets the state of a transactional id check whether its producer is still connected. That state outlives the
+   * connection, so it references this small object rather than keeping the whole connection state in memory.
+   */
   readonly client: { isConnected: boolean };
   readonly appends: AppendQueue;
   readonly order: ProducerOrder;
@@ -190,8 +193,9 @@ export class KafkaCall {
   }
 
   /**
-   * Waits for a new read barrier, and resolves with false if it fails. Call it after a change, because the client may
-   * query this server next.
+   * Waits until this server has all changes acknowledged so far, and resolves with false on failure. Unlike
+   * `readBarrier`, it never reuses an earlier barrier. Call it after making a change, so that the client sees that
+   * change if it queries this server next.
    */
   catchUp(): Promise<boolean> {
     return this.topics.readBarrier(this.ending).then(

@@ -27,7 +27,7 @@ const NO_ELEMENTS: readonly unknown[] = Object.freeze([]);
 
 export type StructCodec = Required<Codec<Struct>>;
 
-/** A struct that remembers its encoding. */
+/** A struct that caches its encoded bytes. */
 class Reusable {
   /** Each version of a message has its own codec. */
   #codec: Codec | undefined;
@@ -194,7 +194,7 @@ function arrayCodec(
           written = 0;
           yield;
         }
-        // Elements of nested arrays count too: a topic can have a thousand partitions.
+        // Count nested array elements towards the per-turn limit too, because one topic can have a thousand partitions.
         const before = writer.elements;
         element.write(writer, one);
         written += 1 + writer.elements - before;

@@ -49,7 +49,7 @@ export interface ConnectionOptions {
 
 /** A request from its arrival until its response is in the outbox. */
 interface KafkaExchange {
-  /** Empty once the work has begun. */
+  /** The raw request. Replaced with `NO_BYTES` when its handler starts. */
   frame: Buffer;
   readonly bytes: number;
   /** Undefined for a raw SASL token, which has no Kafka header. */
@@ -78,12 +78,14 @@ const kinds = new Map<Handler, CallKind>(
 );
 
 /**
- * One connection of a Kafka client. Responses are sent in request order. As in Kafka, one request is processed at a
- * time, apart from consecutive Produce or OffsetCommit requests, which share an fsync. The two kinds do not overlap,
- * because a commit must not overtake the records that its client has sent before.
+ * One connection of a Kafka client. Responses are sent in request order.
  *
- * The server takes a request from the socket only when it could begin, and when there is memory for it
- * (`request-memory.ts`). It takes none while the client does not read its responses.
+ * As in Kafka, requests are processed one at a time. The exceptions are consecutive Produce requests and consecutive
+ * OffsetCommit requests, which are pipelined so that they can share an fsync. Produce and OffsetCommit never run
+ * concurrently, because an offset commit must not overtake records that the client sent earlier.
+ *
+ * For backpressure, the server accepts the next request only when it could start and there is memory for it
+ * (`request-memory.ts`). It accepts no requests while the client is not reading its responses.
  */
 export class KafkaConnection {
   readonly #socket: Socket;
@@ -241,14 +243,14 @@ export class KafkaConnection {
   }
 
   /**
-   * The bytes that are read without a memory allocation. Before authentication this covers the largest allowed request,
-   * so that an unauthenticated client cannot hold an allocation for an incomplete request.
+   * How many bytes the connection may buffer without reserving pool memory. Before authentication, this equals the
+   * maximum request size, so that an unauthenticated client cannot tie up pool memory by sending part of a request.
    */
   get #aheadBytes(): number {
     return this.#login.isOpen ? limits.kafkaReadAheadBytes : limits.kafkaLoginBytesMax;
   }
 
-  /** Whether the server waits for the rest of a request. */
+  /** Whether a request has arrived only in part, and the delay is due to the client rather than to backpressure. */
   get #awaitsRest(): boolean {
     return this.#arriving?.mayArrive ?? (this.#frames.isPartial && this.#mayTake);
   }
@@ -256,7 +258,8 @@ export class KafkaConnection {
   get #isFinished(): boolean {
     if (this.#outbox.isBehind) return false;
     if (this.#ending.signal.aborted) return !this.#has(({ state }) => state === "running");
-    // A producer with acks=0 may close the connection right after its last request.
+    // After the client's FIN, first finish the buffered and pipelined requests. A producer with acks=0 may close the
+    // connection right after sending, and its records would otherwise be lost.
     if (!this.#state.hasEnded || (this.#frames.hasMessage && !this.#isOver)) return false;
     return !this.#has(({ handler }) => handler.isPipelined);
   }
@@ -270,7 +273,10 @@ export class KafkaConnection {
     return this.#socket.destroyed || this.#ending.signal.aborted || this.#login.hasFailed;
   }
 
-  /** Whether a further request could begin, if it is of the same kind as the last one. */
+  /**
+   * Whether the connection may accept another request from its receive buffer. While requests are in flight, the newest
+   * one must allow pipelining and must have started. `#startLast` later checks that both use the same API.
+   */
   get #mayTake(): boolean {
     if (this.#isOver || this.#outbox.isBehind) return false;
     const last = this.#exchanges.peekLast();
@@ -282,7 +288,10 @@ export class KafkaConnection {
     return last.handler.isPipelined && hasBegun && !isFull;
   }
 
-  /** Takes the next request if it has arrived, and returns true. Reserves memory for a large incomplete request. */
+  /**
+   * Moves the next complete request from the receive buffer to `#exchanges`, and returns whether it did. If the request
+   * is large and still incomplete, reserves memory for it so that the rest can be read from the socket.
+   */
   #takeNext(): boolean {
     if (!this.#frames.isPartial || !this.#mayTake) return false;
     const { requestBytesMax } = this.#login;
@@ -315,8 +324,8 @@ export class KafkaConnection {
   }
 
   /**
-   * Rejects a request that exceeds the meter's whole limit. The meter would close the connection too, but only after
-   * the request had taken all memory from other requests.
+   * Rejects a request that is larger than the process's entire request memory. Without this check, `Meter` would still
+   * close the connection, but only after the request had used up the memory that other requests need.
    */
   #checkFits(length: number): void {
     const { bytesMax } = this.#options.memory.meter;
@@ -359,19 +368,23 @@ export class KafkaConnection {
     this.#outbox.flush();
   }
 
-  /** Only the last request can be waiting. Returns true if it is started. */
+  /**
+   * Starts the newest request if it is waiting and may run now, and returns whether it did. Older requests need no
+   * check, because a request is accepted only after the previous one has started.
+   */
   #startLast(): boolean {
     const last = this.#exchanges.peekLast();
     if (last?.state !== "waiting" || this.#isOver) return false;
     const { handler, header } = last;
-    // Offsets must not be committed before the records that the client has sent ahead of them.
+    // Only requests of the same API may run concurrently. Otherwise an OffsetCommit could take effect before the
+    // records of an earlier Produce request.
     if (this.#exchanges.peek()?.handler !== handler) return false;
     const rejection = this.#rejectionOf(header);
     if (rejection !== undefined) {
       // Wait until earlier appends have their responses.
       if (this.#exchanges.length > 1) return false;
-      // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
-      // bootstrap server only after a reset.
+      // Reset the connection (RST) to make the client try another server. No Metadata error code has that effect on all
+      // clients, and kafkajs moves on to its next bootstrap server only after a reset.
       this.#options.onRejected(rejection, this.#clientId);
       this.#options.reset();
       return false;
@@ -421,7 +434,8 @@ export class KafkaConnection {
     } catch (caught) {
       const error = ProglogError.from(caught);
       observed.end(error.code, error.message);
-      // The server may have begun to close while the request waited for memory.
+      // A request that was cancelled before its handler started is not the client's fault: the connection began to
+      // close while the request waited for memory. Drop such a request without reporting a rejection.
       const isDropped = error.code === "CANCELLED" && exchange.frame !== NO_BYTES;
       if (!isDropped) this.#reject(error.message);
       memory.end();
@@ -467,7 +481,8 @@ export class KafkaConnection {
       begun = this.#tryToBegin(exchange, header);
       assert(begun.hasCapacity, "a request keeps the capacity that it has waited for");
     }
-    // The next request may begin only now, so that batches and offsets keep their order.
+    // While this request waited, later requests were held back to keep appends and offset commits in order. Now that it
+    // has started, let them proceed.
     if (hasWaited) this.#proceed();
     const write = await begun.response;
     if (write === undefined) return undefined;
@@ -478,8 +493,9 @@ export class KafkaConnection {
   }
 
   /**
-   * Decodes the request and begins its work, or returns the memory that it must wait for. Only decoding
-   * shows that size. The decoded request is then dropped, because it is much larger than its bytes.
+   * Decodes the request and starts its handler. The memory that the handler needs is known only after decoding. If that
+   * memory is unavailable, returns the amount to wait for. The request is then decoded again after the wait, because
+   * its decoded form is much larger than its raw bytes.
    */
   #tryToBegin(exchange: KafkaExchange, header: RequestHeader): Attempt {
     if (this.#isOver) throw new ProglogError("CANCELLED", "the connection is being closed");
@@ -571,7 +587,8 @@ export class KafkaConnection {
   }
 
   #timedOut(): void {
-    // A fetch may wait for records without any traffic, but only if the client has read all earlier responses.
+    // Ignore the idle timeout while the client is waiting for the server, as in a fetch that waits for records. The
+    // timeout still applies if the client has stopped reading earlier responses.
     const isBusy = this.#exchanges.length > 0 || this.#arriving?.mayArrive === false;
     if (isBusy && this.#socket.writableLength === 0) return;
     if (this.#awaitsRest) this.#reject("the rest of a request did not arrive in time");

@@ -1,7 +1,9 @@
 /**
- * The retention of a topic for which a Kafka client specifies none. The server's default is copied into the topic's
- * settings, so that changing the flag later deletes no records. A note (a hidden setting) marks the value as inherited,
- * because tools remove every topic setting that their own configuration lacks.
+ * Default retention for topics that a Kafka client creates without retention settings. The server's default is copied
+ * into the topic's settings, so that changing the server's flag later deletes no records.
+ *
+ * A hidden setting (a note) marks the copied value as inherited, so that it can be reported to clients as a default.
+ * Otherwise, admin tools would remove it, as they remove every topic setting that is not in their own configuration.
  */
 import { allowsDeletion, KAFKA_NOTE, keepsUnfinished, RETENTION_UNFINISHED } from "#base";
 import type { TopicSettings } from "#base";
@@ -12,8 +14,9 @@ const RETENTION = ["retention.ms", "retention.bytes"] as const;
 export type GivenSettings = Readonly<Record<string, string | null>>;
 
 /**
- * The name of the note for a setting. The note stores the inherited value, so it stops matching when the setting is
- * changed through another protocol.
+ * The name of the hidden setting (note) that marks the setting `name` as inherited from the server's default. The note
+ * stores a copy of the inherited value. If another protocol changes the setting, the two values differ, and the setting
+ * no longer counts as inherited.
  */
 function noteOf(name: string): string {
   return `${KAFKA_NOTE}default.${name}`;
@@ -39,13 +42,15 @@ export function inheritedSettings(
 export interface RetentionChange {
   /** Overrides for the settings in the request. */
   readonly settings: GivenSettings;
-  /** The settings that were reset, and keep their value. */
+  /**
+   * The limits that the client reset, but that did not get the server's default because it would delete more records.
+   */
   readonly kept: readonly string[];
 }
 
 /**
- * Computes the effect of a settings change on retention. A limit that is reset gets the default, but keeps its value if
- * the default would delete more records.
+ * Computes the retention settings to store for a settings change. If the client resets a retention limit, the server's
+ * default normally applies. But if that default would delete more records, the topic keeps its current limit.
  */
 export function retentionChange(
   changed: GivenSettings,
@@ -53,7 +58,8 @@ export function retentionChange(
   defaults: TopicSettings,
 ): RetentionChange {
   const policy = changed["cleanup.policy"];
-  // Retention limits have no effect on a compact-only topic, so once deletion is enabled, any limit deletes more.
+  // A compact-only topic ignores its retention limits. So if this change enables deletion, treat the current limits as
+  // infinite: any finite default would delete records that the topic has kept so far.
   const beginsToDelete =
     policy !== undefined &&
     !allowsDeletion(present) &&

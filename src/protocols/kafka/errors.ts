@@ -68,8 +68,9 @@ export const KAFKA_ERROR = {
 } as const;
 
 /**
- * Kafka's error codes for partition errors; see also `batchErrorOf`. Clients retry the request after codes 2, 3, 5, 6,
- * 7 and 56; after `outOfOrderSequence`, a producer raises its epoch and sends the batch again.
+ * Maps proglog errors to Kafka's per-partition error codes; see also `batchErrorOf`. Clients retry after
+ * `corruptMessage`, `unknownTopicOrPartition`, `leaderNotAvailable`, `notLeader`, `requestTimedOut` and `storageError`.
+ * After `outOfOrderSequence`, a producer bumps its epoch and resends the batch.
  */
 const DATA_ERRORS: Partial<Record<ErrorCode, number>> = {
   RECORD_TOO_LARGE: KAFKA_ERROR.messageTooLarge,
@@ -103,10 +104,11 @@ const BATCH_ERRORS: Partial<Record<ErrorCode, number>> = {
   INVALID_ARGUMENT: KAFKA_ERROR.invalidRecord,
 };
 
-/** The code for a batch that is not appended. */
+/** The Kafka error code for a batch of a Produce request whose append failed. */
 export function batchErrorOf(error: ProglogError): number {
   const rejection = transactionRejectionOf(error);
-  // Not all clients retry a Produce request after `concurrentTransactions`.
+  // The client has reached its transaction quota and should retry later. Report a timeout, because not all clients
+  // retry a Produce request after the usual code, `concurrentTransactions`.
   if (rejection === "no-room") return KAFKA_ERROR.requestTimedOut;
   return (
     (rejection && TRANSACTION_ERRORS[rejection]) ?? BATCH_ERRORS[error.code] ?? dataErrorOf(error)

@@ -27,7 +27,7 @@ interface EncodedValues extends Omit<DecodedValues, "records"> {
 
 export type Scalar = keyof DecodedValues;
 
-/** The versions of a message in which a field exists, and its value elsewhere. */
+/** The attributes of a field: which message versions have it, and its default value in the other versions. */
 interface Marks {
   /** The first version with the field. */
   readonly since?: number;

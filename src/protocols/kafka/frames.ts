@@ -8,7 +8,10 @@ export class Frames {
   static readonly LENGTH_BYTES = 4;
   #chunks: Buffer[] = [];
   #received = 0;
-  /** The memory for the whole first message while it arrives. Its filled part is the only chunk. */
+  /**
+   * The buffer that `gather` allocated for the whole first message. While it is set, `#chunks` contains only a view of
+   * the part received so far.
+   */
   #whole: Buffer | undefined;
 
   /** Whether any bytes are buffered that `next` has not returned, even if they form a complete message. */
@@ -65,7 +68,8 @@ export class Frames {
     const end = Frames.LENGTH_BYTES + length;
     if (this.#received < end) return undefined;
     const first = this.#chunks[0] as Buffer;
-    // The following bytes are not copied with the message: they would keep all of it in memory.
+    // Copy only up to the end of this message. If the next message's bytes shared the new buffer, they would prevent
+    // the whole buffer from being garbage collected.
     const bytes = first.length >= end ? first : Buffer.concat(this.#chunks, end);
     this.#drop(end);
     return bytes.subarray(Frames.LENGTH_BYTES, end);

@@ -15,7 +15,7 @@
  * - A batch is acknowledged when it is committed, whatever `acks` says.
  *
  * Not in this folder: the port itself (`transport`), permissions (`service`), passwords (`auth`), consumer groups
- * (`groups/kafka`), and Kafka's rule for producers (`AppendOptions.adoptsProducer`).
+ * (`groups/kafka`), and accepting unknown producers at any sequence, as Kafka does (`AppendOptions.adoptsProducer`).
  */
 import * as limits from "./limits.ts";
 

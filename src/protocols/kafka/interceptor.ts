@@ -2,7 +2,10 @@
 import type { RequestOf, ResponseOf } from "./api.ts";
 import type { CONSUMER_GROUP_HEARTBEAT, FETCH, METADATA } from "./messages/index.ts";
 
-/** Runs in place of `respond`. `call.api` determines the types of the request and the response. */
+/**
+ * Wraps a request handler: the server calls the interceptor, which may call the real handler, `respond`. The types of
+ * the request and the response depend on `call.api`.
+ */
 export type InterceptorOf<Call> = <Request, Response>(
   request: Request,
   call: Call,

@@ -5,7 +5,10 @@ const MiB = 1024 * KiB;
  * The maximum size of a Kafka request. This is Kafka's default, and franz-go and sarama fill their requests up to it.
  */
 export const kafkaRequestBytesMax: number = 100 * MiB;
-/** The bytes of strings and numbers in one request. Unlike batches, they grow several times when decoded. */
+/**
+ * The maximum encoded size of all strings and numbers in one request. They have a separate limit because, unlike record
+ * batches, they take several times more memory once decoded.
+ */
 export const kafkaConvertedBytesMax: number = 32 * MiB;
 /**
  * In-flight requests per connection. The server stops reading at this limit, or when the in-flight requests together
@@ -27,36 +30,52 @@ export const kafkaFetchBytesMax: number = 8 * MiB;
  */
 export const kafkaFetchReadsMs = 500;
 /**
- * The size of `FetchSession.starts`. A connection needs one entry for each distinct set of partitions that it fetches.
+ * The maximum size of `FetchSession.starts`, which stores the partitions that later full fetches serve first. A
+ * connection needs one entry for each distinct set of partitions that it fetches.
  */
 export const kafkaFetchStartsMax = 64;
-/** A disk read that finds aborted batches counts as at least this many bytes towards `kafkaFetchBytesMax`. */
+/**
+ * A fetch stops reading once it has discarded `kafkaFetchBytesMax` of data. The size of aborted batches is unknown, so
+ * a disk read that skips any is assumed to have read at least this many bytes.
+ */
 export const kafkaAbortedReadBytesMin: number = 256 * KiB;
 /** Extra reads of a partition to skip over gap batches and find the next visible record. */
 export const kafkaGapReadsMax = 16;
-/** Batches before a gap that are searched for a visible record, for `coverGapWithPreviousBatch`. */
+/**
+ * How many batches the `coverGapWithPreviousBatch` workaround searches backwards from an offset gap, to find a batch
+ * with visible records.
+ */
 export const kafkaLookBackBatchesMax = 64;
 /**
- * The fractions of the memory meter's limit for the pools in `request-memory.ts`. The remainder is for other protocols.
+ * The sizes of the four pools in `request-memory.ts`, as fractions of the request memory (`Meter.bytesMax`), which all
+ * protocols share. They add up to less than 1, to leave memory for the other protocols.
  */
 export const kafkaRequestsFraction: number = 3 / 16;
 export const kafkaWorkFraction: number = 4 / 16;
 export const kafkaResponsesFraction: number = 4 / 16;
 export const kafkaReadsFraction: number = 2 / 16;
-/** The fraction of the meter's limit for read-ahead, which runs only while half of that limit is free. */
+/**
+ * The fraction of the request memory that read-ahead may use. It runs only while half of the request memory is free.
+ */
 export const kafkaAheadFraction: number = 1 / 16;
-/** The fraction of the meter's limit for fetch sessions, which also grow only while half of that limit is free. */
+/**
+ * The fraction of the request memory that fetch sessions may use. They grow only while half of the request memory is
+ * free.
+ */
 export const kafkaSessionsFraction: number = 2 / 16;
-/** Fetch sessions are evicted while less than this fraction of the meter's limit is free. */
+/** Fetch sessions are evicted while less than this fraction of the request memory is free. */
 export const kafkaLowMemoryFraction: number = 4 / 16;
 /**
- * The estimated memory of a fetched partition and its subscription. Measured: 800 bytes while it is idle, and 1,100 in
- * a running fetch.
+ * The estimated memory that a fetch session uses per partition, including the commit listener. Measured: 800 bytes for
+ * an idle partition, and 1,100 bytes during a fetch.
  */
 export const kafkaSessionPartitionBytes: number = 1.25 * KiB;
 /** As in Kafka, a fetch session that is unused for this long is evicted if another one needs its memory. */
 export const kafkaSessionIdleMs = 120_000;
-/** How long `listDeadBrokersAfterFailover` applies. It covers several heartbeats, and is shorter than a session. */
+/**
+ * How long after a leader change the `listDeadBrokersAfterFailover` workaround keeps dead brokers in Metadata
+ * responses. This spans several consumer heartbeats, but is shorter than a consumer's session timeout.
+ */
 export const kafkaDeadBrokerGraceMs = 15_000;
 /**
  * The most clients whose software is remembered, and the maximum combined length of a client's host, id and software.
@@ -69,8 +88,8 @@ export const kafkaCachedUuidsMax = 10_000;
 export const kafkaAheadBytesMax: number = 2 * kafkaFetchBytesMax;
 export const kafkaAheadPartitionsMax = 64;
 /**
- * A response whose free space is less than this fraction of its current size starts no disk read for another partition.
- * With the clients' defaults, this applies to the last MiB of an 8 MiB response.
+ * A Fetch response counts as nearly full when its free space is less than this fraction of its current size. The fetch
+ * then starts no disk read for another partition. With default client settings, that is at 7 MiB of 8 MiB.
  */
 export const kafkaFetchSlackFraction: number = 1 / 7;
 /**
@@ -81,7 +100,10 @@ export const kafkaSortedPartitionsMax = 4_096;
 /** Read-ahead batches are checked at this interval, and dropped if they are not fetched within this many checks. */
 export const kafkaAheadCheckMs = 250;
 export const kafkaAheadChecksMax = 8;
-/** Bytes read from a socket without a memory allocation. Only larger requests need one before they are received. */
+/**
+ * How many bytes a connection may buffer without reserving pool memory. For a larger request, the server must reserve
+ * memory before it reads the rest from the socket.
+ */
 export const kafkaReadAheadBytes: number = 16 * KiB;
 /** The fixed memory cost of a request, excluding its array elements. */
 export const kafkaRequestCostBytes: number = 2 * KiB;
@@ -118,7 +140,10 @@ export const kafkaReservedNamesLoggedMax = 100;
 /** The maximum request size before a client has authenticated. */
 export const kafkaLoginBytesMax: number = 64 * KiB;
 
-/** Pairs of idempotent producer and partition that a connection tracks, each with in-flight or rejected batches. */
+/**
+ * The maximum number of (idempotent producer, partition) pairs that `ProducerOrder` tracks per connection. A pair is
+ * tracked while it has in-flight or rejected batches.
+ */
 export const kafkaProducersMax = 10_000;
 /** Elements of a request or response that are processed in one turn of the event loop. */
 export const kafkaElementsPerTurn = 1_000;

@@ -35,7 +35,7 @@ export class Pacer {
     this.#subject = subject;
   }
 
-  /** Counts an element, and returns true if it belongs to the next step. */
+  /** Counts one element. Returns true if the caller must `pause` before processing that element. */
   isDue(): boolean {
     return ++this.#count > limits.kafkaElementsPerTurn;
   }

@@ -3,11 +3,11 @@ import { Linked, LinkedRoundRobin } from "#server/service";
 import type { Meter } from "#server/service";
 import * as serviceLimits from "../../server/service/limits.ts";
 
-/** The share of a pool that is the reserve. */
+/** The fraction of a pool that is set aside so that small allocations need not wait (see `Pool`). */
 const RESERVE_FRACTION = 1 / 3;
 /** The fraction of the free bytes that one allocation may take from the reserve, or for optional growth. */
 const FREE_FRACTION = 1 / 4;
-/** Waiting allocations have a queue for each power of two. */
+/** Waiting allocations are grouped by size, with one queue (size class) for each power of two. */
 const SIZE_CLASSES = 33;
 
 /** The main part of a pool, or its reserve. */
@@ -17,13 +17,14 @@ interface Part {
 }
 
 /**
- * Memory that requests allocate before they use it, and wait for if it is taken.
+ * A memory budget. Requests allocate bytes from it before they use them, and wait if too few are free. It is split into
+ * a main part, and a reserve that keeps small allocations from waiting behind large ones.
  *
- * - The main part serves waiting allocations round robin: one of each size class, and in a class one of each subject.
- *   No allocation overtakes the one that is next in line, so a large allocation cannot starve.
- * - An allocation that would have to wait may take a quarter of what is left of the reserve. So allocations of one size
- *   never use it up, and smaller ones are still served immediately.
- * - An allocation that is larger than half of the main part waits until half is free, and may then exceed it.
+ * - The main part serves waiting allocations round robin across size classes, and within a class across clients
+ *   (subjects). No allocation overtakes the one that is next in line, so a large allocation cannot starve.
+ * - An allocation that would have to wait uses the reserve instead, if it needs at most a quarter of the reserve's free
+ *   bytes. So many allocations of one size cannot exhaust the reserve, and smaller ones still succeed immediately.
+ * - An allocation larger than half of the main part is granted once half is free, even if that overcommits the pool.
  */
 export class Pool {
   readonly #meter: Pick<Meter, "free">;
@@ -43,20 +44,21 @@ export class Pool {
     this.#main = { bytesMax: bytesMax - this.#reserve.bytesMax, bytes: 0 };
   }
 
-  /** Whether allocations wait. */
+  /** Whether any allocation is waiting for memory. */
   get isCrowded(): boolean {
     return this.#waiting > 0;
   }
 
   /**
-   * The bytes charged to the meter for an allocation. They are capped, because the estimate for one request can exceed
-   * the limit of the meter, which would close the connection although the request runs alone.
+   * How many bytes of an allocation to count against the process-wide request memory (`Meter`). The amount is capped,
+   * because one request's estimate can exceed that whole limit. `Meter` would then close the connection even though no
+   * other request is running.
    */
   chargeFor({ bytes }: Allocation): number {
     return Math.min(bytes, this.#main.bytesMax);
   }
 
-  /** Grants an empty allocation its bytes, if it need not wait. */
+  /** Tries to reserve `bytes` for an allocation that is still empty. Returns false if the caller has to `wait`. */
   tryTake(allocation: Allocation, bytes: number): boolean {
     assert(
       allocation.part === undefined && !allocation.linked,
@@ -96,7 +98,8 @@ export class Pool {
   resize(allocation: Allocation, bytes: number): void {
     const change = bytes - allocation.bytes;
     if (change === 0) return;
-    // Memory beyond the allowance must not use up the reserve.
+    // A new allocation that exceeds its `allowance` is charged to the main part. It could otherwise exhaust the
+    // reserve, which must stay available for small allocations.
     const part =
       allocation.part ??
       (bytes > this.allowance(allocation) ? this.#main : this.#partOf(allocation));
@@ -161,7 +164,10 @@ export class Pool {
     return hasMore && !this.isCrowded ? main : reserve;
   }
 
-  /** Other protocols share the meter. However much they hold, an empty main part always admits one allocation. */
+  /**
+   * Whether the main part can grant `bytes` now. Normally the process-wide request memory (`Meter`) must have room too.
+   * An empty main part skips that check, so that other protocols cannot starve Kafka requests by using all of it.
+   */
   #fitsMain(bytes: number): boolean {
     const { bytes: taken, bytesMax } = this.#main;
     const needed = Math.min(bytes, bytesMax / 2);

@@ -47,7 +47,8 @@ export class ResponseOutbox {
 
   /** Queues a response; call `flush` afterwards. Its memory is released when it has been sent. */
   add(chunks: Buffer[], memory: RequestMemory): void {
-    // Free buffers only for a real socket: other streams can keep a chunk after its write callback.
+    // Collect the buffers to free explicitly after the write. That is safe only with a real socket, because other
+    // streams may still use a chunk after they have called its write callback.
     const buffers = chunks.length > 1 && this.#socket instanceof Socket ? handedOverIn(chunks) : [];
     this.#queued.push({ chunks, next: 0, memory, buffers });
     this.#unsent.push(memory);

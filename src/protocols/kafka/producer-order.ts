@@ -15,8 +15,9 @@ export interface BatchOrder {
   /** Undefined for a producer without an id. */
   readonly stream: AppendStream | undefined;
   /**
-   * An earlier batch was rejected with this error, and was not resent on this connection. The log may accept the
-   * current batch only if it has the preceding batch, which another leader may have stored.
+   * Set if an earlier batch of this producer failed with this error, and has not been resent on this connection. The
+   * client may have resent it to another leader instead. So the current batch may still be appended, but only if the
+   * log contains the batch that precedes it.
    */
   readonly rejection: ProglogError | undefined;
 }
@@ -65,7 +66,9 @@ export class ProducerOrder {
     row.inFlight -= 1;
     if (error !== undefined) {
       row.rejected ??= { sequence: header.baseSequence, error };
-      // After an invalid record, the log rejects later batches itself. Earlier batches may still be queued in the log.
+      // Mark the stream as failed, so that the log rejects the producer's later batches. Do not do so for a schema
+      // validation error: the log already rejects the later batches, and the flag would also fail earlier batches that
+      // are still queued.
       if (!isRejectedRecord(error)) row.stream.failed ??= error;
       return;
     }
@@ -89,8 +92,9 @@ export function isRejectedRecord({ retryable, details }: ProglogError): boolean 
 const reportedInvalid = new WeakSet<ProglogError>();
 
 /**
- * Reports an invalid record only for its own batch. The log fails the following batches with the same error, which
- * would make clients drop them. As in Kafka, they get a sequence gap instead, so that clients resend them.
+ * Returns a schema validation error unchanged the first time, and `SEQUENCE_GAP` for each repetition. After an invalid
+ * record, the log fails the producer's following batches with the same error object, which would make the client drop
+ * those batches too. As in Kafka, a sequence error makes the client resend them instead.
  */
 export function blamedOnce(error: ProglogError): ProglogError {
   if (!isRejectedRecord(error)) return error;

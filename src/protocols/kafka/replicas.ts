@@ -1,6 +1,7 @@
 /**
- * The replicas that Kafka's clients see. Every server has all partitions, but tools change or replace a
- * topic whose replication factor is not the one that they asked for. So a topic remembers that number.
+ * Computes the replica lists reported to Kafka clients. In reality every server stores every partition. But admin tools
+ * alter or recreate a topic whose replication factor differs from the one they requested, so the requested factor is
+ * stored in the topic's settings and reported back.
  */
 import { KAFKA_NOTE } from "#base";
 import type { TopicSettings } from "#base";
@@ -28,7 +29,7 @@ export function factorsOf(
   return Array.from({ length: partitionCount }, (_, partition) => stated[partition] ?? last);
 }
 
-/** Empty if no client has stated a factor. */
+/** The per-partition replication factors that a client requested for the topic. Empty if no client specified one. */
 export function statedFactors(settings: TopicSettings): number[] {
   const text = settings[FACTORS] ?? "";
   return FACTORS_PATTERN.test(text) ? text.split(",").map(Number) : [];

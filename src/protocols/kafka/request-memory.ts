@@ -9,8 +9,8 @@
  * 4. `reads`: the buffers of one read from the disk.
  *
  * A request waits only for a pool that comes later in this list than every pool in which it holds bytes, so there is no
- * deadlock. Two kinds of holders depend on their client, and give way while others wait: fetches that wait for records
- * return early, and connections that neither read nor send are closed.
+ * deadlock. A client could still tie up memory with a long poll or a stalled connection. So while requests wait for
+ * memory, fetches that wait for records return early, and connections that neither read nor send are closed.
  *
  * The batches of a Produce request also wait for capacity in the log (`append-queue.ts`). Only appends hold that
  * capacity, and they wait for none of these pools.
@@ -209,7 +209,7 @@ export class RequestMemory {
     this.#charge();
   }
 
-  /** Allocates the memory for the work. If it returns false, call `waitToWork`. */
+  /** Tries to allocate `bytes` from the `work` pool, for processing the request. On false, call `waitToWork`. */
   tryToWork(bytes: number): boolean {
     if (this.#work.bytes > 0) return true;
     const isGranted = this.#memory.work.tryTake(this.#work, bytes + this.#unallocatedBytes);
@@ -303,7 +303,10 @@ export class RequestMemory {
     if (this.#read.linked) reads.release(this.#read);
   }
 
-  /** A small request arrives without an allocation, and counts as work. */
+  /**
+   * The raw request bytes that the `requests` pool does not account for. A small request is received without an
+   * allocation there, so its size is added to its allocation in the `work` pool.
+   */
   get #unallocatedBytes(): number {
     return this.mayArrive ? 0 : this.#frameBytes;
   }

@@ -1,6 +1,8 @@
 /**
- * Gap batches cover offsets without a visible record: erased, compacted or aborted ones. Kafka's clients never get
- * them. But if a read ends with a gap, some batch must move the client past it, and no single form suits all clients.
+ * The log returns a placeholder, a *gap batch*, for offsets whose records were erased, compacted or aborted. Gap
+ * batches are never sent to Kafka clients. But if a read ends with one, the response needs a substitute that advances
+ * the client's position, or the client would keep fetching the same offset. No substitute works for all client
+ * libraries, so there are three (`GapCover`).
  */
 import {
   BATCH_CRC_START,
@@ -23,12 +25,19 @@ const CRC_AT = BATCH_CRC_START - 4;
 const LAST_OFFSET_DELTA_AT = 23;
 const OFFSET_DELTA_MAX = 2 ** 31 - 1;
 /**
- * In a marker's record, the offset delta follows the length, the attributes and the timestamp delta, of one byte each.
+ * The byte position of the record's offset delta in a transaction marker batch. Three one-byte fields precede it in the
+ * record: length, attributes and timestamp delta.
  */
 const MARKER_OFFSET_DELTA_AT = BATCH_OVERHEAD_BYTES + 3;
 const ZIGZAG_MINUS_ONE = 1;
 
-/** The batch that moves a client past a gap. */
+/**
+ * The kind of substitute batch that advances a client past a gap:
+ *
+ * - `marker`: a transaction commit marker at the end of the gap (`markerFor`).
+ * - `hidden marker`: a variant for clients that would deliver that marker as a message (`hiddenMarkerFor`).
+ * - `previous batch`: the last real batch before the gap, extended to span the gap (`extendedOver`).
+ */
 export type GapCover = "marker" | "hidden marker" | "previous batch";
 
 export function gapCoverFor(client: KafkaClientTraits, isolation: Isolation): GapCover {
@@ -37,8 +46,9 @@ export function gapCoverFor(client: KafkaClientTraits, isolation: Isolation): Ga
 }
 
 /**
- * Reads past gap batches until it finds records. The result ends with a record batch, unless the search reaches `end`
- * or `kafkaGapReadsMax`.
+ * Tries to avoid a result that ends with a gap batch. If `first` contains records, trims its trailing gap batches. If
+ * it contains only gap batches, reads further. The result can still end with a gap batch if it reaches the offset
+ * `end`, or after `kafkaGapReadsMax` reads.
  */
 export async function pastGaps(
   first: readonly Uint8Array[],
@@ -61,19 +71,29 @@ export function markerFor(gap: Uint8Array): Uint8Array {
   return markerAt(batchEndOffset(gap) - 1, gap);
 }
 
-/** A batch from `fetchOffset` to the end of the gap. Its marker lies before `fetchOffset`, so the client drops it. */
+/**
+ * Builds a control batch whose header spans from `fetchOffset` to the end of the gap. Its only record, a commit marker,
+ * has the offset `fetchOffset - 1`. Clients discard records before their fetch offset, so the client advances past the
+ * gap without delivering the marker to the application.
+ */
 export function hiddenMarkerFor(gap: Uint8Array, fetchOffset: number): Uint8Array {
   const marker = markerAt(fetchOffset, gap);
   marker[MARKER_OFFSET_DELTA_AT] = ZIGZAG_MINUS_ONE;
   return extendedOver(gap, marker);
 }
 
-/** False if compaction has meanwhile packed later records into the batch, or if its header cannot span the distance. */
+/**
+ * Whether `batch` can be extended over a gap that starts at `offset`. It cannot if it already reaches beyond `offset`,
+ * because compaction has merged later records into it, or if the distance overflows its 32-bit `lastOffsetDelta`.
+ */
 export function canExtendPast(offset: number, batch: Uint8Array): boolean {
   return batchEndOffset(batch) <= offset && offset - batchBaseOffset(batch) <= OFFSET_DELTA_MAX;
 }
 
-/** A copy of `batch` that ends with the gap, like a batch whose last records Kafka has compacted. */
+/**
+ * Returns a copy of `batch` whose `lastOffsetDelta` reaches the end of the gap. To the client, it looks like a Kafka
+ * batch whose last records were removed by compaction, so the next fetch starts after the gap.
+ */
 export function extendedOver(gap: Uint8Array, batch: Uint8Array): Uint8Array {
   const copy = new Uint8Array(batch);
   const view = new DataView(copy.buffer);

@@ -49,7 +49,10 @@ interface UncoveredGap {
   readonly to: number;
 }
 
-/** Gaps that the client could not be moved past. It fetches at `from` again, and the read then resumes at `to`. */
+/**
+ * Gaps for which no substitute batch (`GapCover`) could be built, so that the client's position stays at `from`. When
+ * the client fetches `from` again, the server starts reading at `to` instead of scanning the gap again.
+ */
 const uncoveredGaps = new WeakMap<WatchedPartition, UncoveredGap>();
 
 /** The read of one partition within a Fetch request. */
@@ -63,7 +66,7 @@ export class PartitionRead {
   #next: number;
   /** The last batches were not in the log's memory. */
   #isFromDisk = false;
-  /** The partition has failed, or its next batch does not fit. */
+  /** True once this fetch must read no more from the partition: it has an error, or `close` was called. */
   #isOver = false;
   #isAtLimit = false;
   #bytes = 0;
@@ -74,8 +77,8 @@ export class PartitionRead {
   cold: ColdRead | undefined;
   #fetches = 0;
   /**
-   * The error of a failed download. Unlike `errorCode`, it does not end the fetch's wait, because the client would
-   * retry immediately.
+   * The error code of a failed download from the archive. Kept apart from `errorCode`, which would complete the fetch
+   * immediately and make the client retry in a tight loop.
    */
   archiveErrorCode: number = KAFKA_ERROR.none;
 
@@ -126,7 +129,7 @@ export class PartitionRead {
     return this.#bytesMax - this.#bytes;
   }
 
-  /** The size of its next batches if they were read ahead, or 0. */
+  /** The size of this partition's next batches if read-ahead has already loaded them; otherwise 0. */
   get aheadBytes(): number {
     return this.#log === undefined ? 0 : this.#context.ahead.readyBytes(this.#log, this.#next);
   }
@@ -224,8 +227,8 @@ export class PartitionRead {
         return [];
       }
       const batches = read.some(isGapBatch) ? await this.#coverGaps(read) : read;
-      // Estimate the skipped bytes: a gap batch does not record the size of the aborted batch that it replaces, and a
-      // read returns at least one batch.
+      // Estimate how much aborted data was read, because a gap batch does not store the size of the batch it replaces.
+      // Assume that the read used its whole byte limit. Apply a minimum, because even a tiny limit reads a whole batch.
       if (batches !== read && this.#isFromDisk && isolation === "committed") {
         const readBytes = Math.max(wanted, limits.kafkaAbortedReadBytesMin);
         this.skippedBytes = Math.max(
@@ -262,7 +265,8 @@ export class PartitionRead {
     if (!isGapBatch(last)) return kept;
     const cover = gapCoverFor(this.#context.client.traits, this.#context.isolation);
     if (cover === "marker") return [...kept, markerFor(last)];
-    // The other covers have records before the fetch offset, so they must begin the next response.
+    // The other two kinds of substitute batch rely on the client discarding records before its fetch offset, so they
+    // must be the partition's first batch in a response. If other batches come first, leave the gap to the next fetch.
     if (kept.length > 0 || this.#bytes > 0) {
       this.close();
       return kept;
@@ -285,7 +289,7 @@ export class PartitionRead {
 
   /** The last batch with visible records before the fetch offset, if there is one nearby. */
   async #previousBatch(): Promise<Uint8Array | undefined> {
-    // An earlier search from this fetch offset found no such batch.
+    // `#next` is ahead of `#from` if an earlier search from this offset failed (see `uncoveredGaps`). Do not repeat it.
     if (this.#next !== this.#from) return undefined;
     const { lowestOffset } = this.#log as PartitionReader;
     let end = this.#from;
@@ -314,7 +318,7 @@ export class PartitionRead {
     return [];
   }
 
-  /** Whether the batches have erased records, and the topic leaves those out. */
+  /** Whether the batches contain erased records, and the topic is configured to omit such records from reads. */
   #mustSkip(batches: Batches): boolean {
     const log = this.#log as PartitionReader;
     const last = batches.at(-1);
@@ -400,7 +404,7 @@ export class PartitionRead {
     }
   }
 
-  /** Returns the response without `batches`. */
+  /** Builds the partition's response with its offsets and error code. The caller adds the records from `batches`. */
   finish(): PartitionResponse {
     const { isolation } = this.#context;
     const abortedTransactions = isolation === "committed" ? NONE : null;
@@ -426,7 +430,7 @@ export class PartitionRead {
   }
 }
 
-/** The position of the last batch in an array. */
+/** The byte position at which the last of several concatenated batches starts. */
 function lastBatchAt(batches: Uint8Array): number {
   for (let at = 0; ;) {
     const end = at + batchSizeAt(batches, at);
@@ -436,8 +440,8 @@ function lastBatchAt(batches: Uint8Array): number {
 }
 
 /**
- * Batches are views of buffers, which can have the batches of many other partitions too. They are copied
- * if they would keep much more memory in use than they have reserved.
+ * Copies the batches into a new buffer if they would otherwise retain more than twice their size. A batch is a view of
+ * a read buffer that may also contain many other partitions' data, and the response has reserved only `bytes`.
  */
 function compacted(batches: Batches, bytes: number): Batches {
   const views = batches.length === 1 ? batches : joined(batches);

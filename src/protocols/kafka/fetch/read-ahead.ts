@@ -17,11 +17,12 @@ interface Range {
   readonly erasures: number;
   readonly lowestOffset: number;
   /**
-   * A `noted` range is not read, and only shows whether the next fetch continues the last one. A `planned` range is read
-   * ahead, and becomes `taken` when a fetch asks for it.
+   * - `noted`: nothing is prefetched. The offset is stored only to detect whether the client fetches sequentially.
+   * - `planned`: the read-ahead is queued, running or finished.
+   * - `taken`: a fetch has asked for the range.
    */
   state: "noted" | "planned" | "taken";
-  /** The number of periodic checks that the range has survived. */
+  /** The range's age, in intervals of `kafkaAheadCheckMs`. The range is dropped at `kafkaAheadChecksMax`. */
   checks: number;
   /** Resolves when `batches` is set, or will not be. Undefined until a read begins. */
   read: Promise<void> | undefined;
@@ -31,15 +32,16 @@ interface Range {
 }
 
 /**
- * Reads the next batches of a connection's partitions from the disk while the client works on the last ones. Kafka's
- * clients have one fetch in flight, so the disk and the client would wait for each other.
+ * Prefetches a connection's next batches from disk while the client processes the previous response. Kafka clients keep
+ * only one fetch in flight, so without read-ahead the disk and the client would take turns being idle.
  *
- * - A read begins after each response from the disk. Once a read has gone unused, the connection reads ahead again only
- *   after two consecutive fetches, or after a full response.
- * - Reads use only spare memory, and never wait for it. The partitions of one topic are read concurrently, so that they
- *   share disk calls. Topics are read one at a time, because the disk scheduler gives each topic its own share.
- * - Batches are returned only if the partition has lost no records since the read. The fetch that takes the batches
- *   checks the permissions.
+ * - Initially, every response that needed a disk read triggers a read-ahead. Once a read-ahead has gone unused, only a
+ *   full response, or a fetch that starts where the previous one ended, triggers another.
+ * - Read-ahead uses only spare memory, and never waits for memory.
+ * - The partitions of one topic are read concurrently, so that their disk reads can be combined. Topics are read one at
+ *   a time, because the disk scheduler gives each topic a separate share of the I/O.
+ * - Prefetched batches are discarded if records of the partition were erased or deleted in the meantime.
+ * - Permissions are not checked here, but by the fetch that uses the batches.
  */
 export class ReadAhead {
   readonly #memory: KafkaMemory;
@@ -50,9 +52,15 @@ export class ReadAhead {
   /** The planned ranges whose reads have not begun, in the order in which the client will ask for them. */
   readonly #waiting = new Set<Range>();
   #isReading = false;
-  /** Whether a planned range was ever dropped unused, as after a seek, a slow client's pause or an erasure. */
+  /**
+   * True once a planned read-ahead has gone unused, for example because the client seeked or paused, or records were
+   * erased. From then on, `served` reads ahead only if a fetch starts where the previous one ended.
+   */
   #hasGuessedWrong = false;
-  /** Whether the last read exceeded its reservation. Only one such batch fits into a response. */
+  /**
+   * True if the last read returned a batch larger than the memory reserved for that read. A response has room for only
+   * one such batch, so partitions are then read ahead one at a time.
+   */
   #hasLargeBatches = false;
   #timer: NodeJS.Timeout | undefined;
 
@@ -75,7 +83,7 @@ export class ReadAhead {
     this.#note(log, to, bytesMax, isolation, continues || !this.#hasGuessedWrong);
   }
 
-  /** The current fetch or the next one is about to read this range. */
+  /** Schedules a read-ahead at `offset`, which the current or next fetch will need, unless one is already planned. */
   expect(log: PartitionReader, offset: number, bytesMax: number, isolation: Isolation): void {
     const range = this.#ranges.get(log);
     const isBegun = range?.offset === offset && range.state === "planned";
@@ -112,7 +120,7 @@ export class ReadAhead {
     if (!this.#isReading) void this.#readWaiting();
   }
 
-  /** Frees the slot of a range that a fetch has taken. Returns false if there is none. */
+  /** Makes room in `#ranges` by removing one range that a fetch has already used. Returns false if there is none. */
   #dropTaken(): boolean {
     for (const { log, state } of this.#ranges.values()) {
       if (state !== "taken") continue;
@@ -130,8 +138,8 @@ export class ReadAhead {
   ): Promise<Batches | undefined> {
     const range = this.#ranges.get(log);
     if (range?.offset !== offset || range.isolation !== isolation) return undefined;
-    // Wait one turn, so that the read can begin if it is next in the queue. Otherwise cancel it, because the fetch
-    // would have to wait for the reads of all other partitions.
+    // If the read-ahead has not started, give it one event loop turn, which is enough if it is next in the queue. If it
+    // still has not started, cancel it, so that the fetch does not wait behind the reads of all other partitions.
     if (range.read === undefined) await nextTurn();
     range.state = "taken";
     this.#waiting.delete(range);
@@ -179,7 +187,7 @@ export class ReadAhead {
     const ranges: Range[] = [];
     let reserved = 0;
     for (const range of this.#waiting) {
-      // A second large batch would be read only to find that it does not fit.
+      // A response has room for only one oversized batch, so prefetching another while one is buffered would be wasted.
       const isBlocked = this.#hasLargeBatches && this.#bytes > 0;
       const hasCapacity = !isBlocked && this.#hasCapacityFor(reserved + reservedBytesOf(range));
       const [first] = ranges;
@@ -202,7 +210,7 @@ export class ReadAhead {
     const { log, offset, bytesMax, isolation } = range;
     const reserved = reservedBytesOf(range);
     this.#hold(reserved);
-    // After an error, the fetch reads again and reports it.
+    // Ignore errors here. The fetch will find no prefetched batches, repeat the read, and report the error itself.
     const read = await log
       .read(offset, bytesMax, this.#ending, isolation, "joined")
       .catch(() => []);

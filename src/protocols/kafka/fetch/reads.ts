@@ -74,7 +74,10 @@ export class FetchReads {
     this.#memory = call.memory;
   }
 
-  /** Resolves the pending partitions, and from then on adds each partition that gets a commit. */
+  /**
+   * Creates a `PartitionRead` for each pending partition. Until `close`, a commit to any of the other fetched
+   * partitions adds a `PartitionRead` for that partition too.
+   */
   async open(): Promise<void> {
     const { connection, services, subject } = this.#call;
     const watched = this.#watched;
@@ -90,7 +93,7 @@ export class FetchReads {
         this.#resolve(partition);
       }
     }
-    // The iterator also visits the partitions that become pending during a pause.
+    // This iterates over the live set, so it also visits partitions that become pending while the loop is yielding.
     for (const partition of watched.pending) {
       if (this.#byPartition.has(partition)) continue;
       if (pacer.isDue()) await pacer.pause();
@@ -103,7 +106,10 @@ export class FetchReads {
     };
   }
 
-  /** Checks the topic, the permission and the leader again, so that no error outlives its cause. */
+  /**
+   * Looks up the partition's log and creates its `PartitionRead`. Each fetch repeats the topic, permission and leader
+   * checks for pending partitions, so an error is no longer reported once its cause is gone.
+   */
   #resolve(partition: WatchedPartition): void {
     const call = this.#call;
     const { topic, index } = partition;
@@ -115,7 +121,10 @@ export class FetchReads {
     this.#addRead(partition, hasFailed ? log : errorOf(partition, this.#conditions.term));
   }
 
-  /** A partition without a read was idle when the request began, so it is resolved and has no error. */
+  /**
+   * Returns the partition's `PartitionRead`, and creates it if needed. A partition that has none was idle when the
+   * request began. Idle partitions already have a log and no error, so `#resolve` can be skipped.
+   */
   #readOf(partition: WatchedPartition): PartitionRead {
     return this.#byPartition.get(partition) ?? this.#addRead(partition, KAFKA_ERROR.none);
   }
@@ -162,15 +171,17 @@ export class FetchReads {
       const batches = this.#next(read, this.#bytes === 0 ? Infinity : endMs, beforeDiskRead);
       const missingBytes = this.#add(read, batches instanceof Promise ? await batches : batches);
       if (missingBytes === 0) continue;
-      // The batch is read again, because a request holds no records while it waits for memory.
+      // A request must not keep records in memory while it waits for an allocation. So discard the batch, wait, and
+      // read it again.
       await this.#memory.waitToRespond(missingBytes);
       this.#add(read, await this.#next(read, Infinity));
     }
   }
 
   /**
-   * Whether the response should end before a partition that would fit only in part. The rest of its read-ahead would be
-   * read again, and it would get out of step with its neighbours, with which it shares disk calls.
+   * Whether to end the response here, because only part of this partition's data would fit. Sending that part has two
+   * costs. The rest of the prefetched data would have to be read again. The partition would also fall behind the
+   * adjacent partitions, so that their disk reads could no longer be combined.
    */
   #belongsInNextFetch(read: PartitionRead): boolean {
     const freeBytes = this.#freeBytes;
@@ -181,8 +192,8 @@ export class FetchReads {
   }
 
   /**
-   * Begins the disk reads of the next partitions of one topic, as far as they fit into the response, so that they can
-   * share their disk calls. Returns the position in `#all` after them.
+   * Starts read-ahead for consecutive partitions of one topic, beginning at `#all[first]`, so that their disk reads can
+   * be combined. Includes only as many partitions as fit into the response. Returns the index after the last one.
    */
   #readTogether(first: number): number {
     const topicId = this.#all[first]?.log?.topicId;
@@ -208,7 +219,8 @@ export class FetchReads {
   }
 
   /**
-   * Adds the batches that fit. If the response's first batch must wait for memory, returns its size, and otherwise 0.
+   * Adds as many of the batches to the response as fit, and normally returns 0. If there is not enough memory even for
+   * the response's first batch, returns that batch's size, which the caller must wait for.
    */
   #add(read: PartitionRead, batches: Batches): number {
     this.#droppedBytes += read.skippedBytes;
@@ -227,8 +239,8 @@ export class FetchReads {
     if (isFirst && firstBytes > bytesMax) {
       if (!this.#memory.tryToRespond(firstBytes)) return firstBytes;
       bytesMax = firstBytes;
-      // Respond now. Only the first batch may exceed the limits, and after a wait an earlier partition could precede
-      // it.
+      // Respond without waiting for more records. Only the first batch of a response may exceed the size limits. If an
+      // earlier partition got records during a wait, this oversized batch would no longer be first.
       this.#isDue = true;
     }
     const { bytes, leftOut } = read.add(batches, bytesMax);
@@ -239,8 +251,8 @@ export class FetchReads {
       if (bytes + leftOut.length > ownBytes) read.close();
       else this.#isFull = true;
     }
-    // Dropped bytes are limited too: only a read reveals a batch's size, and thousands of partitions may each have a
-    // batch that is too large.
+    // Also stop once too many bytes were read and discarded. A batch's size is known only after reading it, so a fetch
+    // could otherwise read an oversized batch from each of thousands of partitions and send none of them.
     this.#isFull ||= this.#freeBytes <= 0 || this.#droppedBytes >= limits.kafkaFetchBytesMax;
     return 0;
   }
@@ -285,7 +297,8 @@ export class FetchReads {
     if (this.#bytes === 0) for (const read of this.#all) read.errorCode ||= read.archiveErrorCode;
     if (this.#call.services.gate?.version !== this.#conditions.accessVersion) watched.invalidate();
     this.#readAhead();
-    // A commit during a pause leaves its partition pending for the next fetch.
+    // The loop below yields to the event loop. A commit that arrives meanwhile is not missed: its partition stays
+    // pending, so the next fetch reads the new records.
     const pacer = new Pacer(this.#call.subject);
     const responses: TopicResponse[] = [];
     for (const entry of listing ?? byTopic(watched.pending)) {
@@ -327,7 +340,10 @@ export class FetchReads {
     }
   }
 
-  /** The fetch that opens a session follows the order of its request, but the next one follows the session's queue. */
+  /**
+   * The partition reads in the order in which the next fetch will serve them. That differs from `#all` if this fetch
+   * opens a session: this fetch uses the order of the request, but the next will use the session's `pending` queue.
+   */
   #inNextOrder(): readonly PartitionRead[] {
     if (!this.#opensSession) return this.#all;
     return [...this.#watched.pending].flatMap((each) => this.#byPartition.get(each) ?? []);
@@ -373,7 +389,10 @@ export class FetchReads {
   }
 }
 
-/** Rotates `reads` to begin with the partition that has been in `starts` longest, and removes it from `starts`. */
+/**
+ * Rotates `reads` so that a partition that did not fit into an earlier response is served first. `starts` holds such
+ * partitions, oldest first. The oldest one that occurs in `reads` is chosen, and removed from `starts`.
+ */
 function rotated(reads: PartitionRead[], starts: Set<PartitionReader>): PartitionRead[] {
   if (starts.size === 0) return reads;
   const asked = new Set(reads.map(({ log }) => log));
@@ -390,7 +409,10 @@ function errorOf({ currentLeaderEpoch, fetchOffset }: WatchedPartition, term: nu
   return isNegative ? KAFKA_ERROR.offsetOutOfRange : stale;
 }
 
-/** As in Kafka, an error is repeated in every response, and the offsets are sent again once it clears. */
+/**
+ * Whether an incremental fetch must include this partition: it has an error, records, or changed offsets. As in Kafka,
+ * an error is repeated in every response, and the offsets are resent once the error has cleared.
+ */
 function hasNews(response: PartitionResponse, last: PartitionResponse | undefined): boolean {
   return (
     response.errorCode !== KAFKA_ERROR.none ||

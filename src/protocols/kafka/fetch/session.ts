@@ -19,7 +19,10 @@ import type { Listing } from "./watched-partitions.ts";
 
 type Request = RequestOf<typeof FETCH>;
 
-/** The two epochs of a full fetch. Both close the previous session, and the first asks for a new one. */
+/**
+ * The two `sessionEpoch` values that denote a full fetch (KIP-227). Both close the existing session, and
+ * `INITIAL_EPOCH` also requests a new one.
+ */
 const INITIAL_EPOCH = 0;
 const FINAL_EPOCH = -1;
 const NO_SESSION_ID = 0;
@@ -29,7 +32,10 @@ const TOPIC_IDS_SINCE = 13;
 
 interface FetchCall {
   readonly version: number;
-  /** Passed explicitly, because right after a login the connection's account still has the previous subject. */
+  /**
+   * The authenticated client's name. Not taken from the connection's memory `Account`, because right after a login that
+   * still has the previous name.
+   */
   readonly subject: string;
 }
 
@@ -107,7 +113,10 @@ export class FetchSession {
       : this.#beginIncremental(request, usesTopicIds));
   }
 
-  /** Makes all partitions pending if the conditions differ from those of the previous fetch. */
+  /**
+   * If the conditions have changed since the previous fetch, the cached responses of idle partitions may be stale. In
+   * that case, marks all partitions as pending, so that this fetch checks them again.
+   */
   revalidate(conditions: FetchConditions): void {
     const previous = this.#conditions;
     this.#conditions = conditions;
@@ -139,7 +148,8 @@ export class FetchSession {
     if (this.#watched?.usesTopicIds !== usesTopicIds) this.#clear();
     const watched = (this.#watched ??= new WatchedPartitions(usesTopicIds, this.#subject));
     const listing = await watched.replace(request);
-    // Without a reservation, the request's own memory covers the partitions until `end`.
+    // Keeping the partitions for the next fetch requires session memory. If that cannot be reserved, this fetch still
+    // runs: its own allocation accounts for the partitions, and `end` discards them.
     this.#isRetained = !watched.hasDuplicates && this.#tryToReserve(watched.memoryBytes);
     const opensSession = this.#isRetained && request.sessionEpoch === INITIAL_EPOCH;
     // A random id, so that a client that reconnects cannot mistake another session for its own.
@@ -158,7 +168,7 @@ export class FetchSession {
     await watched.update(request);
     this.#isRetained = this.#tryToReserve(watched.memoryBytes);
     if (!this.#isRetained) return KAFKA_ERROR.unknownFetchSession;
-    // As in Kafka, a session closes when its last partition is forgotten.
+    // As in Kafka, the session closes when the client removes its last partition.
     if (watched.isEmpty) this.#id = NO_SESSION_ID;
     this.#nextEpoch = epochAfter(this.#nextEpoch);
     return { sessionId: this.#id, watched, listing: undefined };

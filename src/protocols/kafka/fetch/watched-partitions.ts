@@ -34,12 +34,14 @@ export interface WatchedPartition {
   partitionMaxBytes: number;
   /** Caches membership in `WatchedPartitions.pending`, because a full fetch checks it for every partition. */
   isPending: boolean;
-  /** Undefined until the partition is resolved, or if resolving it failed. */
+  /** The partition's reader. Undefined until a fetch has looked it up, or if the lookup failed. */
   log: PartitionReader | undefined;
   unsubscribe: (() => void) | undefined;
   /** The offsets that the client last received, without the records. */
   lastResponse: PartitionResponse | undefined;
-  /** The number of the last full fetch that listed it. */
+  /**
+   * The sequence number of the last full fetch that listed this partition. Used to find partitions that a fetch omits.
+   */
   listedIn: number;
 }
 
@@ -71,7 +73,7 @@ export class WatchedPartitions {
     this.#subject = subject;
   }
 
-  /** The partition that has waited longest comes first. */
+  /** The partitions that the next fetch must check for records or errors, longest-waiting first. */
   get pending(): ReadonlySet<WatchedPartition> {
     return this.#pending;
   }
@@ -123,7 +125,10 @@ export class WatchedPartitions {
     return listing;
   }
 
-  /** Applies an incremental fetch. As in Kafka, a partition that is both listed and forgotten is forgotten. */
+  /**
+   * Applies an incremental fetch: adds or updates the partitions in `topics`, and removes those in
+   * `forgottenTopicsData`. As in Kafka, a partition that appears in both is removed.
+   */
   async update({ topics, forgottenTopicsData }: Request): Promise<void> {
     const pacer = new Pacer(this.#subject);
     for (const requested of topics) {
@@ -171,7 +176,10 @@ export class WatchedPartitions {
     this.#pending.delete(partition);
   }
 
-  /** Moves a served partition to the back. It stays pending, because the client need not advance its offset. */
+  /**
+   * Moves a partition to the back of the `pending` queue. A partition that was just served must stay pending, because
+   * the client may fetch the same offset again, and must then get the records again.
+   */
   requeue(partition: WatchedPartition): void {
     this.#pending.delete(partition);
     this.markPending(partition);
@@ -189,8 +197,9 @@ export class WatchedPartitions {
   }
 
   /**
-   * Queues the new partitions by topic and index, so that one response reads adjacent data in sorted segments. Java's
-   * client lists them in hash table order.
+   * Orders the newly added partitions in the `pending` queue by topic and partition index. In segments that are sorted
+   * by partition, one response then reads adjacent data. Java's client lists partitions in hash table order, which
+   * would scatter the reads.
    */
   #sortAdded(): void {
     if (this.#added.length === 0) return;

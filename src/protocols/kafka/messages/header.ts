@@ -19,7 +19,7 @@ export function decodeRequestHeader(reader: WireReader): RequestHeader {
   const apiKey = reader.int16();
   const apiVersion = reader.int16();
   const correlationId = reader.int32();
-  // The client id has a plain length in all versions.
+  // The client id has an int16 length prefix even in flexible versions, whose other strings use compact lengths.
   const clientId = reader.nullableString(false);
   if (isFlexible(apiKey, apiVersion)) reader.skipTaggedFields();
   return { apiKey, apiVersion, correlationId, clientId };

@@ -24,7 +24,7 @@ const listOffsets = {
         },
       },
     },
-    /** Only for reads from remote storage. */
+    /** In Kafka, this timeout applies only to offset lookups in remote (tiered) storage. */
     timeoutMs: { type: "int32", since: 10, default: 0 },
   },
   response: {

@@ -28,7 +28,10 @@ const TOPIC_OPERATIONS: ReadonlyMap<string, readonly number[]> = new Map<string,
   ["monitor", [OPERATION.describe, OPERATION.describeConfigs]],
   ["administer", [OPERATION.create, OPERATION.delete, OPERATION.alter, OPERATION.alterConfigs]],
 ]);
-/** In Kafka, `clusterAction` lets a client copy all partitions. */
+/**
+ * The Kafka cluster operation that each ACL action is shown as. `backup` maps to `clusterAction`, because that is the
+ * Kafka operation that lets a client copy all partitions.
+ */
 const CLUSTER_OPERATIONS: ReadonlyMap<string, number> = new Map([
   ["monitor", OPERATION.describe],
   ["administer", OPERATION.alter],
@@ -102,7 +105,7 @@ function bindingsOf([subject = "", object = "", action = ""]: readonly string[])
   if (clusterOperation === undefined || (object !== WILDCARD && object !== DEFAULT_TOPIC)) {
     return onTopic(object);
   }
-  // A cluster operator is also an operator of all topics.
+  // A cluster-wide permission also applies to every topic, so report a wildcard topic binding as well.
   return [bind(RESOURCE.cluster, CLUSTER, clusterOperation), ...onTopic(WILDCARD)];
 }
 

@@ -7,7 +7,7 @@ import { permissionOfKafka } from "#server/service";
 import type { CallAccess, KafkaApiName } from "#server/service";
 import type { KafkaCall } from "../call.ts";
 
-/** Kafka's numbers of the operations, which are the positions of their bits. */
+/** Kafka's ACL operation codes. Each code is also the operation's bit position in an authorized-operations field. */
 export const OPERATION = {
   read: 3,
   write: 4,
@@ -34,7 +34,10 @@ const TOPIC_REQUESTS: Requests = {
   alterConfigs: "AlterConfigs",
 };
 
-/** Groups have no settings here, so `describeConfigs` and `alterConfigs` follow `describe` and `delete`. */
+/**
+ * proglog has no per-group settings, so `describeConfigs` is reported like `describe`, and `alterConfigs` like
+ * `delete`.
+ */
 const GROUP_REQUESTS: Requests = {
   read: "JoinGroup",
   delete: "DeleteGroups",
@@ -43,7 +46,10 @@ const GROUP_REQUESTS: Requests = {
   alterConfigs: "DeleteGroups",
 };
 
-/** Cluster operations that are allowed if the client has the permission for at least one topic. */
+/**
+ * Cluster operations for ordinary clients. Each is reported as allowed if the client may send the listed request for at
+ * least one topic.
+ */
 const CLUSTER_USER_REQUESTS: Requests = {
   describe: "DescribeCluster",
   describeConfigs: "DescribeConfigs",

@@ -43,9 +43,11 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
 }
 
 /**
- * Whether the client has closed the connection since its request. It may then have deleted the topic, which must not be
- * recreated. Node reports EOF one poll phase after the last data, so this waits two turns: one to finish the current
- * poll, and one for the next.
+ * Whether the client has closed the connection since it sent this request. Such a client may have gone on to delete the
+ * topic, and its stale request must not recreate that topic.
+ *
+ * Node reports EOF one poll phase after the last data. So this waits two event loop turns: one to finish the current
+ * poll phase, and one for the next.
  */
 async function hasEnded(call: KafkaCall): Promise<boolean> {
   await nextTurn();
@@ -73,7 +75,8 @@ async function create(name: string, call: KafkaCall): Promise<void> {
   } catch (caught) {
     const error = ProglogError.from(caught);
     if (error.code !== "RESOURCE_EXHAUSTED") throw error;
-    // The topic table is full, and its reserve accepts only topics with one partition and no settings.
+    // The cluster has reached its topic limit. Fall back to the extra capacity reserved for auto-creation, which allows
+    // only topics with one partition and no settings.
     await createByAppend(call.topics, name, call.origin);
     const reason = `"${name}" was created with one partition and no retention limit: ${error.message}`;
     call.services.observer.log("warn", "kafka.topic-not-created", { code: error.code, reason });

@@ -43,7 +43,10 @@ export async function describeCluster(
   };
 }
 
-/** The size of each partition. `default` has no size of its own: it consists of whatever else the segments hold. */
+/**
+ * Reports the size of each partition. The size of the `default` topic is not tracked separately: its data is whatever
+ * in the segments belongs to no other topic.
+ */
 export async function describeLogDirs(
   { topics }: RequestOf<typeof DESCRIBE_LOG_DIRS>,
   call: KafkaCall,
@@ -124,7 +127,10 @@ export async function electLeaders(
   };
 }
 
-/** An ACL rule can hide a topic from an operator too. */
+/**
+ * The error code for a denied or unknown partition. The topic permission is checked even for a cluster operator,
+ * because an ACL rule can deny an operator access to individual topics.
+ */
 function partitionError(call: KafkaCall, topic: string, partition: number): number | undefined {
   if (call.access("Metadata")?.allows(topic) === false) return KAFKA_ERROR.topicDenied;
   const isKnown = call.topics.partition({ topic, partition }) !== undefined;

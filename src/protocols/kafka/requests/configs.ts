@@ -169,8 +169,8 @@ export function topicConfigs(
     const isMajority = name === "min.insync.replicas";
     const fallback = isMajority ? inSyncMin(settings, votersCount) : (known?.value ?? "");
     const value = settings[name] ?? fallback;
-    // An inherited retention is reported as a default. MirrorMaker never copies a value from `SOURCE.server`, so
-    // the copy would get Kafka's seven days.
+    // Report a retention limit inherited from the server as `SOURCE.default`, not `SOURCE.server`. MirrorMaker never
+    // copies values with the latter source, so the mirrored topic would get Kafka's default of seven days.
     const isOwn = settings[name] !== undefined && !isInherited(settings, name);
     const inForce = { name, value, source: isOwn ? SOURCE.topic : SOURCE.default };
     return {
@@ -296,7 +296,8 @@ async function alterEach<Asked extends Resource>(
     const present = call.topics.named(name)?.settings;
     if (present === undefined) throw unknownTopic(name);
     const changed = change(resource, present);
-    // The log would interpret removing an empty list as setting it again, so set the default explicitly.
+    // A removal is sent to the log as an empty value. If `cleanup.policy` is already an empty list, the log would treat
+    // that as setting the empty list again. So reset the policy by sending its default value.
     const isReset = present["cleanup.policy"] === "" && changed["cleanup.policy"] === null;
     const settings = isReset
       ? { ...changed, "cleanup.policy": settingOf({}, "cleanup.policy") }

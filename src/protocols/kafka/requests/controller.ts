@@ -5,18 +5,21 @@ import type { KafkaCall } from "../call.ts";
 import * as limits from "../limits.ts";
 
 /**
- * The leader's id, or this server's id while no leader is reachable: every server forwards changes. librdkafka does not
- * ask again after −1 or after the id of a dead server, so its calls would time out long after the election.
+ * The broker id to report as the controller: normally the leader's. While no leader is reachable, this server reports
+ * itself, which works because any server forwards topic changes to the leader.
+ *
+ * Reporting −1 or a dead server would break librdkafka: it does not look up the controller again, so its admin calls
+ * would time out long after a new leader was elected.
  */
 export function controllerOf(call: KafkaCall): number {
   const { live, leaderId } = call.brokers;
   if (leaderId !== -1 && reachesLeader(call)) return leaderId;
   const ownId = brokerId(call.services.name);
-  // A server that joins, or is removed, is not in the list.
+  // This server is missing from `live` while it joins or after its removal. Fall back to another live broker then.
   return (live.find(({ nodeId }) => nodeId === ownId) ?? live[0])?.nodeId ?? -1;
 }
 
-/** Lets a change wait for a leader, at most for the timeout of its request. */
+/** Wraps the handler of an admin request so that it first waits for a reachable leader, up to the request's timeout. */
 export function afterElection<Request extends object, Response>(
   change: (request: Request, call: KafkaCall) => Promise<Response>,
 ): (request: Request, call: KafkaCall) => Promise<Response> {
@@ -37,7 +40,10 @@ export async function untilLeaderReached(call: KafkaCall, ms: number): Promise<v
   }
 }
 
-/** Checks the connection too, because a follower loses its connection to a dead leader before the election begins. */
+/**
+ * Whether this server is the leader or is connected to it. Knowing a leader is not enough: a dead leader is still
+ * listed until the election begins, whereas its connection drops earlier.
+ */
 function reachesLeader({ topics, services }: KafkaCall): boolean {
   const leader = topics.servers().servers.find(({ isLeader }) => isLeader);
   if (leader === undefined) return false;

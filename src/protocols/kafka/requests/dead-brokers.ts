@@ -17,7 +17,7 @@ export function needsDeadBrokers(
 ): boolean {
   const { version, connection, clientHost, clientId } = call;
   const asksForOperations = request.includeTopicAuthorizedOperations;
-  // Include the request's form in the key, to distinguish libraries that share a host and a client id.
+  // Two libraries can share a host and a client id. Tell them apart by the version and flag of their Metadata request.
   const source = `${clientHost} ${version} ${asksForOperations}`;
   const client = {
     version,

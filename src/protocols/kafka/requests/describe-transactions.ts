@@ -89,7 +89,8 @@ export async function listTransactions(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_TRANSACTIONS>> {
   const { topics, transactions } = call.services;
-  // Clients ask all servers, and each lists the transactions that it coordinates. Without a leader, clients must retry.
+  // Clients merge the lists of all servers. The leader coordinates every transaction, so a follower returns an empty
+  // list. If there is no leader, return a retriable error, or the client would conclude that no transactions exist.
   if (!topics.isLeading) {
     const { leaderId } = call.brokers;
     const isElsewhere = leaderId !== -1 && leaderId !== brokerId(call.services.name);

@@ -6,14 +6,14 @@ import * as limits from "../limits.ts";
 import { ownTurn, Pacer } from "../long-steps.ts";
 
 /**
- * The most elements that a response may have beyond those of its request, such as the settings of a topic. An element
- * can need more than a hundred bytes of memory.
+ * The maximum number of array elements, such as topic settings, that a response may contain in addition to one per
+ * request element. This bounds memory, because each element can take more than a hundred bytes.
  */
 export const RESPONSE_ELEMENTS_MAX: number = 3 * baseLimits.partitionsMax;
 
 /**
- * Returns the total length of lists of numbers, or throws if it is too large. A number counts little when a
- * request is decoded, but its response can cost as much as that of an element.
+ * Returns the total length of a request's number arrays, such as partition indexes, or throws if it is too large. The
+ * decoder's limits treat numbers as cheap, but each number can produce a whole struct in the response.
  */
 export function checkElementCount<List>(
   api: string,

@@ -11,20 +11,19 @@ type Request = RequestOf<typeof FETCH>;
 type Response = ResponseOf<typeof FETCH>;
 
 /**
- * Reads the batches of several partitions. Waits until there are `minBytes` of them, a partition has an error, or
- * `maxWaitMs` have passed, or for less time if other requests need its memory. Only the first batch of the response may
- * exceed the limits of the request (KIP-74).
+ * Handles a Fetch request. Responds when `minBytes` are available, a partition has an error, or `maxWaitMs` has passed.
+ * It responds earlier if other requests need the memory that it holds. Only the first batch of the response may exceed
+ * the request's size limits (KIP-74).
  *
- * A response ends when it is full, or when its reads have taken `kafkaFetchReadsMs`. The connection's next fetch then
- * begins with the first partition that got nothing, and wraps around. So each partition is served within one round,
- * even if the client always asks in the same order. In a fetch session, served partitions move to the back of a queue
- * instead.
+ * Reading stops when the response is full, or after `kafkaFetchReadsMs`. The connection's next fetch then starts with
+ * the first partition that got nothing, and wraps around. So no partition starves, even if the client always lists them
+ * in the same order. A fetch session achieves the same by moving served partitions to the back of a queue.
  *
- * With `read_committed`, aborted batches are left out, so the list of aborted transactions is empty. If the topic skips
- * erased records, they are left out at both isolation levels.
+ * With `read_committed`, the server omits aborted batches, so the list of aborted transactions is always empty. If the
+ * topic is configured to skip erased records, those are omitted at both isolation levels.
  *
- * A partition with archived records counts as empty until they are downloaded, so that it does not delay other
- * partitions.
+ * If a partition's records must be downloaded from the archive, the partition is treated as empty until they arrive, so
+ * that it does not delay the others.
  */
 export async function fetch(request: Request, call: KafkaCall): Promise<Response> {
   const { fetchSession } = call.connection;
@@ -55,7 +54,8 @@ async function readAndWait(
         return { sessionId: context.sessionId, responses: await reads.respond() };
       }
       await reads.nextCommit(leftMs);
-      // As in Kafka, let the EndTxn response go out first, because a record's handler may use the same producer.
+      // If a transaction's commit woke this fetch, yield so that the EndTxn response is sent first, as in Kafka. The
+      // application may use the same producer to handle the fetched records, so its commit call should have returned.
       if (isCommittedOnly && call.services.transactions.hasIds) await nextTurn();
     }
   } finally {

@@ -171,7 +171,8 @@ export async function offsetCommit(
   request: RequestOf<typeof OFFSET_COMMIT>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof OFFSET_COMMIT>> {
-  // The checks of a long request take several turns, in which a later commit must not overtake it.
+  // Wait until this connection's previous OffsetCommit has reached its group. Validating a large request takes several
+  // event loop turns, so a later, smaller commit could otherwise overtake it.
   const { lastCommit } = call.connection;
   let letNextBegin = (): void => undefined;
   call.connection.lastCommit = new Promise((resolve) => (letNextBegin = resolve));
@@ -259,7 +260,8 @@ export async function offsetFetch(
   );
   const mustWait = requireStable && barrierError === KAFKA_ERROR.none;
   const groupIds = new Set(mustWait ? asked.map((each) => each.groupId) : []);
-  // Look up pending offsets first: any offset that is no longer pending is then included in the read below.
+  // Look up the offsets of open transactions before reading the committed offsets. In the opposite order, a transaction
+  // that commits between the two steps would be missed by both, and the client would get a stale offset.
   const pending =
     groupIds.size === 0
       ? NOTHING_PENDING
@@ -451,8 +453,8 @@ export async function listGroups(
 ): Promise<ResponseOf<typeof LIST_GROUPS>> {
   const rejection = rejectionOf(call);
   const isElsewhere = rejection === KAFKA_ERROR.notCoordinator;
-  // Clients ask all servers, and each lists the groups that it coordinates. Without a leader, the groups would be
-  // missing, so clients must retry.
+  // Clients merge the lists of all servers. The leader coordinates every group, so a follower returns an empty list. If
+  // there is no leader, return a retriable error, or the client would conclude that no groups exist.
   const errorCode = isElsewhere ? coordinatorOf(GROUP, call).errorCode : rejection;
   if (isElsewhere || errorCode !== KAFKA_ERROR.none) return { errorCode, groups: [] };
   const states = new Set(statesFilter.map((state) => state.trim().toLowerCase()));
