@@ -18,7 +18,10 @@ export class Timeout {
     setMaxListeners(0, this.signal);
   }
 
-  /** Adds a request, unless the signal would come too early or too late for it. */
+  /**
+   * Lets a request share this signal. Returns false if the signal would abort before the request's deadline, or too
+   * long after it.
+   */
   tryToJoin(timeoutMs: number): boolean {
     if (this.signal.aborted) return false;
     const dueMs = performance.now() + timeoutMs;
@@ -42,7 +45,8 @@ export class Timeout {
 }
 
 /**
- * Shares timeout signals among a connection's requests. A signal per request would be one of a request's largest costs.
+ * Lets requests on one connection share an `AbortSignal` if their deadlines are close together. Creating a signal for
+ * each request would be one of the most expensive steps in handling it.
  */
 export class Timeouts {
   #newest: Timeout | undefined;

@@ -101,7 +101,8 @@ const LEGACY: ReadonlyMap<string, TopicConfig> = new Map([
 ]);
 
 /**
- * Settings that are not listed with a default: proglog's own, and the one that Kafka has for tests with small segments.
+ * Settings for which Kafka clients are shown no default value: those specific to proglog, and `internal.segment.bytes`,
+ * which Kafka has for tests with small segments.
  */
 const UNLISTED: ReadonlySet<string> = new Set([
   COMPACTION_ENABLED,
@@ -113,8 +114,8 @@ const UNLISTED: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * The names of a topic's settings that Kafka clients may see. Tools compare the settings with their own configuration
- * and replace them all, so the settings that the server adds are hidden.
+ * Returns the names of the topic settings that Kafka clients may see. Settings that the server added itself are hidden,
+ * because tools compare a topic's settings with their own configuration, and overwrite the whole set.
  */
 export function visibleNames(settings: TopicSettings): string[] {
   return Object.keys(settings).filter((name) => name !== COMPACTION_ENABLED && !isNote(name));

@@ -14,7 +14,10 @@ interface Uuid {
   readonly words: readonly number[];
 }
 
-/** The last word of a topic id is the topic's number, so the ids of one cluster never collide. */
+/**
+ * Keyed by the UUID's last four bytes. In a topic id, they hold the topic's number, so the topics of one cluster never
+ * collide.
+ */
 const byLastWord = new Map<number, Uuid>();
 const byText = new Map<string, Uuid>();
 

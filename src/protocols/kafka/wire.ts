@@ -9,13 +9,19 @@ import * as limits from "./limits.ts";
 import { readUuid, UUID_BYTES, writeUuid } from "./uuids.ts";
 
 const TWO_TO_32 = 4_294_967_296;
-/** This many numbers, or tagged fields, count as one element, because they need no objects. */
+/**
+ * This many numbers or tagged fields count as one element toward a message's element limit, because decoding them
+ * allocates no objects.
+ */
 const NUMBERS_PER_ELEMENT = 8;
-/** Longer byte values are referenced. For shorter ones, a copy is cheaper than one more chunk. */
+/**
+ * The writer copies byte values up to this size, which is cheaper than adding a chunk. A longer value becomes a chunk
+ * of its own, without a copy.
+ */
 const COPIED_BYTES_MAX = 1_024;
 const FIRST_CHUNK_BYTES = 512;
 const CHUNK_BYTES_MAX = 65_536;
-/** The longest string of the plain form, whose length is an int16. */
+/** The longest string in the non-compact encoding, whose length prefix is an int16. */
 const PLAIN_STRING_BYTES_MAX = 32_767;
 
 /** One or more whole record batches in sequence. */
@@ -47,7 +53,10 @@ export class WireReader {
     return this.#budget.spent;
   }
 
-  /** The bytes that were decoded into strings and numbers, rather than returned as views. */
+  /**
+   * How many message bytes have been decoded into strings and numbers. Byte fields are excluded, because they are
+   * returned without a copy.
+   */
   get convertedBytes(): number {
     return this.#at - this.#viewedBytes;
   }
@@ -151,12 +160,18 @@ export class WireReader {
     throw invalid(`its strings and numbers exceed ${limits.kafkaConvertedBytesMax} bytes`);
   }
 
-  /** Counts array elements that need much more memory than bytes in the message. */
+  /**
+   * Charges `count` array elements to the message's element limit. A size limit is not enough, because an element takes
+   * much more memory once decoded than on the wire.
+   */
   countElements(count: number): void {
     this.#budget.spend(count);
   }
 
-  /** Rounds down, because the element that contains a short list is already counted. */
+  /**
+   * Charges `count` numbers to the message's element limit. Rounding down makes a short list free, which is safe
+   * because the element that contains the list was already charged.
+   */
   countNumbers(count: number): void {
     this.#budget.spend(Math.floor(count / NUMBERS_PER_ELEMENT));
   }
@@ -228,7 +243,7 @@ export class WireWriter {
   #start = 0;
   #at = 0;
   #listedBytes = 0;
-  /** The total length of all arrays started so far. */
+  /** The total number of elements in all arrays whose length has been written so far. */
   elements = 0;
 
   /** The number of bytes that were written. */

@@ -45,7 +45,10 @@ function hasManyHeaders({ headers }: RecordInput): boolean {
   return headers !== undefined && headers.length > HEADERS_AS_OBJECTS_MAX;
 }
 
-/** This function has no `await`, because a suspended function would keep the decoded headers in memory. */
+/**
+ * Appends the record as a batch of its own. Do not use `await` here: the suspended function would keep `record` and its
+ * decoded headers in memory until the append finishes.
+ */
 async function appendEncoded(
   topics: Topics,
   record: RecordInput,
@@ -57,14 +60,15 @@ async function appendEncoded(
   const givenMs = record.timestampMs;
   return topics.appendBatch(builder.finish({ stamp: options.stamp }), options).then((result) => {
     if (replacesTimestamps(topics, result)) return result;
-    // A duplicate's timestamp was assigned at the first attempt, so that attempt's append time approximates it.
+    // If this append is a retry that was deduplicated, the stored record got its timestamp during the first attempt.
+    // Report that attempt's append time as an approximation.
     const timestampMs = givenMs || (result.duplicate ? result.timestampMs : nowMs);
     const { baseOffset, recordCount, term, duplicate, topicEpoch } = result;
     return { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch };
   });
 }
 
-/** Appends `RecordAppend.batch`. */
+/** Appends several records that arrived already encoded as one batch (`RecordAppend.batch`). */
 export async function appendPacked(
   topics: Topics,
   batch: Uint8Array,

@@ -39,7 +39,7 @@ export function checkOffsets(log: PartitionReader, request: ConsumeRequest): Rea
 }
 
 type Encode<T> = (cursor: RecordCursor, term: number) => T;
-/** Runs the function when there is memory for its response. */
+/** Runs `make` once the connection has memory for the response that `make` builds. */
 type InSlot<T> = (make: () => Promise<T | undefined>) => Promise<T | undefined>;
 
 /** The call that reads a single record. */
@@ -51,10 +51,11 @@ export interface RecordReader<T> {
 }
 
 /**
- * Reads and encodes the first record at or after an offset. Throws `OFFSET_OUT_OF_RANGE`: below the lowest offset
- * immediately; at or above the high watermark only after a read barrier, because this server may be behind. Waits while
- * an open transaction holds the record back. `inSlot` limits only the read itself, so that calls that wait for a record
- * do not block others.
+ * Reads and encodes the first record at or after an offset. If an open transaction blocks that record, waits for the
+ * transaction to end. `inSlot` wraps only the read and not the wait, so that waiting calls do not block others.
+ *
+ * Throws `OFFSET_OUT_OF_RANGE` immediately for an offset below the lowest offset. For one at or above the high
+ * watermark, it first waits for a read barrier and checks again, because this server may be behind.
  */
 export async function readRecord<T>(
   tails: PartitionTails,

@@ -26,7 +26,10 @@ export interface WorkCaller {
   readonly subject: string;
   /** Aborts waiting. The results in the request may still be committed. */
   readonly signal?: AbortSignal | undefined;
-  /** For a forwarded poll: how long it waits on the follower after a response without leases. */
+  /**
+   * Set for a poll that a follower has forwarded: how long the follower keeps the poll waiting if the leader returns no
+   * leases.
+   */
   readonly heldMs?: number | undefined;
 }
 
@@ -74,7 +77,10 @@ export interface ConsumerReset extends ConsumerKey {
   readonly order?: ConsumerOrder | undefined;
 }
 
-/** The position of a lane's first record. For a redriven record, the topic is the group's `deadTopic`. */
+/**
+ * The position of a lane's first record. A redriven record (a dead letter that is being redelivered) is in the group's
+ * dead-letter topic, `deadTopic`.
+ */
 export interface LanePosition extends TopicPartition {
   readonly offset: number;
 }
@@ -94,11 +100,14 @@ export interface ConsumerTable {
   topicsOf(group: string): readonly string[];
   namesReading(topic: string): readonly string[];
   /**
-   * The progress of each group in a partition. For a dead-letter queue, this includes the queue's own group, for which
-   * only redriven records count as unfinished.
+   * Returns each group's progress in a partition. For a dead-letter topic, the result includes the group whose dead
+   * letters it holds. For that group, only records that are being redelivered (redriven) count as unfinished.
    */
   progressIn(topic: TopicState, partition: number): GroupProgress[];
-  /** Calls `read` at a moment when this table has no uncommitted changes. It appends nothing. */
+  /**
+   * Calls `read` once this table has no uncommitted changes, so that it sees only committed state. This needs no log
+   * entry.
+   */
   whenCommitted<T>(read: () => T | Promise<T>): Promise<T>;
   summary(key: ConsumerKey): ConsumerSummary | undefined;
   describe(key: ConsumerKey, lanesMax: number): ConsumerDescription | undefined;
@@ -112,7 +121,10 @@ export interface ConsumerTable {
   redrive(key: ConsumerKey): Promise<number>;
   /** Dead-letters the first record of a lane immediately. */
   skip(key: ConsumerKey, lane: LanePosition): Promise<void>;
-  /** Raises the log to `CONTROLS_LEVEL` first, and rejects if a server does not support that. */
+  /**
+   * Changes a group, for example by pausing it. First raises the log's feature level to `CONTROLS_LEVEL`, and rejects
+   * if any server does not support that level.
+   */
   change(request: ConsumerChange): Promise<ChangeGroupResponse>;
 }
 

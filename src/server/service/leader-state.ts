@@ -23,13 +23,15 @@ export interface LeaderSession<State> {
   fail(caught: unknown): void;
 }
 
-/** How to recover from a failed session. By default, the state is reloaded immediately. */
+/**
+ * What `LeaderState` does after a session has failed. Without `pauseMs` or `delayMs`, it reloads the state immediately.
+ */
 export interface Recovery {
   /** The error with which waiting callers are rejected. */
   readonly error: ProglogError;
-  /** The time until the next session, during which callers are rejected. */
+  /** How long to wait before starting the next session. Calls to `loaded` are rejected during this time. */
   readonly pauseMs?: number;
-  /** The time by which the next session delays its load, during which callers wait. */
+  /** How long the next session waits before it loads the state. Calls to `loaded` wait during this time. */
   readonly delayMs?: number;
 }
 
@@ -39,7 +41,10 @@ export interface LeaderStateOptions<State> {
   readonly onLeaderChange: (listener: () => void) => () => void;
   readonly clock: Clock;
   readonly notLeader: () => ProglogError;
-  /** Reads the state, and provides it unless the session has ended. A rejection fails the session. */
+  /**
+   * Reads the state and passes it to `session.provide`, unless the session has ended in the meantime. If the promise
+   * rejects, the session fails.
+   */
   readonly load: (session: LeaderSession<State>) => Promise<void>;
   /** Called before `onEnd`. */
   readonly onFailure: (caught: unknown, session: LeaderSession<State>) => Recovery;
@@ -86,7 +91,7 @@ export class LeaderState<State> {
     });
   }
 
-  /** Fails the session and reloads the state, unless `state` has already been replaced. */
+  /** Fails the session that loaded `state`, which triggers a reload. Does nothing if that session has already ended. */
   fail(state: State, caught: unknown): void {
     if (this.current === state) this.#session?.fail(caught);
   }
@@ -158,8 +163,9 @@ export class LeaderState<State> {
 }
 
 /**
- * Tracks the state changes that the next leader would have to read. Their number counts as well as their size: changes
- * that arrive slowly lie far apart among the records of other topics, so each of them needs its own disk read.
+ * Decides when to rewrite the whole state, based on the changes that the next leader would have to replay. Both their
+ * total size and their number matter. Infrequent changes lie far apart in the log, among the records of other topics,
+ * so replaying them takes one disk read each.
  */
 export class StateGrowth {
   readonly #clock: Clock;

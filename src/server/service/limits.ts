@@ -25,13 +25,13 @@ export const callsMax = 200_000;
 /** A connection with less unread data than this receives responses even above the memory limit. */
 export const responseBytesMin: number = 64 * KiB;
 /**
- * How many responses per check bypass the memory limit on a connection whose client is not reading. This avoids a
- * deadlock if the client reads one stream only after receiving data on another.
+ * How many responses may bypass the memory limit each time the periodic connection check finds that the client is not
+ * reading. This avoids a deadlock if the client reads one stream only after receiving data on another.
  */
 export const responsesForcedPerCheck = 8;
 /** After this many bytes of responses, a connection's further responses wait for the next event loop turn. */
 export const responseBytesPerTurn: number = 8 * MiB;
-/** While memory is short, one large response to a worker is allowed through after this time. */
+/** While memory is short, large responses to workers are rejected, except for one per this interval. */
 export const workResponsePatienceMs = 1_000;
 /** After a permission is revoked, a stream whose client is not reading is closed after this delay. */
 export const revokedLingerMs = 500;
@@ -44,13 +44,14 @@ export const drainTimeoutMs = 10_000;
 /** Large batches of maximum size that a server holds for its readers. */
 export const largeBatchesMax = 2;
 /**
- * A large batch or record waits until enough memory is free, but for no more than this fraction of the memory for
- * callers.
+ * Caps the free memory that a large batch or record waits for, as a fraction of `Meter.bytesMax`. A batch or record
+ * that needs more proceeds once this much is free.
  */
 export const largeBatchMeterFraction: number = 1 / 3;
 /**
- * `heldEntries` count for at most this fraction of the memory for callers, so that a small server can still serve the
- * readers of those entries.
+ * Memory that belongs to no connection (`heldEntries`) reduces `Meter.free` by at most this fraction of
+ * `Meter.bytesMax`. Without the cap, large log entries could leave a small server no memory to serve the clients that
+ * are reading them.
  */
 export const heldEntriesMeterFraction: number = 1 / 2;
 /**
@@ -64,18 +65,18 @@ export const largeBatchIdleMs = 5_000;
 /** The interval at which waiting readers of large batches check the free memory. */
 export const largeBatchCheckMs = 10;
 /**
- * If no memory has become free for this long, one waiting reader continues anyway, and the meter closes the connections
- * that hold the memory.
+ * How long readers of large batches wait for free memory before one of them proceeds anyway. If that exceeds the memory
+ * limit, the meter closes the connections that hold the memory, which unblocks the other readers.
  */
 export const largeBatchPatienceMs = 10_000;
 
 /** The size of one read in a search by timestamp, and so the usual size of a span in the timestamp index. */
 export const timeSpanBytes: number = 1 * MiB;
-/** A step of a search by timestamp ends with the batch that brings its decompressed bytes to this size. */
+/** One step of a timestamp search takes no further batch once it has decompressed this many bytes. */
 export const timeStepInflatedBytesMax: number = 16 * MiB;
 /**
- * The maximum number of spans per timestamp index and per process. The total allows one span for each of the two
- * indexes of every partition.
+ * The maximum number of spans per timestamp index and per process. Each partition has two indexes, one per isolation
+ * level, and the process limit leaves room for one span in every index.
  */
 export const timeSpansPerIndexMax = 16_384;
 export const timeSpansMax = 500_000;
@@ -86,9 +87,9 @@ export const kafkaSearchMs = 20_000;
 /** The read size for loading the stored state of groups or consumers. */
 export const stateReadBytes: number = 256 * KiB;
 /**
- * The stored state of groups or consumers is rewritten after this many changes, plus one for each `stateBytesPerChange`
- * of its size. `stateBytesPerChange` is roughly the size of a small change on disk, so rewrites add about as many bytes
- * as the changes.
+ * The stored state of groups or consumers is rewritten in full once the number of changes exceeds `stateChangesMin`
+ * plus the state's size divided by `stateBytesPerChange`. That divisor is roughly the size of a small change on disk,
+ * so rewrites add about as many bytes to the log as the changes do.
  */
 export const stateChangesMin = 128;
 export const stateBytesPerChange = 256;

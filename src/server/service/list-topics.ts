@@ -99,7 +99,7 @@ async function searchTotals(
     if (steps >= limits.topicChecksPerTurn) {
       steps = 0;
       await nextTurn();
-      // Fetch the marks again, because the ACL may have changed while yielding.
+      // The ACL may have changed while yielding, which invalidates the cache of hidden topics.
       hidden = access?.hiddenAmong(sorted);
     }
     if (hidden?.[at] === 1) continue;
@@ -152,7 +152,7 @@ async function findPage(
     const topic = sorted[at] as ListedTopic;
     if (access !== undefined && ++checks % limits.topicChecksPerTurn === 0) {
       await nextTurn();
-      // Fetch the marks again, because the ACL may have changed while yielding.
+      // The ACL may have changed while yielding, which invalidates the cache of hidden topics.
       hidden = access.hiddenAmong(sorted);
     }
     if (hidden !== undefined && access?.allows(topic.name) === false) {

@@ -56,7 +56,10 @@ function handlersOf({ topics, status, registry }: MethodHost): Handlers<ServerMe
   };
 }
 
-/** Checks the topic of the request, and calls the handler. The port has checked `access.rejectionAtStart`. */
+/**
+ * Checks that the client may use the request's topic, then calls the method's handler. The gRPC or HTTP layer must
+ * already have checked `access.rejectionAtStart`.
+ */
 export async function callMethod<Name extends ControlMethodName>(
   host: MethodHost,
   name: Name,

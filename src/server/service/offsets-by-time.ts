@@ -47,15 +47,15 @@ export interface TimeSearch {
   readonly endMs: number;
   readonly signal?: AbortSignal | undefined;
   /**
-   * A mutex for the searches of one call. They take their steps in turns, so they get no more slots than one search, and
-   * share one pass over interleaved partitions.
+   * A mutex shared by all searches of one call, which makes them alternate step by step. Together they then use no more
+   * search slots than a single search. Partitions that are interleaved in the log are also read in one shared pass.
    */
   readonly turns?: Semaphore | undefined;
   /** Notified if a limit rejects the search. */
   readonly observer?: Observer | undefined;
 }
 
-/** The memory of a step: one read, and one small batch after decompression. */
+/** The memory that one search step needs: the result of one read, plus one small decompressed batch. */
 const SEARCH_MEMORY_BYTES = baseLimits.batchBytesMax + baseLimits.smallInflatedBytesMax;
 
 // All servers of a process share these, as they share the meter.
@@ -83,7 +83,8 @@ export async function newestRecord(
   search: TimeSearch,
 ): Promise<TimedOffset | undefined> {
   const end = endOf(log, search);
-  // The loop terminates, because each search that finds no record at the upper bound lowers that bound.
+  // The index gives only an upper bound on the largest timestamp. A search that finds no record at that bound lowers
+  // the bound in the index, so the loop terminates.
   for (;;) {
     const boundMs = indexOf(log, search).newestBefore(end);
     if (boundMs < 0) return undefined;
@@ -152,8 +153,9 @@ function unfinished({ topic, partition }: PartitionReader, at: number): ProglogE
 }
 
 /**
- * One read of a search. It examines every record, because the maximum timestamp in a batch header is unverified in
- * batches stored by 0.2.0 and in batches compressed with snappy, lz4 or zstd.
+ * One step of a timestamp search: it reads the log once and examines every record. It cannot rely on the maximum
+ * timestamp in batch headers, because that field was not validated in batches stored by 0.2.0 or compressed with
+ * snappy, lz4 or zstd.
  */
 class Step {
   found: TimedOffset | undefined;
@@ -198,7 +200,10 @@ class Step {
     }
   }
 
-  /** Skips the cold records that are too old to match. If the first one may match, throws `ColdRead` to fetch it. */
+  /**
+   * Advances past archived records without downloading them, as long as the archive's timestamp bounds show that they
+   * are too old to match. If no record can be skipped, throws `ColdRead` so that the caller fetches the next ones.
+   */
   async #pass(cold: ColdRead): Promise<void> {
     const spans = await cold.spans();
     for (const { from, to, newestMs } of spans) {

@@ -57,10 +57,12 @@ export function checkReadable(topics: Topics): void {
 }
 
 /**
- * The readers of the partition that a request names. Returns a promise if this server must first catch up: for a
- * linearizable request, and if it does not know the topic, or only an earlier one with its name. Throws or rejects with
- * `PERMISSION_DENIED`, the error of `checkReadable`, or `UNKNOWN_LOG`, which includes the case that the topic was
- * deleted and recreated.
+ * Returns the `PartitionTails` of the requested partition. The result is a promise if this server must first catch up
+ * with the leader. That happens if the request is linearizable, or if the topic is unknown here or its epoch does not
+ * match the request.
+ *
+ * Throws or rejects with `PERMISSION_DENIED`, the error of `checkReadable`, or `UNKNOWN_LOG`. A request for a topic
+ * that has since been deleted and recreated also gets `UNKNOWN_LOG`.
  */
 export function tailsOf(
   tails: Tails,
@@ -77,7 +79,10 @@ export function tailsOf(
   return isMeant ? tails.of(known) : findTails(tails, of, request, signal);
 }
 
-/** A topic without an epoch is never replaced, so it fits every request. */
+/**
+ * Whether the topic's epoch matches the request. The epoch distinguishes a recreated topic from earlier ones with the
+ * same name. The `default` topic is never recreated, so it has no epoch and always matches.
+ */
 function epochFits(
   { topicId }: PartitionReader,
   { topicEpoch: asked, topicEpochMin = 0 }: RequestedTopic,

@@ -19,7 +19,10 @@ export interface Span {
   readonly bytes: number;
 }
 
-/** Consecutive spans of one partition. Later offsets have not been read, and can have any timestamp. */
+/**
+ * Divides a partition into consecutive offset ranges (spans), each with an upper bound on its timestamps. Records after
+ * the last span have not been read yet, so they can have any timestamp.
+ */
 export class TimestampIndex {
   #from = 0;
   #spans: Span[] = [];
@@ -28,7 +31,7 @@ export class TimestampIndex {
     return this.#spans.length;
   }
 
-  /** Forgets deleted offsets. */
+  /** Drops the spans before `lowestOffset`, whose records have been deleted. */
   startAt(lowestOffset: number): void {
     if (lowestOffset === this.#from) return;
     this.#spans =
@@ -67,7 +70,8 @@ export class TimestampIndex {
     const last = this.#positionOf(read.to);
     const cut = spans[first];
     const rest = spans[last];
-    // The previous span is included, so that the short reads at the end of a partition are joined.
+    // Include the previous span in the merge. Otherwise each short read at the end of a growing partition would add a
+    // tiny span.
     const start = Math.max(0, first - 1);
     const replacements = spans.slice(start, first);
     if (cut !== undefined && from > (replacements[0]?.to ?? this.#from)) {
@@ -92,7 +96,7 @@ export class TimestampIndex {
   shrinkTo(countMax: number): void {
     if (this.spanCount <= countMax) return;
     const totalBytes = this.#spans.reduce((sum, { bytes }) => sum + bytes, 1);
-    // Any two neighbours that are not joined exceed this size together, which bounds the number of spans.
+    // After merging, any two adjacent spans together exceed this size, so at most `countMax` spans remain.
     this.#spans = joined(this.#spans, (2 * totalBytes) / (countMax - 1));
   }
 

@@ -31,13 +31,13 @@ export class TopicIds {
     this.#cluster = last;
   }
 
-  /** The id of the topic with this number. */
+  /** Converts a topic's internal numeric id to the UUID that clients see. */
   of(number: number): string {
     const digits = this.#cluster.digits + number.toString(16).padStart(HALF_DIGITS, "0");
     return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
   }
 
-  /** The number of the topic with this id; undefined if the id belongs to another cluster. */
+  /** Converts a topic's UUID to its internal numeric id. Returns undefined if the UUID belongs to another cluster. */
   numberIn(id: string): number | undefined {
     const { numbers } = this.#cluster;
     const known = numbers.get(id);

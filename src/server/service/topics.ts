@@ -37,8 +37,9 @@ export interface Topics {
   partition(of: TopicPartition): PartitionReader | undefined;
 
   /**
-   * Counts the records of a partition from an offset up to `to` or the stable offset, without markers and aborted
-   * records. It uses only in-memory state, so the positions of old transactions are estimated.
+   * Counts a partition's records from an offset up to `to` or the stable offset, excluding transaction markers and
+   * aborted records. It reads nothing from disk, so it has to estimate where old transactions lie, and the count can be
+   * approximate.
    */
   countRecords(
     of: Pick<PartitionReader, "topicId" | "partition">,
@@ -68,7 +69,10 @@ export interface Topics {
    */
   appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendResponse>;
 
-  /** The producer belongs to the subject of `origin`; without one, every subject may use it. */
+  /**
+   * Creates a producer that belongs to the authenticated client in `origin`. If there is none, any client may use the
+   * producer.
+   */
   createProducer(
     name: string,
     signal?: AbortSignal,
@@ -96,27 +100,37 @@ export interface Topics {
    */
   readRejection?(): ProglogError | undefined;
 
-  /** Validates records that are accepted now but appended later with `isChecked`. */
+  /**
+   * Checks records against their topic's schemas. Use it for records that are accepted now but appended later, with
+   * `isChecked` set to skip a second validation.
+   */
   readonly validator?: RecordValidator | undefined;
 
   servers(): ServersInfo;
 
-  /** Whether this server is the leader, and can decide appends. */
+  /** Whether this server is the leader and is ready to process appends. */
   readonly isLeading: boolean;
 
-  /** Whether the log has `LARGE_RECORDS_LEVEL`, or all servers support it. */
+  /**
+   * Whether appends above `batchBytesMax` are allowed: the log is at feature level `LARGE_RECORDS_LEVEL`, or all
+   * servers support that level.
+   */
   readonly takesLargeRecords?: boolean;
 
-  /** Whether the leader is known, and every possible leader rejects appends with an outdated `partitionCount`. */
+  /**
+   * Whether an append with an outdated `partitionCount` is certain to be rejected. This requires a known leader, and
+   * that every server that could become leader supports the check.
+   */
   readonly isPlacementAlwaysChecked?: boolean;
 
   /**
-   * Whether this leader has accepted the deletion of a topic, or a change of its partitions, that `named` may
-   * not show yet. An append without an origin is decided after those that were accepted before it.
+   * Whether this leader has accepted a request to delete the topic or change its partitions, which `named` may not
+   * reflect yet. An append without an `origin` is processed after all such requests that were accepted before it, so it
+   * would see the changed topic.
    */
   isChanging?(topic: string): boolean;
 
-  /** See `PartitionCompaction`. */
+  /** When compaction of the partition will next run, if it is deferred. See `PartitionCompaction.deferredUntilMs`. */
   deferredUntilMs?(of: Pick<PartitionReader, "topicId" | "partition">): number | undefined;
 
   /** The retention of `default`, which has no settings; 0: no limit. */
@@ -148,7 +162,7 @@ export interface ListedTopic extends TopicState {
     readonly stableOffset: number;
     /** Includes the records that compaction has kept. */
     readonly sizeBytes: number;
-    /** The first offset that no round of compaction has covered, and the size from there on. */
+    /** The first offset and the size of the part of the partition that compaction has not processed yet. */
     readonly ownLowestOffset: number;
     readonly ownBytes: number;
     readonly lastRound: CompactionRound | undefined;
@@ -171,22 +185,29 @@ export interface PartitionReader extends TopicPartition {
    * the high watermark.
    */
   readonly stableOffset: number;
-  /** The offset after the last record that is neither aborted nor in an open transaction. */
+  /**
+   * One past the offset of the last visible record. Aborted records and records in open transactions are not visible.
+   */
   readonly visibleEnd?: number | undefined;
-  /** Whether the partition has ever had a marker, an aborted record or a gap batch. */
+  /**
+   * Whether the partition has ever had offsets that readers skip: a transaction marker, an aborted record or a gap
+   * batch.
+   */
   readonly hasHiddenOffsets?: boolean;
 
   /**
-   * Whole batches of committed records from `offset` on: about `maxBytes`, but at least one batch. A read that takes
-   * long returns fewer, so a short result does not mean the end of the partition. The first may begin before `offset`.
-   * The arrays are shared and must not be modified. Rejects with `OFFSET_OUT_OF_RANGE` below the lowest offset and
-   * above the high watermark, and with `DATA_LOSS` if the stored records are damaged. For records in the archive, it
-   * rejects immediately: see `withFetches`.
+   * Reads whole batches of committed records from `offset` on: about `maxBytes`, but at least one batch. A slow read
+   * returns early, so a short result does not mean the end of the partition. The first batch may begin before `offset`.
+   * The arrays are shared and must not be modified.
    *
-   * Without `isolation`, it is empty from the stable offset on, and has a gap batch in place of each
-   * aborted batch and marker. Those count towards `maxBytes` with their stored size.
+   * Rejects with `OFFSET_OUT_OF_RANGE` below the lowest offset and above the high watermark, and with `DATA_LOSS` if
+   * the stored records are damaged. If the records are in the archive, it rejects immediately instead of downloading
+   * them: see `withFetches`.
    *
-   * In the form `joined`, one array may have several batches. None of those is a gap, or has erased records.
+   * Without `isolation`, the read stops at the stable offset. Each aborted batch and transaction marker is replaced by
+   * a gap batch (an empty batch that covers the same offsets), but its stored size still counts towards `maxBytes`.
+   *
+   * In the `joined` form, one array may hold several batches. Such an array contains no gap batches or erased records.
    */
   read(
     offset: number,
@@ -213,8 +234,8 @@ export interface PartitionReader extends TopicPartition {
   onCommit(listener: () => void): () => void;
 
   /**
-   * Changes after each erasure of records, and after each round of compaction. Batches that were read before may have
-   * records that are gone, and other boundaries.
+   * A counter that changes after each erasure and each compaction pass. Batches read before the change may contain
+   * records that have since been removed, and the log may now divide the records into different batches.
    */
   readonly erasures: number;
 
@@ -238,7 +259,7 @@ export interface PartitionReader extends TopicPartition {
   /** The index of the latest erasure in this partition, the same on all servers; undefined without one. */
   readonly lastErasure?: number | undefined;
 
-  /** If this is a result of `Tails.decoded`: the same view of another partition. */
+  /** Present only on a decoded view (see `Tails.decoded`). Returns a view that decodes `other` in the same way. */
   viewOf?(other: PartitionReader): PartitionReader;
   /** In a decoded view, returns the stored size of a record that was decoded. `batch` must come from `read`. */
   storedBytesOf?(batch: Uint8Array, offset: number): number | undefined;

@@ -11,7 +11,10 @@ import type {
   TransactionInfo,
 } from "#base";
 
-/** The subject of `origin` must own the transactional id. `signal` only stops the waiting. */
+/**
+ * The client in `origin` must own the transactional id. Aborting `signal` stops waiting for the result, but does not
+ * cancel the change.
+ */
 export type TransactionCall = Pick<AppendOptions, "origin" | "signal">;
 
 /**
@@ -29,16 +32,19 @@ export interface Transactions {
   /** Creates the id, or aborts its open transaction and raises its epoch. */
   init(request: InitTransactions, call: TransactionCall): Promise<ProducerIdentity>;
 
-  /** Opens the transaction if needed. Also rejects with `UNKNOWN_LOG`. */
+  /**
+   * Adds partitions to the transaction, opening it if needed. Besides the errors above, it can reject with
+   * `UNKNOWN_LOG`.
+   */
   addPartitions(request: AddToTransaction, call: TransactionCall): Promise<void>;
 
   /** Stores offsets of a group as pending. */
   addOffsets(request: AddTransactionOffsets, call: TransactionCall): Promise<void>;
 
   /**
-   * Commits or aborts in all partitions and groups, with a single log entry. A commit appends each pending offset entry
-   * as a keyless record to the groups' internal topic, if that exists. Resolves with the identity for the next
-   * transaction, when the high watermarks include the log entry.
+   * Commits or aborts the transaction in all partitions and groups, with a single log entry. A commit appends each
+   * pending set of group offsets as a keyless record to the groups' internal topic, if that topic exists. Resolves once
+   * the high watermarks include the log entry, with the producer id and epoch for the next transaction.
    */
   end(request: EndTransaction, call: TransactionCall): Promise<ProducerIdentity>;
 
@@ -46,14 +52,16 @@ export interface Transactions {
   abort(request: AbortTransaction, call: TransactionCall): Promise<boolean>;
 
   /**
-   * The pending offset entries that a commit by this producer would append, as of all decided requests. Empty if it has
-   * no open transaction, or is fenced.
+   * Returns the encoded group offsets that would be appended if this producer committed its transaction. This reflects
+   * all requests that the leader has accepted, even those that Raft has not committed yet. Empty if the producer has no
+   * open transaction, or is fenced.
    */
   pendingOffsets(transactionalId: string, producer: ProducerIdentity): readonly Uint8Array[];
 
   /**
-   * The pending offset entries of all transactions, from the decision to store them until the end of their transaction
-   * is committed. An entry can occur twice, as two arrays that each keep their identity.
+   * Returns the encoded group offsets that are pending in any transaction. They are included from when the leader
+   * accepts them until Raft has committed the entry that ends their transaction. Both the latest and the committed
+   * state are scanned, so the same offsets can appear twice. Each of the two arrays stays the same object across calls.
    */
   allPendingOffsets(): Iterable<Uint8Array>;
 

@@ -7,8 +7,8 @@ import { findPartition, tailsOf } from "./targets.ts";
 import type { PartitionReader, Topics } from "./topics.ts";
 
 /**
- * The partitions of the topic that a request names, in their order. A server that does not know
- * `request.partition` catches up first. Rejects like `tailsOf`.
+ * Returns all partitions of the requested topic, in order. If `request.partition` is unknown on this server, it first
+ * catches up with the leader. Rejects like `tailsOf`.
  */
 export async function findPartitions(
   tails: Tails,
@@ -52,9 +52,10 @@ export function inPartition(error: ProglogError, partition: number): ProglogErro
 const keylessRequests = new WeakMap<PartitionReader | Topics, number>();
 
 /**
- * Returns the partition count to use for partitioning keys, which the append must then include. If every leader
- * validates that count, a guess is enough, so a lagging server does not wait. If not, this server catches up first, and
- * creates a missing topic if `create` is set.
+ * Returns the partition count for mapping keys to partitions. The caller must send this count with the append.
+ *
+ * If every possible leader rejects an outdated count, the local value is safe to use, so a lagging server need not
+ * wait. Otherwise this server first catches up with the leader, and creates a missing topic if `create` is set.
  */
 export async function partitionCountFor(
   topics: Topics,
@@ -67,7 +68,8 @@ export async function partitionCountFor(
   // With an outdated number of partitions, two servers would put one key into different partitions.
   await topics.readBarrier(signal);
   if (create === true && topics.named(topic) === undefined) {
-    // Another request may be creating the topic with more partitions, so the leader decides first.
+    // Another request may be creating the topic with more partitions. So have the leader create it first, and then read
+    // the actual partition count.
     await createByAppend(topics, topic, origin);
     await topics.readBarrier(signal);
   }
@@ -86,7 +88,8 @@ export function partitionerOf(
 ): (key: Uint8Array | null | undefined) => number {
   let keyless: number | undefined;
   const nextKeyless = (): number => {
-    // The topics that this server does not know yet share a counter.
+    // A topic that is still unknown on this server has no partition to use as the key, so all such topics share a
+    // counter.
     const first = topics.partition({ topic, partition: 0 }) ?? topics;
     const requests = keylessRequests.get(first) ?? 0;
     keylessRequests.set(first, requests + 1);
@@ -97,8 +100,9 @@ export function partitionerOf(
 }
 
 /**
- * Creates a topic if it does not exist, by sending an append with an impossible expected offset. An append is used
- * because it tells the leader which subject's share the topic counts against, and may use the reserved capacity.
+ * Creates a topic if it does not exist, by sending an auto-creating append whose expected offset is impossible, so that
+ * no record is written. An append is used because it tells the leader which client's quota the topic counts against. It
+ * may also use the reserve beyond the cluster's topic limit (see `mayUseReserve`).
  */
 export async function createByAppend(
   topics: Topics,

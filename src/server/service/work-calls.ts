@@ -35,7 +35,7 @@ import type { Holding, Meter } from "./memory/meter.ts";
 import type { Tails } from "./tails/tails.ts";
 
 export interface WorkCallsOptions {
-  /** Default: `Work` is rejected with `UNKNOWN_METHOD`. */
+  /** Handles the calls. If absent, `Work` calls are rejected with `UNKNOWN_METHOD`. */
   readonly work?: WorkControl | undefined;
   /** Counts the leased records as read. */
   readonly tails?: Pick<Tails, "countRead"> | undefined;
@@ -63,8 +63,9 @@ const OBJECT_BYTES = 200;
 let workLimit: ElementLimit | undefined;
 
 /**
- * The budget of a `Work` request, whose outputs can have more headers than the default
- * allows. The meter would close the connection of a larger request, but only after it is decoded.
+ * Returns the limit on the elements decoded from one `Work` request. The default limit does not fit, because a worker's
+ * outputs can have more headers than it allows. The limit is capped at the number of objects that fit into
+ * `Meter.bytesMax`: the meter would close the connection of a larger request anyway, but only after it was decoded.
  */
 export function workBudget(): ElementBudget {
   workLimit ??= requestElementLimit(
@@ -78,7 +79,7 @@ export function isPoll({ results, waitMs, maxLeases }: WorkRequest): boolean {
   return results.length === 0 && waitMs > 0 && maxLeases > 0;
 }
 
-/** The calls of workers at one port. */
+/** Handles the calls that workers send to one gRPC or HTTP port. */
 export class WorkCalls {
   readonly #control: WorkControl | undefined;
   readonly #tails: WorkCallsOptions["tails"];
@@ -108,7 +109,7 @@ export class WorkCalls {
     this.#clock = clock;
   }
 
-  /** Ends the calls that wait, and rejects new ones. Calls with results are completed. */
+  /** Aborts waiting polls and rejects new calls. Running calls that report a worker's results are allowed to finish. */
   stop(error: ProglogError): void {
     this.#stopped = error;
     for (const poll of this.#polls) poll.abort(error);
@@ -155,8 +156,9 @@ export class WorkCalls {
   }
 
   /**
-   * Limits the memory of running requests separately: the meter stops counting a request when its connection closes,
-   * but `WorkControl` keeps the request until it finishes.
+   * Runs a request, or rejects it if the running requests already use too much memory. The meter cannot enforce this
+   * limit: it stops counting a request when the connection closes, but `WorkControl` keeps the request in memory until
+   * it finishes.
    */
   async #run<T>(bytes: number, subject: string, run: () => Promise<T>): Promise<T> {
     if (this.#runningBytes + bytes > this.#meter.bytesMax) {
@@ -229,7 +231,7 @@ export class WorkCalls {
     const bytes = recordBytesOf(response);
     if (responseSlots === undefined || bytes <= limits.responseBytesMin) return make();
     this.#checkMemory(bytes, access?.caller.subject);
-    // The records are in memory while the response waits for its slot.
+    // Charge the leased records to the call, because they occupy memory while the response waits for a slot.
     holding?.hold(bytes);
     return responseSlots.run(signal, () => {
       holding?.hold(-bytes);
@@ -238,9 +240,11 @@ export class WorkCalls {
   }
 
   /**
-   * Rejects a large response while memory is short. One append can complete thousands of polls, and the meter would
-   * then close the connections of workers that do read. An occasional response is allowed anyway, so that the meter
-   * closes the connections that hold the memory.
+   * Rejects a large response while memory is short. One append can complete thousands of polls. Building all their
+   * responses would exceed the memory limit, and the meter would disconnect healthy workers.
+   *
+   * One response per `workResponsePatienceMs` is allowed anyway. The meter closes connections only above the limit, so
+   * otherwise the connections that hold the memory might never be closed.
    */
   #checkMemory(bytes: number, subject: string | undefined): void {
     const nowMs = this.#clock.monotonic();
@@ -283,7 +287,10 @@ async function failDenied(
   };
 }
 
-/** The response with the rejections of this port, and without names of topics that the caller may not see. */
+/**
+ * Prepares a response for the worker. Adds the results that `failDenied` rejected, and removes error hints that name
+ * topics which the worker may not list.
+ */
 function shownTo(
   access: CallAccess | undefined,
   response: WorkResponse,
@@ -313,7 +320,7 @@ function release(
     return { lease, offset: records[0]?.offset ?? 0, outcome: "release" };
   });
   const onlyResults = { topicEpoch, results, maxLeases: 0, runRecords: 0, waitMs: 0 };
-  // If this fails, the leases expire.
+  // A failure can be ignored, because the leases then expire on their own.
   control.work(Object.assign({}, request, onlyResults), { subject }).catch(failureOf);
 }
 

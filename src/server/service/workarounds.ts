@@ -25,12 +25,14 @@ const PLATFORMATIC = "platformatic-kafka";
 
 export const WORKAROUNDS = {
   /**
-   * `@platformatic/kafka` 1.x crashes with a TypeError if Metadata omits its previous coordinator. Dead brokers harm
-   * other clients: franz-go keeps dialing its coordinator, and admin clients ask each broker for its groups.
+   * Whether Metadata must list dead brokers too. `@platformatic/kafka` 1.x crashes with a TypeError if its previous
+   * coordinator is missing. Other clients must not get dead brokers: franz-go would keep dialing its old coordinator,
+   * and admin clients ask every listed broker for its groups.
    *
-   * The client identifies itself only to its first server. The other servers recognize it because it always asks for
-   * authorized operations, unlike franz-go 1.18, which also leaves connections unnamed (twmb/franz-go#1298). Early
-   * releases of 2.x ask for them too, so they match on servers that have not seen their name.
+   * This library sends its name only to the first server that it connects to. The other servers recognize it because it
+   * always asks for authorized operations. franz-go 1.18 also omits its name (twmb/franz-go#1298), but does not ask for
+   * them. Early releases of `@platformatic/kafka` 2.x do ask, so they also match on servers that have not seen their
+   * name.
    */
   listDeadBrokers({ version, software }: KafkaClientTraits, asksForOperations: boolean): boolean {
     if (software === undefined) return asksForOperations && version >= 9 && version <= 12;
@@ -38,9 +40,11 @@ export const WORKAROUNDS = {
   },
 
   /**
-   * A `@platformatic/kafka` 2.x consumer looks for a new coordinator only after a connection to the old one has failed.
-   * If Metadata drops that broker before the next heartbeat, it never commits again (`Consumer.#handleError` in
-   * 2.15.0). Its admin client names no topics when it lists groups.
+   * Whether Metadata must keep listing dead brokers after a failover. A `@platformatic/kafka` 2.x consumer looks for a
+   * new coordinator only after a connection to the old one has failed. If Metadata drops that broker before the next
+   * heartbeat, the consumer never commits again (`Consumer.#handleError` in 2.15.0).
+   *
+   * `namesTopics` excludes the library's admin client, whose Metadata request names no topics when it lists groups.
    */
   listDeadBrokersAfterFailover(
     { version, software }: KafkaClientTraits,
@@ -52,27 +56,31 @@ export const WORKAROUNDS = {
   },
 
   /**
-   * kafkajs keeps the first bootstrap server that responds to ApiVersions, even if that server knows no leader.
-   * Its highest version of the request is 2.
+   * Whether to reject ApiVersions while this server knows no leader. kafkajs stays with the first bootstrap server that
+   * responds to ApiVersions, so it would not try the others. It is recognized by sending at most version 2.
    */
   rejectHandshakeWithoutLeader({ version }: KafkaClientTraits): boolean {
     return version <= 2;
   },
 
   /**
-   * kafka-go's Reader delivers transaction markers as messages. After a response with only an empty batch, it
-   * rewinds to offset 1 (`Batch.readMessage` in 0.4.51). It opens each connection with ApiVersions 0.
+   * Whether a Fetch response moves the client past an offset gap with a marker whose record lies before the fetch
+   * offset, so that the client skips it. kafka-go's Reader delivers ordinary transaction markers as messages. After a
+   * response with only an empty batch, it rewinds to offset 1 (`Batch.readMessage` in 0.4.51). It is recognized by
+   * opening each connection with ApiVersions 0.
    */
   coverGapWithHiddenMarker({ version, handshakeVersion }: KafkaClientTraits): boolean {
     return version === 10 && handshakeVersion === 0;
   },
 
   /**
-   * kafka-python 2.0 delivers markers too (dpkp/kafka-python#1853), and raises an IndexError for a response with only
-   * an empty batch. It deserializes even the records before its position, so those must be real as well. If there is no
-   * such record nearby, the client stays before the gap until the next record arrives.
+   * Whether a Fetch response moves the client past an offset gap by resending an earlier batch, instead of the usual
+   * transaction marker. kafka-python 2.0 delivers markers as messages (dpkp/kafka-python#1853), and raises an
+   * IndexError for a response with only an empty batch. A dummy record would not work either, because the client
+   * deserializes even the records before its position. If there is no real record nearby, the client's position stays
+   * before the gap until the next record arrives.
    *
-   * Most of its connections send no ApiVersions, so other old clients can match too.
+   * Most kafka-python connections send no ApiVersions, so this check can match other old clients too.
    */
   coverGapWithPreviousBatch(
     { version, handshakeVersion = 0 }: KafkaClientTraits,
@@ -82,8 +90,9 @@ export const WORKAROUNDS = {
   },
 
   /**
-   * With the book's resolver, grpc-go before 1.35 replaces all connections after each GetServers response
-   * (grpc/grpc-go#4024). Each failed connection triggers another request, so a dead server causes a reconnect loop.
+   * Whether GetServers must omit dead servers. With the resolver from "Distributed Services with Go", grpc-go before
+   * 1.35 replaces all connections after each GetServers response (grpc/grpc-go#4024). Each failed connection triggers
+   * another request, so listing a dead server causes a reconnect loop.
    */
   omitDeadServers(userAgent: string): boolean {
     const minor = /(?:^| )grpc-go\/1\.(\d+)\./.exec(userAgent)?.[1];

@@ -43,8 +43,9 @@ export interface Handler {
   /** The client must have authenticated, if this server requires that. */
   readonly needsLogin: boolean;
   /**
-   * The request can wait minutes for other clients, and cannot be completed early. So it releases its pool memory while
-   * it waits: the coordinator copies what it keeps, and has its own limit.
+   * If set, the request's memory is returned to the pool as soon as its handler has started. This is for JoinGroup and
+   * SyncGroup, which can wait minutes for other members and cannot be completed early. The group coordinator copies the
+   * data that it needs, and applies its own memory limit.
    */
   readonly isHandedOver: boolean;
   /** Reads the request after its header. Throws `INVALID_ARGUMENT` if it is malformed. */
@@ -59,8 +60,8 @@ export interface DecodedRequest {
 }
 
 /**
- * The memory per decoded request byte. A byte can become a two-byte character that the response repeats, or a quarter
- * of a number.
+ * The estimated memory for each request byte that is decoded into a string or number. In a string, the byte can become
+ * a two-byte character, which the response may repeat. Numbers are estimated at the same rate.
  */
 const CONVERTED_BYTES = 4;
 
@@ -93,7 +94,8 @@ function handler<Table extends ApiTable>(
           await call.memory.waitToRespond(await responseBytes(request, call));
           return respond(request, call);
         };
-  // A separate function, so that a request with `isHandedOver` does not stay in memory while it waits.
+  // This function awaits the response without having the request in scope. A request with `isHandedOver` can therefore
+  // be garbage collected during the wait.
   const encoded = async (
     pending: ReturnType<Respond<Table>>,
     version: number,

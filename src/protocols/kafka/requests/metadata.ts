@@ -37,7 +37,8 @@ export async function metadata(
   const described = request.includeTopicAuthorizedOperations
     ? await withOperations(found, call)
     : found;
-  // A client without permissions still gets this server, because clients report a denial only if they know a broker.
+  // For a client without any permission, list only this server. The list must not be empty, because clients report an
+  // authorization error only if they know at least one broker.
   const own = call.access()?.allowsSomething === false ? brokerId(call.services.name) : undefined;
   const listed = needsDeadBrokers(request, call, brokers) ? brokers.all : brokers.live;
   return {

@@ -15,7 +15,7 @@ import { errorAbout, rejectionOf } from "./groups.ts";
 const OWN_ID_SINCE = 1;
 /** The `memberType` of a KIP-848 member. In Kafka, such a group can also have classic members. */
 const MODERN_MEMBER = 1;
-/** After these errors, a member drops its partitions, or stops. */
+/** Errors that fence a member: on receiving one, the member gives up its partitions or stops. */
 const FENCING: ReadonlySet<number> = new Set([
   GROUP_ERROR.unknownMember,
   GROUP_ERROR.fencedMemberEpoch,
@@ -63,7 +63,8 @@ export async function consumerGroupHeartbeat(
     if (!isLeading) return { errorCode: GROUP_ERROR.notCoordinator };
   }
   if (assignment === null) return { assignment, ...reply };
-  // Deleted topics stay until the group revokes them, because clients confirm only an assignment that has changed.
+  // Keep deleted topics in the assignment until the group revokes them. Clients acknowledge only an assignment that has
+  // changed, so if the topics were omitted early, the revocation would never be acknowledged.
   const assigned = await mapElements(call, assignment, ({ topicId, partitions }) => ({
     topicId: call.topicIdOf(topicId),
     partitions,

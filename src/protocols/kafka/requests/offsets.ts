@@ -79,8 +79,8 @@ export async function listOffsets(
 }
 
 /**
- * Where the records of an earlier leader end. No committed record is ever replaced, so this is the end of the partition
- * for every epoch.
+ * Kafka clients ask for the end offset of a leader epoch to detect log truncation. Committed records are never replaced
+ * here, so the response is the high watermark for every epoch.
  */
 export async function offsetForLeaderEpoch(
   { topics }: RequestOf<typeof OFFSET_FOR_LEADER_EPOCH>,

@@ -33,7 +33,10 @@ type PartitionResponse = Topics[number]["partitionResponses"][number];
 const VERSION_MIN = 3;
 /** Consumers that use earlier versions cannot decompress zstd (KIP-110). */
 const ZSTD_SINCE = 7;
-/** From this version on, a batch outside of its transaction has an error from which the client can recover. */
+/**
+ * From this version on, a transactional batch outside of its transaction gets TRANSACTION_ABORTABLE, from which the
+ * client can recover.
+ */
 const ABORTABLE_SINCE = 11;
 /** From this version on, a batch adds its partition to the transaction (KIP-890). */
 const ADDS_PARTITION_SINCE = 12;
@@ -58,7 +61,8 @@ export async function produce(
   const transaction = transactionalId === null ? undefined : { transactionalId, addsPartition };
   const rejection = rejectionOf(call.version, acks);
   const access = call.access();
-  // Kafka's timeout begins after its own write, so a single broker appends even with a timeout of 0.
+  // A timeout of 0 must not fail the append. Kafka starts the timer only after the leader's local write, so such a
+  // request succeeds on a single Kafka broker.
   const waitMs = timeoutMs > 0 ? timeoutMs : limits.kafkaWaitMsMax;
   const timeout = call.connection.timeouts.join(waitMs);
   const responses: Topics[number][] = [];
@@ -71,8 +75,8 @@ export async function produce(
       const partitions = partitionData.map(({ index, records }) =>
         appends.run(records?.length ?? 0, call.subject, signal, () => {
           const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
-          // After a disconnect, the client resends these batches on another connection. They must not be appended after
-          // its later batches.
+          // Drop the batch if the client has disconnected. The client resends it on another connection, so appending
+          // this copy now could place it after the client's later batches.
           const lost = client.isConnected ? undefined : KAFKA_ERROR.requestTimedOut;
           const log = rejection ?? lost ?? partitionOf(call, topic, index, access);
           if (!isCopied(records, log)) inUse.add(records);
@@ -91,7 +95,8 @@ export async function produce(
   const failed = responses
     .flatMap(({ partitionResponses }) => partitionResponses)
     .find(({ errorCode }) => errorCode !== KAFKA_ERROR.none);
-  // Keep the buffer after any failure, because the log may still append a batch that has timed out.
+  // Free the request's buffer only if every append succeeded. After a timeout, the log may still append the batch from
+  // that buffer.
   if (failed === undefined && inUse.size === 0) freeBatches(request, call);
   if (acks !== NO_RESPONSE) return { responses };
   if (failed === undefined) return undefined;
@@ -100,8 +105,9 @@ export async function produce(
 }
 
 /**
- * Whether a batch's buffer is unused after the append. The log copies the batch into an entry, except for `default`. A
- * decompression that was abandoned may still read its input on another thread.
+ * Whether the batch's buffer can be freed after a successful append. The log normally copies the batch into an entry,
+ * but for the `default` topic it keeps the buffer. A compressed batch cannot be freed either, because an abandoned
+ * decompression may still be reading it on another thread.
  */
 function isCopied(batch: Uint8Array | null, log: PartitionReader | number): boolean {
   if (batch === null || typeof log === "number") return false;
@@ -181,7 +187,8 @@ async function append(
   } catch (caught) {
     const own = call.shown(caught);
     order.end(partition, header, stream, own);
-    // If the batch that was rejected earlier is still missing, repeat its error, so that the client resends both.
+    // If this batch failed because the producer's previous batch is missing, report the error with which that batch was
+    // rejected. The client then resends both.
     const error = blamedOnce(rejection !== undefined && IS_MISSING.has(own.code) ? rejection : own);
     const { message: errorMessage } = error;
     // The Java client then reports the message for this record, and fails the other records as part of an invalid
@@ -203,7 +210,10 @@ function settingsOf(call: KafkaCall, { topicId }: PartitionReader): TopicSetting
   return call.topics.withId(topicId)?.settings ?? {};
 }
 
-/** Clients split a batch after this error, and log its cause. The log has a limit of its own. */
+/**
+ * Enforces the topic's `max.message.bytes`; the log checks its own size limit separately. On this error, Kafka clients
+ * split the batch and log the cause.
+ */
 function checkSize({ length }: Uint8Array, settings: TopicSettings): void {
   const bytesMax = Number(settingOf(settings, "max.message.bytes"));
   if (length <= bytesMax) return;
@@ -225,7 +235,8 @@ function produceErrorOf(error: ProglogError, batch: Uint8Array, version: number)
   if (isRejectedRecord(error) && error.code === "RESOURCE_EXHAUSTED") {
     return KAFKA_ERROR.policyViolation;
   }
-  // This batch was rejected because an earlier batch was a duplicate. Clients would treat that code as success.
+  // With `notAppended`, the duplicate was an earlier batch, and this batch was rejected only as a consequence. Clients
+  // treat a duplicate error as success and would lose this batch, so report a retriable timeout instead.
   if (error.code === "DUPLICATE_SEQUENCE" && error.notAppended) return KAFKA_ERROR.requestTimedOut;
   const isOutside =
     transactionRejectionOf(error) === "invalid-state" && isTransactionalBatch(batch);
@@ -277,7 +288,9 @@ function hasWrongChecksum({ code }: ProglogError, batch: Uint8Array): boolean {
   }
 }
 
-/** Without a transactional id, each call gets a new id, even if the client sends its previous id. */
+/**
+ * A request without a transactional id always gets a new producer id, even if it includes the client's previous one.
+ */
 export async function initProducerId(
   request: RequestOf<typeof INIT_PRODUCER_ID>,
   call: KafkaCall,

@@ -80,7 +80,10 @@ function problemOf(
   return problem(KAFKA_ERROR.invalidReplicationFactor, text);
 }
 
-/** For each server, the last queued change of each topic with changes in progress. The open requests bound the size. */
+/**
+ * The promise of the last queued reassignment, by server and topic name. An entry is removed when its reassignment
+ * finishes, so the map cannot grow beyond the topics in open requests.
+ */
 const running = new WeakMap<Topics, Map<string, Promise<unknown>>>();
 
 /**

@@ -33,9 +33,11 @@ import { mapPartitions, checkElementCount, sumEach } from "./elements.ts";
 
 /** The estimated memory of a response row: an object with a few numbers, its array slot and its encoding. */
 const ROW_BYTES = 160;
-/** A replica id appears in two of a partition's lists. */
+/** Each 4-byte replica id appears twice per partition, such as in the replica list and the in-sync list. */
 const REPLICA_BYTES = 8;
-/** The most bindings that one ACL line produces, which is the case for `administer` on the cluster. */
+/**
+ * The most Kafka ACL bindings that one ACL line translates to. A line for `administer` on the cluster has this many.
+ */
 const LINE_BINDINGS_MAX = 5;
 /** A UTF-16 code unit takes at most three bytes in UTF-8. */
 const CHAR_BYTES = 3;
@@ -135,7 +137,10 @@ interface AskedGroup {
   readonly topics: readonly { readonly partitionIndexes: readonly number[] }[] | null;
 }
 
-/** No partition appears twice in the response, so the size of the whole group table bounds the offset metadata. */
+/**
+ * No partition appears twice in the response, so the metadata strings of its offsets cannot add up to more than
+ * `groupTableBytesMax`, the size limit for all groups together.
+ */
 export async function offsetFetch(
   request: RequestOf<typeof OFFSET_FETCH>,
   call: KafkaCall,
@@ -146,7 +151,8 @@ export async function offsetFetch(
     if (topics !== null) return topics.reduce((sum, each) => sum + each.partitionIndexes.length, 0);
     if (counted.has(groupId)) return 0;
     counted.add(groupId);
-    // Without a group table, still reserve memory: a new leader may load the table before the response is built.
+    // Reserve memory even if the groups are not loaded yet. A new leader may finish loading them before it builds the
+    // response, which would then contain offsets.
     const offsets = call.coordinator.offsetsOf(groupId);
     return offsets === undefined ? baseLimits.topicPartitionsMax : [...offsets.all()].length;
   });

@@ -186,7 +186,10 @@ export async function deleteRecords(
 
 type Deletions = RequestOf<typeof DELETE_RECORDS>["topics"];
 
-/** As in Kafka, only the last offset of a repeated partition counts. An earlier one could delete more. */
+/**
+ * Deduplicates the partitions of a DeleteRecords request. As in Kafka, the last occurrence wins. Applying an earlier
+ * one too could delete more records than Kafka would.
+ */
 function lastOfEach(topics: Deletions): Deletions {
   const byName = new Map<string, Map<number, Deletions[number]["partitions"][number]>>();
   for (const { name, partitions } of topics) {

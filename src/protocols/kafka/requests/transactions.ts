@@ -17,7 +17,10 @@ import { byPermission, committedIn, withError, withErrors } from "./offset-topic
 /** The first versions that have a dedicated error code for a fenced producer. */
 const FENCED_SINCE = 2;
 const INIT_FENCED_SINCE = 4;
-/** From this version on, offsets outside of a transaction have an error from which the client can recover. */
+/**
+ * From this version on, a TxnOffsetCommit outside of a transaction gets TRANSACTION_ABORTABLE, from which the client
+ * can recover.
+ */
 const ABORTABLE_SINCE = 4;
 /** From this version on, EndTxn and TxnOffsetCommit follow transaction version 2 (KIP-890). */
 const VERSION_2_SINCE = 5;
@@ -85,7 +88,10 @@ export async function addPartitionsToTxn(
   return { topics };
 }
 
-/** `found` is the partition, or the error code of a request about its records. */
+/**
+ * Returns one partition's error code for AddPartitionsToTxn. `found` is the result of looking up the partition: its
+ * reader or an error code.
+ */
 function partitionError(call: KafkaCall, topic: string, found: object | number): number {
   if (found === KAFKA_ERROR.topicDenied) return found;
   // Only the leader knows all topics.
@@ -96,7 +102,10 @@ function partitionError(call: KafkaCall, topic: string, found: object | number):
   return typeof found === "number" ? found : KAFKA_ERROR.none;
 }
 
-/** Only opens the transaction, because all groups are in the same log. */
+/**
+ * Only opens the transaction. Unlike in Kafka, there is no offsets partition to add to it, because all groups are
+ * stored in the same log.
+ */
 export async function addOffsetsToTxn(
   request: RequestOf<typeof ADD_OFFSETS_TO_TXN>,
   call: KafkaCall,
@@ -126,7 +135,7 @@ async function add(
   }
 }
 
-/** The group checks the offsets now, and gets them when the transaction commits. */
+/** The group coordinator validates the offsets now, but they take effect only when the transaction commits. */
 export async function txnOffsetCommit(
   request: RequestOf<typeof TXN_OFFSET_COMMIT>,
   call: KafkaCall,

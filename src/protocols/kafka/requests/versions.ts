@@ -8,7 +8,10 @@ const TRANSACTION_VERSION = "transaction.version";
 /** Version 1 has the protocol of KIP-848. */
 const GROUP_VERSION = "group.version";
 
-/** With version 2 (KIP-890), clients send no AddPartitionsToTxn, and each transaction has its own epoch. */
+/**
+ * The features advertised in ApiVersions. With `transaction.version` 2 (KIP-890), clients send no AddPartitionsToTxn,
+ * and each transaction has its own producer epoch.
+ */
 export const FEATURES: Omit<ResponseOf<typeof API_VERSIONS>, "errorCode" | "apiKeys"> = {
   supportedFeatures: [
     { name: TRANSACTION_VERSION, minVersion: 1, maxVersion: 2 },

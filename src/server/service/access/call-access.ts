@@ -24,19 +24,28 @@ export interface Caller {
   readonly peer: string;
   /** The reason why the caller has none of these actions for a topic; undefined if it has one. */
   rejection(actions: readonly Action[], topic: string): ProglogError | undefined;
-  /** Like `rejection`, but returns an error only if the caller has none of the actions for any topic. */
+  /** Like `rejection`, but succeeds if the caller may perform one of the actions on at least one topic. */
   rejectionEverywhere(actions: readonly Action[], topic: string): ProglogError | undefined;
-  /** Whether an action is allowed by a line that names this topic, or by a line for all topics if no line can deny. */
+  /**
+   * Whether an ACL line allows one of the actions and names this topic explicitly. If the ACL cannot have deny rules, a
+   * line for all topics counts too.
+   */
   isAllowedByName(actions: readonly Action[], topic: string): boolean;
-  /** Whether a line denies an action for this topic in particular, or for it as the source of `derived`. */
+  /**
+   * Whether an ACL line denies one of the actions for this specific topic. A catch-all deny line does not count, unless
+   * it fails to match `derived`, a topic that holds copies of this topic's records.
+   */
   isDeniedFor(actions: readonly Action[], topic: string, derived?: string): boolean;
 }
 
 /** The properties of a consumer group that determine who may use it. */
 export interface GroupClaims {
-  /** The topics that the group reads. Each list keeps its identity until a topic is added. */
+  /**
+   * The topics that the group reads. Permission checks are cached by list object, so each list stays the same object
+   * until a topic is added, and must then be replaced.
+   */
   readonly topics: readonly Iterable<string>[];
-  /** The subject that owns the group; empty if unknown. */
+  /** The authenticated client that owns the group; empty if unknown. */
   readonly owner: string;
   /** Whether a group without topics is reserved for its owner. Otherwise, any consumer can take it. */
   readonly isTaken: boolean;
@@ -56,14 +65,17 @@ export interface Decision {
 export interface AccessContext {
   readonly auditAll: boolean;
   /**
-   * Caches the subjects that may consume all topics of a list. A group can have thousands of topics, and many
-   * heartbeats.
+   * For each list in `GroupClaims.topics`, the subjects known to be allowed to consume all its topics. Without this
+   * cache, every heartbeat could recheck thousands of topics.
    */
   consumers: WeakMap<Iterable<string>, Set<string>>;
   hidden: HiddenTopics;
   /** See `GateOptions.topics`. */
   readonly topics: TopicLookup | undefined;
-  /** See `sourcesOf` of `base`. Open calls are checked again if the topic gets its first source. */
+  /**
+   * Returns the topics whose records are copied into this one, for example as dead letters (see `sourcesOf` in `base`).
+   * If the topic gets its first source later, the permissions of open calls are rechecked.
+   */
   sourcesOf(topic: string): readonly string[];
   report(decision: Decision): void;
 }
@@ -71,7 +83,10 @@ export interface AccessContext {
 /** Logged in place of a topic when a decision is not about one particular topic. */
 const ANY_TOPIC = "*";
 
-/** Constant single-action lists, because a caller caches its decisions by the identity of the list. */
+/**
+ * A constant one-element list for each action. `Caller` caches its decisions by list object, so a new array would miss
+ * the cache.
+ */
 const ALONE: Readonly<Record<Action, readonly Action[]>> = {
   produce: ["produce"],
   consume: ["consume"],
@@ -160,7 +175,10 @@ export class CallAccess {
     return this.#rejectionFor(this.#permission, topic) === undefined;
   }
 
-  /** See `HiddenTopics.marksOf`. The marks are valid until the ACL changes. */
+  /**
+   * Returns the cached flags for the topics that the caller may not list (see `HiddenTopics.marksOf`). The flags are
+   * valid until the ACL changes.
+   */
   hiddenAmong(topics: SortedTopics): Uint8Array {
     assert(this.#permission === OPERATIONS.list, "only lists share these decisions");
     return this.#context.hidden.marksOf(this.caller.subject, topics);
@@ -181,7 +199,9 @@ export class CallAccess {
     return this.rejectionAfterWait(topic) !== undefined;
   }
 
-  /** The next message of a stream is a request of its own, whose denial is logged again. */
+  /**
+   * Call this for each request message on a stream, so that one denial is logged per message instead of one per stream.
+   */
   beginRequest(): void {
     this.#hasReported = false;
   }
@@ -218,8 +238,8 @@ export class CallAccess {
   }
 
   /**
-   * Whether the caller may see the group in listings. Clients other than the owner can claim an unused group, but
-   * cannot see it.
+   * Whether the caller may see the group in listings. This is stricter than the check for using the group: any consumer
+   * may take over an unused group, but listings treat that group as still reserved for its owner.
    */
   allowsToSee(claims: GroupClaims | undefined): boolean {
     return this.#obstacleIn(claims && withFields(claims, { isTaken: true })) === undefined;
@@ -271,8 +291,8 @@ export class CallAccess {
     if (isInternal && permission === OPERATIONS.administerTopic) {
       return caller.rejection(actions, DEFAULT_TOPIC);
     }
-    // The name of a delayed-records topic does not show which ACL lines apply to its records, so they can be read only
-    // through `ListDelayed`.
+    // Delayed records are subject to the ACL of their destination topic, but the name of the internal topic that stores
+    // them does not contain that topic's name. So clients can read them only through `ListDelayed`.
     if (isInternal && sourceIdOfDelayed(topic) !== undefined) {
       if (scope !== "group" && this.#has(operators)) return undefined;
       return denied(
@@ -348,7 +368,7 @@ export class CallAccess {
     if (claims?.isTaken !== true || claims.owner === subject) return undefined;
     // A group created by 0.2.0 has no owner until a member's next request sets one.
     if (claims.owner === "" && this.#permission === OPERATIONS.joinGroup) return undefined;
-    // Without an ACL, every client is an administrator.
+    // Only administrators may use another client's group. Without an ACL, every client is an administrator.
     return this.#has(OPERATIONS.administerCluster.actions) ? undefined : {};
   }
 

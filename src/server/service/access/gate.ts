@@ -59,7 +59,11 @@ export class Gate {
   readonly #context: AccessContext;
   /** Open calls, with the function that ends each. */
   readonly #open = new PendingMap<{ access: CallAccess; revoke: (error: ProglogError) => void }>();
-  /** Topics whose names may have been shortened, so that only their settings reveal their source. */
+  /**
+   * Derived topics (such as dead-letter topics) whose settings are watched for changes. Their names have the maximum
+   * length and may have been truncated, so only their settings identify the source topic whose deny rules apply to
+   * them.
+   */
   readonly #watched = new Set<string>();
   readonly #topics: GateTopics | undefined;
   #lastId = 0;
@@ -131,8 +135,9 @@ export class Gate {
     if (log === undefined) return sources;
     this.#watched.add(topic);
     const settings = topics?.named(topic)?.settings;
-    // No reader can get ahead of this recheck: the entry that sets the topic's source precedes the first copied record,
-    // and this listener runs before those of readers.
+    // Recheck open calls when the topic's settings change, because it may have gained a source topic that they are
+    // denied. No copied record can reach a reader first: the log entry that sets the source precedes those records, and
+    // this listener runs before the readers' listeners.
     const unsubscribe = log.onCommit(() => {
       const isSame = topics?.partition?.(log) === log;
       if (isSame && topics.named(topic)?.settings === settings) return;

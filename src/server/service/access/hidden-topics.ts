@@ -29,7 +29,10 @@ export class HiddenTopics {
   }
 }
 
-/** Carries the marks over to a new list of topics. A decision depends only on the name, except for derived topics. */
+/**
+ * Copies the cached "hidden" flags to a new topic list, matching by name. Derived topics (such as dead-letter topics)
+ * are left out, because access to them depends on their source topics as well as on their name.
+ */
 function carriedOver(known: Marked | undefined, topics: SortedTopics): Uint8Array {
   const marks = new Uint8Array(topics.length);
   if (known === undefined) return marks;

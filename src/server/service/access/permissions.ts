@@ -23,8 +23,8 @@ export interface Permission {
   readonly scope: "none" | "cluster" | "anyTopic" | "topic" | "group";
   readonly actions: readonly Action[];
   /**
-   * Actions that suffice instead of `actions` if the client has them for the cluster, or for the requested topic. They
-   * do not count if a line denies one of `actions` for that topic in particular.
+   * Alternative actions for operators. A client that has one of them, for the cluster or for the requested topic, does
+   * not need `actions`. This does not override an ACL line that denies one of `actions` for that specific topic.
    */
   readonly operators: readonly Action[];
 }

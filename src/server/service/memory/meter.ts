@@ -12,11 +12,16 @@ const GOAL_FRACTION = 15 / 16;
 const RESERVED_FRACTION = 1 / 8;
 
 export interface MeterOptions {
-  /** The limit for requests and responses. Default: from the memory plan. */
+  /** The limit on the memory of requests and unsent responses. Defaults to `memoryPlan().requestBytes`. */
   readonly bytesMax?: number | undefined;
-  /** The limit for the calls themselves. Default: from the memory plan. */
+  /**
+   * The limit on the initial cost of all open calls (their objects and headers). Defaults to `memoryPlan().callBytes`.
+   */
   readonly callsBytesMax?: number | undefined;
-  /** Entries that the server holds itself, and that count against the same limit. Default: none. */
+  /**
+   * A counter of memory that belongs to no connection, such as large log entries being read. It reduces `Meter.free`.
+   * Defaults to zero.
+   */
   readonly held?: typeof heldEntries;
 }
 
@@ -50,8 +55,9 @@ export class Meter {
   }
 
   /**
-   * The memory left for the growth of calls, in bytes; it can be negative. Entries that the server holds
-   * make calls wait, but close no connection, because no client can release them.
+   * The bytes still available for requests and responses; can be negative. Memory that belongs to no connection
+   * (`heldEntries`) is subtracted too, so it can make calls wait. It never causes a connection to be closed, because
+   * that would not free it.
    */
   get free(): number {
     const ownBytes = Math.min(this.#held.bytes, limits.heldEntriesMeterFraction * this.bytesMax);
@@ -78,7 +84,10 @@ export class Meter {
     return account;
   }
 
-  /** Charges `bytes` while `work` runs. The memory cannot be reclaimed earlier, so the work must be short. */
+  /**
+   * Counts `bytes` as used while `work` runs. The meter cannot reclaim this memory by closing a connection, so `work`
+   * must be short.
+   */
   async during<T>(bytes: number, work: () => Promise<T>): Promise<T> {
     const account = this.open(() => undefined);
     try {
@@ -95,10 +104,11 @@ export class Meter {
   }
 
   /**
-   * Whether a connection whose calls cost `callsBytes` may start another call. The last part of the
-   * memory is reserved for connections with few calls, and each gets only a fraction of what is left
-   * of it. So one connection with very many calls cannot block the others. A subject can have many
-   * connections, so it has a share too.
+   * Whether a connection may start a call that costs `bytes`, given that its open calls cost `callsBytes`.
+   *
+   * Once less than `RESERVED_FRACTION` of the call memory is free, a connection's calls may total only that same
+   * fraction of what is still free. So one connection with very many calls cannot lock out the others. A subject could
+   * get around this by opening many connections, so each subject also has a quota.
    */
   hasCapacityFor(bytes: number, callsBytes: number, subject = ""): boolean {
     if (!this.#calls.admits(subject, 1) || !this.#callsBytes.admits(subject, bytes)) return false;
@@ -229,8 +239,9 @@ export class Account {
   }
 
   /**
-   * Calls back when responses were sent, which may have freed memory for others. The only listener is the connection's
-   * `ResponseSlots`, which itself needs this account.
+   * Sets the listener that is called after responses are sent, when there may be memory for waiting ones. The listener
+   * is the connection's `ResponseSlots`. It cannot be a constructor argument, because `ResponseSlots` is created from
+   * this account.
    */
   onSent(listener: () => void): void {
     this.#onSent = listener;
@@ -266,8 +277,8 @@ export class Holding {
     this.#account = account;
     this.#callBytes = bytes;
     this.isRejected = !account.begin(bytes);
-    // A rejected call still counts as held memory. Otherwise a client that does not read the errors could fill the
-    // memory.
+    // Charge a rejected call to the connection too. Otherwise a client could exhaust the memory by sending calls and
+    // never reading the error responses.
     if (this.isRejected) this.hold(bytes);
   }
 

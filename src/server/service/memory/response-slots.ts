@@ -5,15 +5,16 @@ import { Linked, LinkedList } from "../linked-list.ts";
 import type { Account } from "./meter.ts";
 
 /**
- * Delays responses until there is memory for them. A server produces responses faster than a socket sends them. So a
- * connection with many requests waits until some of its responses are sent, and slow readers are not disconnected.
+ * Delays building a connection's responses until there is memory for them. A server builds responses faster than a
+ * socket sends them. Without this backpressure, a slow reader with many requests would exceed the memory limit and be
+ * disconnected.
  *
- * A connection may hold as much memory as is still free for all connections. A single connection fills half of the
- * memory, several share it, and capacity always remains for the next one. A connection that holds almost nothing always
- * has capacity.
+ * A connection must wait once its unsent responses take as much memory as is still free in the meter. So a single
+ * connection can fill only half of the memory, and several connections always leave some for the next one. A connection
+ * that holds less than `limits.responseBytesMin` never waits for memory.
  *
- * Half of the memory can be hundreds of megabytes, which take seconds to copy. So a connection gets only
- * `limits.responseBytesPerTurn` in one turn of the event loop.
+ * Half of the memory can be hundreds of megabytes, and copying that would block the event loop for seconds. So a
+ * connection may build only `limits.responseBytesPerTurn` of responses per turn.
  */
 export class ResponseSlots {
   readonly #account: Account;
@@ -97,7 +98,10 @@ export class ResponseSlots {
     return this.#producedBytes >= limits.responseBytesPerTurn;
   }
 
-  /** The size of a response is known only after it is produced, so only a few are admitted at a time. */
+  /**
+   * Grants slots to up to `countMax` waiting responses. A response's size is known only after it is built, so granting
+   * many slots at once could exceed the memory limit.
+   */
   #admitWaiting(countMax: number): void {
     const { unread } = this.#account;
     this.#producedBytes += Math.max(0, unread - this.#unread);
@@ -135,7 +139,10 @@ class Waiter extends Linked {
   }
 }
 
-/** One stream's slot, which the stream must reserve before each part of its response. */
+/**
+ * A stream's reusable reservation in `ResponseSlots`. The stream must call `reserve` before it builds each part of its
+ * response.
+ */
 export class ResponseSlot {
   readonly #slots: ResponseSlots;
   readonly #onReserved: () => void;

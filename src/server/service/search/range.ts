@@ -12,12 +12,18 @@ export class SearchRange {
    * order.
    */
   rank: number = -Infinity;
-  /** Set if a record of the range did not fit into the response, so the next page continues there. */
+  /**
+   * Set once a match from this range did not fit into the response. The current page stops searching this range, and
+   * the next page resumes at that match.
+   */
   isClosed = false;
   deleted = 0;
   readonly #isBackward: boolean;
   readonly #deletedAtFirst: number;
-  /** The size of the next read. It begins with one batch, as most ranges of a large topic need no more. */
+  /**
+   * The byte limit for the next read. The initial value reads a single batch, which is all that a search needs from
+   * most partitions of a large topic.
+   */
   #readBytes = 1;
   #readOffsets = 1;
 
@@ -41,7 +47,10 @@ export class SearchRange {
     else this.from = Math.min(this.to, Math.max(this.from, boundary));
   }
 
-  /** Closes the range for this page, and marks this record and all that were covered after it as uncovered again. */
+  /**
+   * Stops searching this range for the current page, and rewinds the range so that the next page starts with the record
+   * at `offset`.
+   */
   closeAt(offset: number): void {
     this.isClosed = true;
     if (this.#isBackward) {
@@ -49,7 +58,8 @@ export class SearchRange {
       return;
     }
     this.from = offset;
-    // Reset the count, because the next page will count the records deleted since this page began.
+    // The next page restarts at `offset`, and will count the records that retention deleted during this page. Remove
+    // them from this page's count, so that they are not reported twice.
     this.deleted = this.#deletedAtFirst;
   }
 
@@ -63,8 +73,9 @@ export class SearchRange {
   }
 
   /**
-   * The next batches in the order of the search, and the boundary that is reached after them. Reads only go forward, so
-   * a search backward guesses where to begin. If the guess is too far back, no batches are returned.
+   * Returns the next batches in search order, and the offset to pass to `advance` once they are searched. The log can
+   * only be read forward, so a backward search has to estimate a start offset. If the read then ends before `to`, it
+   * returns no batches, and the next call starts closer.
    */
   async read(signal: AbortSignal): Promise<RangeRead> {
     const { log } = this;

@@ -29,7 +29,7 @@ export class Ranking {
     return this.#entries.map(({ record }) => record);
   }
 
-  /** Whether a record of this rank can still be kept. */
+  /** Whether a record with this rank (sort key) sorts early enough to still be a candidate for the response. */
   wants(rank: number): boolean {
     const last = this.#entries[this.#countMax - 1];
     return rank < (last?.rank ?? this.#droppedRank);

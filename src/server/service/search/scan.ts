@@ -59,7 +59,10 @@ export class SearchScan {
   readonly #endsAtMs: number;
   #turnEndsAtMs: number;
   #spentBytes = 0;
-  /** Limits apply only after some progress, so that every search eventually finishes. */
+  /**
+   * Whether this page has moved past any offset. The page's time and byte limits are ignored until it has. Otherwise
+   * every page could end where it began, and the search would never finish.
+   */
   #hasAdvanced = false;
 
   constructor(host: ScanHost, query: SearchQuery, ranges: readonly SearchRange[]) {
@@ -165,7 +168,10 @@ export class SearchScan {
     this.#hasAdvanced ||= range.to - range.from < size;
   }
 
-  /** Resolves with false if compaction has replaced the batch, so that the range must read again. */
+  /**
+   * Decompresses and searches a batch. Resolves with false if compaction has replaced the batch in the meantime, in
+   * which case the caller must read the range again.
+   */
   async #visitCompressed(range: SearchRange, batch: Uint8Array): Promise<boolean> {
     const small = await inflateSmallBatch(batch, this.#host.subject);
     if (small !== undefined) return this.#visit(range, batch, small.records).then(() => true);
@@ -180,7 +186,7 @@ export class SearchScan {
     );
   }
 
-  /** Offers the matches of a batch to the response, and moves the range past it. */
+  /** Searches one batch, adds its matches to the ranking, and advances the range past the batch. */
   async #visit(
     range: SearchRange,
     batch: Uint8Array,
@@ -192,7 +198,8 @@ export class SearchScan {
     const to = Math.min(range.to, endOffset);
     this.#spentBytes += inflated?.length ?? 0;
     const cursor = cursorIn(batch, inflated);
-    // Keep one more match than the response can hold, because dropping that match closes the range at the right offset.
+    // Collect one more match than the response can hold. When the ranking drops that extra match, it calls `closeAt`,
+    // which makes the next page resume there.
     const matches = new Deque<SizedRecord>();
     const findsLast = newestFirst && this.#finder === undefined && recordCount > lastOffsetDelta;
     cursor.skipTo(Math.max(range.from, findsLast ? to - this.#countMax - 1 : 0));
@@ -231,7 +238,7 @@ export class SearchScan {
     this.#hasAdvanced = true;
   }
 
-  /** Whether the matches are too many for a response even without the first. */
+  /** Whether `matches` would still overflow a response after removing its first element. */
   #isSurplus(matches: Deque<SizedRecord>, bytes: number): boolean {
     const firstBytes = matches.at(0)?.bytes ?? 0;
     return !fitsResponse(matches.length - 1, bytes - firstBytes, this.#countMax);

@@ -124,7 +124,10 @@ async function partitionsOf(
   return [(await tailsOf(tails, target, undefined, () => signal)).log];
 }
 
-/** The part of the requested range that can be searched, and the part behind an open transaction. */
+/**
+ * Splits the requested range into the part that can be searched now, and the part that an open transaction still
+ * blocks.
+ */
 async function rangeOf(
   log: PartitionReader,
   at: number,
@@ -141,7 +144,8 @@ async function rangeOf(
   if (from > log.highWatermark) throw inPartition(offsetOutOfRange(from, log), log.partition);
   const asked = request.to === "end" ? Infinity : await resolve(request.to);
   const to = Math.max(from, Math.min(asked, log.stableOffset));
-  // A search that starts at the end covers no existing records, so none are held back.
+  // Report the records that an open transaction keeps out of the search. A search from "end" asks for no existing
+  // records, so it has none to report.
   const isShort = to < asked && request.from !== "end";
   const held = isShort ? heldRange(log.partition, partitionEnds(log), to) : [];
   return [new SearchRange(log, from, to, request.newestFirst), held];

@@ -7,10 +7,11 @@ const NO_BYTES: Uint8Array = new Uint8Array(0);
 const CHARACTER_BYTES_MAX = 4;
 
 /**
- * Finds a text in the bytes of records, which need not be UTF-8.
+ * Searches for a string in the bytes of records, which need not be valid UTF-8.
  *
- * The text becomes a regular expression over bytes that has only literals, so the time is at most the
- * product of both lengths. It runs over a window with many records, because most of them have no match.
+ * The string is compiled to a regular expression that contains only byte literals, so the worst-case time is the
+ * string's length times the data's length. Most records do not match, so the expression runs once over a window of many
+ * records instead of once per record.
  */
 export class TextFinder {
   readonly #pattern: RegExp;
@@ -21,7 +22,10 @@ export class TextFinder {
   /** A part of `#bytes`, with one character for each byte. */
   #window = "";
   #windowStart = 0;
-  /** The first match in the window at or after the last start; infinite if there is none. */
+  /**
+   * Caches the position of the next match in the window, so that the fields before it need no search of their own.
+   * `Infinity` if the rest of the window has no match.
+   */
   #matchStart = -1;
   #matchEnd = -1;
 

@@ -1,9 +1,11 @@
 /**
- * Compaction repacks records into new batches, so a batch stream's position can fall in the middle of a batch. Unless
- * the batch is split there, the 0.2.0 client would return the earlier records of that batch again.
+ * Splits (cuts) a batch at a stream's position. Compaction repacks records into new batches, so that position can fall
+ * in the middle of a batch. If the whole batch were sent, the 0.2.0 client would deliver its earlier records a second
+ * time.
  *
- * After a reconnect, clients request the last offset that they have. They drop the first batch if it ends there, and
- * compare its checksum with that of their last batch, unless it has the attribute `erased`.
+ * After a reconnect, a client requests the last offset that it already has. It drops the first batch if that batch ends
+ * with this offset, so the split gives the offset a batch of its own. The client also compares that batch's checksum
+ * with that of the last batch that it received. The split sets the `erased` attribute, which disables this comparison.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
@@ -37,7 +39,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Run } from "./page.ts";
 
-/** The whole process decompresses only one large batch at a time for cutting. */
+/** Ensures that the process decompresses and splits only one large batch at a time. */
 const largeLock = new Semaphore(1);
 
 /**
@@ -57,8 +59,8 @@ export async function cutRun(
 }
 
 /**
- * A batch stays whole if clients cannot decode it, or if its chunks do not fit into a message. Neither happens to a
- * batch of several records that compaction has produced.
+ * Splits a batch as described at `cutRun`. The batch is returned unsplit if clients cannot decode it, or if its parts
+ * would not fit into one message. Neither is the case for a multi-record batch written by compaction.
  */
 async function cut(batch: Uint8Array, offset: number, subject?: string): Promise<Uint8Array[]> {
   if (isGapBatch(batch)) return [batch];

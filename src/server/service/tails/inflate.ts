@@ -5,7 +5,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import { isStoredLarge } from "./large-batches.ts";
 import type { Run } from "./page.ts";
 
-/** The batches as a run, or undefined if some of them are large or must be decompressed first. */
+/** Wraps the batches in a `Run`. Returns undefined if any of them is compressed or too large for a page. */
 export function asPlainRun(batches: readonly Uint8Array[]): Run | undefined {
   return batches.some(isCompressed) || batches.some(isStoredLarge)
     ? undefined
@@ -13,9 +13,11 @@ export function asPlainRun(batches: readonly Uint8Array[]): Run | undefined {
 }
 
 /**
- * Decompresses batches outside of the event loop. The run ends early when it has the size of an ordinary read, and
- * before a batch that is large or unreadable. If the first batch is large, the run contains only that batch and has
- * `isLarge` set. If the first batch is unreadable, the promise rejects.
+ * Decompresses batches off the event loop. The result may contain only a prefix of `batches`: it stops after
+ * `readChunkBytes` of decompressed data, or before a batch that is unreadable or too large for a page.
+ *
+ * If the first batch is too large, the result contains only that batch and has `isLarge` set. If the first batch is
+ * unreadable, the promise rejects.
  */
 export async function inflateRun(batches: readonly Uint8Array[], subject?: string): Promise<Run> {
   const inflated = new Map<Uint8Array, Uint8Array>();

@@ -72,7 +72,8 @@ export class LargeBatch {
   get isOutdated(): boolean {
     const { log, content } = this;
     if (isOutdated(log, this.#erasures, content === undefined ? [] : [content.batch])) return true;
-    // This getter runs for every record, so remember the value in order to check each change only once.
+    // The batch is still current. Save the counter so that the same erasure or compaction is not checked again, because
+    // this getter runs for every record.
     this.#erasures = log.erasures;
     return false;
   }
@@ -117,7 +118,7 @@ export class LargeBatches {
   readonly #clock: Clock;
   readonly #meter: Meter;
   readonly #onRejected: (subject: string) => void;
-  /** The most memory that one batch or response waits for. */
+  /** Caps the free memory that a batch or response waits for. A larger one proceeds once this much is free. */
   readonly #batchBytesMax: number;
   readonly #known = new WeakMap<PartitionReader, Map<string, LargeBatch>>();
   readonly #waiting = new Set<LargeBatch>();
@@ -126,10 +127,16 @@ export class LargeBatches {
   readonly #held = new Set<LargeBatch>();
   #loading: LargeBatch | undefined;
   #account: Account | undefined;
-  /** Readers that wait for memory for a response, with its size; and readers that were woken to produce theirs. */
+  /**
+   * `#waitingResponses` maps each reader that waits for response memory to the bytes that it needs. `#called` holds the
+   * readers that were granted that memory and woken.
+   */
   readonly #waitingResponses = new Map<LargeReader, number>();
   readonly #called = new Set<LargeReader>();
-  /** The bytes of responses that were allowed since the last check, and that the meter may not count yet. */
+  /**
+   * The memory granted to responses since the last check. It is tracked here because the meter counts a response only
+   * once it is built.
+   */
   #promisedBytes = 0;
   /** Since when the first waiting batch, and the first waiting response, have been blocked by lack of memory. */
   #batchStuckAtMs: number | undefined;
@@ -206,7 +213,8 @@ export class LargeBatches {
   }
 
   #admitResponses(nowMs: number): void {
-    // A reader that was woken but has not used its allowance since the last check must ask again.
+    // Cancel the memory reservations made since the last check. A reader that was woken but has not built its response
+    // yet must ask for memory again.
     this.#called.clear();
     this.#promisedBytes = 0;
     for (const [reader, bytes] of this.#waitingResponses) {

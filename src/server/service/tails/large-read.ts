@@ -6,13 +6,13 @@ import type { Holding } from "../memory/meter.ts";
 import type { PartitionReader } from "../topics.ts";
 import type { Content, LargeBatch, LargeBatches, LargeReader } from "./large-batches.ts";
 
-/** The encoding in which a reader receives its records. */
+/** Converts stored records into the wire format that a reader expects. */
 export interface RecordEncoding<T> {
   /** Encodes the record at the cursor, which was accepted in `term`. */
   encode(cursor: RecordCursor, term: number): T;
   /**
-   * Like `encode`, but in one or more chunks, for an oversized record. The result must not keep the cursor or its
-   * bytes: it calls `bytes` for each chunk.
+   * Like `encode`, but yields an oversized record in one or more chunks. The batch can be evicted between chunks, so
+   * the iterator must not retain the cursor or its buffer. It must call `bytes` again for each chunk.
    */
   encodeInChunks?(cursor: RecordCursor, bytes: () => Uint8Array): Iterator<T, void>;
 }

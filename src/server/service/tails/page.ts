@@ -75,7 +75,7 @@ export class RecordPage implements Page {
   readonly #run: Run;
   readonly #ends: number[];
   readonly #hasGaps: boolean;
-  /** The offsets of the records in batches with gaps, by the batch's position in the run. */
+  /** For each batch with offset gaps, the offsets that do have a record. Indexed like `#run.batches`. */
   readonly #offsets: (readonly number[] | undefined)[] = [];
   readonly #cursor: RecordCursor;
   /** The current batch of the cursor, and the offset of its next record. */
@@ -194,7 +194,7 @@ export class BatchPage implements Page {
   }
 }
 
-/** The first batches up to `records` or `bytes`, including the batch that reaches the limit. */
+/** Returns the leading batches, up to and including the one that reaches the `records` or `bytes` limit. */
 export function trimBatches(
   batches: readonly Uint8Array[],
   offset: number,

@@ -10,9 +10,15 @@ export class TailRead {
   readonly offset: number;
   run: Run | undefined;
   error: unknown;
-  /** The value of `log.erasures` when the read began. */
+  /**
+   * The value of `log.erasures` when the read began. Used to detect whether erasure or compaction has made the result
+   * stale.
+   */
   erasures = 0;
-  /** The subjects that have requested a slot for this read, and the subject whose slot it uses. */
+  /**
+   * `askers` are the subjects that have queued for a disk read slot on behalf of this read. `holder` is the first of
+   * them that got one.
+   */
   readonly askers: Set<string> = new Set<string>();
   holder: string | undefined;
   /** Streams that have not processed the result yet. */
@@ -41,10 +47,9 @@ export interface TailReader {
 }
 
 /**
- * Reads records that are not in memory for the streams that follow the log. At most
- * `tailReadsMax` reads hold memory at a time. A read releases its slot when all of its
- * streams have processed the result. Each stream does so before it starts another read, so all of
- * them make progress.
+ * Performs disk reads for streams whose next records are not in memory. At most `tailReadsMax` reads hold memory at a
+ * time, and each keeps its slot until all streams that share it have processed the result. A stream processes one
+ * result before it starts another read, so it never waits for a slot while holding one, and streams cannot deadlock.
  */
 export class TailReads {
   readonly #log: PartitionReader;
@@ -76,7 +81,10 @@ export class TailReads {
     if (finished) this.#slots.release(read.holder);
   }
 
-  /** A read begins when the first of its subjects gets a slot. */
+  /**
+   * Queues for a disk read slot on behalf of `subject`. Several subjects can share a read, which starts as soon as any
+   * of them gets a slot.
+   */
   #ask(read: TailRead, subject: string): void {
     if (read.holder !== undefined || read.askers.has(subject)) return;
     read.askers.add(subject);

@@ -96,7 +96,10 @@ export interface TailOptions {
   readonly maxBytes?: number;
   /** Ends the stream after its first page or large batch, so that it reads the log at most once. */
   readonly isOneRead?: boolean;
-  /** False if the client will not compare the first batch with a batch that it already received. See `cutRun`. */
+  /**
+   * Whether the client may be resuming, in which case it compares the stream's first batch with the last batch that it
+   * received. On a compacted topic, that first batch must then be split: see `cutRun`. Defaults to true.
+   */
   readonly mayRepeat?: boolean;
 }
 
@@ -287,7 +290,10 @@ export class TailStream extends TailEntry implements TailReader {
     return true;
   }
 
-  /** The page with the next offset; undefined if it must be read first, or is in a large batch. */
+  /**
+   * Returns the page that contains the stream's next offset. Returns undefined if it had to start a read for that page,
+   * or if the offset is in a batch that is too large for a page.
+   */
   #findPage(): Page | undefined {
     const { log } = this.#tails;
     const offset = this.#offset;
@@ -297,7 +303,8 @@ export class TailStream extends TailEntry implements TailReader {
     if (read?.isCut === true) return this.#enter(this.#pageOf(read));
     const { kind } = this.format;
     const isFirst = this.#pageKey < 0;
-    // The client may have the earlier records from a server with other batch boundaries, due to compaction.
+    // Split the first batch for a resuming client. It may have read its earlier records from another server, where
+    // compaction had produced different batch boundaries.
     let needsCut = kind === "batches" && isFirst && this.#mayRepeat && log.isCompacted === true;
     const known = needsCut || read !== undefined ? undefined : this.#knownPage();
     if (known !== undefined) return this.#enter(known);
@@ -336,7 +343,10 @@ export class TailStream extends TailEntry implements TailReader {
     return same ?? this.#cache.find(offset, offset);
   }
 
-  /** With a limit, batches are cut to the remaining records, so their page cannot be shared. */
+  /**
+   * Whether this stream sends batches and has a record or byte limit. Its pages then omit the batches beyond that
+   * limit, so other streams cannot share them.
+   */
   get #trims(): boolean {
     const ends = this.#recordsLeft < Infinity || this.#bytesLeft < Infinity;
     return ends && this.format.kind === "batches";
@@ -368,8 +378,8 @@ export class TailStream extends TailEntry implements TailReader {
   }
 
   /**
-   * Pages of records are used again by the same stream. Pages of batches are useful only to other
-   * streams.
+   * Caches the page if it can be reused. A stream returns to a record page for its later records, so those pages are
+   * always cached. A batch page is sent in one piece, so it is cached only if other streams can share it.
    */
   #keep(page: Page): void {
     const shared = this.#tails.shares(this.format) && !this.#trims;

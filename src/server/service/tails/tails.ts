@@ -39,13 +39,13 @@ export interface TailsOptions {
 }
 
 /**
- * All streams and calls that wait for new records, for every protocol. A commit moves them to a queue. They are served
- * for at most `limits.tailTurnMs` in one turn of the event loop, after its I/O phase, so that ten thousand readers of
- * one record do not delay other calls. A record is encoded once for all readers with the same format, and read once for
- * all readers at the same offset.
+ * Schedules all streams and calls that tail the log (wait for new records), for every protocol. A commit moves them to
+ * the ready queue. That queue is served after the event loop's I/O phase, for at most `limits.tailTurnMs` per turn, so
+ * that ten thousand readers of one record do not delay other calls. A record is encoded once for all readers with the
+ * same format, and read once for all readers at the same offset.
  *
- * All partitions share the turns of the event loop, the memory for pages and large batches, and the number of reads
- * from the disk. Subjects are served round robin for each of these resources, and each subject has a quota of waiting
+ * All partitions share three resources: event loop time, memory for encoded records (pages) and large batches, and
+ * concurrent disk reads. Each resource is granted to subjects round robin. Each subject also has a quota of waiting
  * streams and calls.
  */
 export class Tails {
@@ -192,7 +192,7 @@ export class Tails {
 
 /** The streams and calls that wait for new records in one partition. */
 export class PartitionTails implements TailHost {
-  /** The readers of all partitions. */
+  /** The server-wide scheduler, which all partitions share. */
   readonly all: Tails;
   readonly log: PartitionReader;
   readonly reads: Readonly<Record<ReadKind, TailReads>>;
@@ -220,7 +220,7 @@ export class PartitionTails implements TailHost {
     };
   }
 
-  /** The readers for a request, which may ask for decoded records. */
+  /** Returns the `PartitionTails` for this partition's JSON-decoded view if `decode` is set, and `this` otherwise. */
   viewFor(decode: boolean | undefined, access: CallAccess | undefined): PartitionTails {
     return decode === true ? this.all.of(this.all.decoded(this.log, access)) : this;
   }
@@ -234,9 +234,10 @@ export class PartitionTails implements TailHost {
   }
 
   /**
-   * Writes the log from `options.offset` on to the sink, until the stream is closed, reaches its
-   * limit, or fails. Throws `RESOURCE_EXHAUSTED` above `limits.tailWaitersMax`, and after `Tails.close`
-   * the error that was passed to it. `hadSlot`: see `Tails.readmit`.
+   * Streams the partition to the sink from `options.offset` on, until the stream is closed, reaches its limit, or
+   * fails. Set `hadSlot` to reuse a slot that the subject has just released (see `Tails.readmit`).
+   *
+   * Throws `RESOURCE_EXHAUSTED` above `limits.tailWaitersMax`. After `Tails.close(error)`, throws that error.
    */
   follow(sink: TailSink, options: TailOptions, hadSlot = false): TailStream {
     this.#admit(options.subject ?? "", hadSlot);
@@ -251,7 +252,10 @@ export class PartitionTails implements TailHost {
     return stream;
   }
 
-  /** Resolves when this server has `offset`; with `stableOffset`, when it can also be read. */
+  /**
+   * Resolves once the high watermark is past `offset`. If `end` is `stableOffset`, it also waits until no open
+   * transaction blocks that offset.
+   */
   async waitFor(
     offset: number,
     signal?: AbortSignal,
@@ -282,7 +286,7 @@ export class PartitionTails implements TailHost {
     for (const list of [...this.#waiting.values()]) endAll(list, error);
   }
 
-  /** Ends the entries that are not ready with this error. */
+  /** Fails all parked streams and calls of this partition with `error`. Those in the ready queue are not affected. */
   end(error: ProglogError): void {
     for (const list of [...this.#waiting.values(), this.#held]) endAll(list, error);
   }

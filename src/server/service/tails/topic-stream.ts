@@ -12,8 +12,8 @@ const PARTITION_BYTES = 2 * 1024;
 
 export interface TopicSink extends TailSink {
   /**
-   * Called when the stream has grown to `count` partitions, and holds `moreBytes` more memory until it ends. If this
-   * throws, the stream fails with the error.
+   * Called when partitions are added to the stream. `count` is the new total, and `moreBytes` is the additional memory
+   * that the stream holds until it ends. If this throws, the stream fails with the error.
    */
   onPartitions(count: number, moreBytes: number): void;
   /** No partition has more to write for now. */
@@ -33,7 +33,10 @@ export interface TopicStreamOptions extends Pick<TailOptions, "subject"> {
   /** The record limit across all partitions, or 0 for no limit. Applies only to record formats. */
   readonly maxRecords: number;
   readonly formatOf: (partition: PartitionReader) => TailFormat;
-  /** Partitions whose first read starts one offset earlier, if that offset still exists. */
+  /**
+   * Partitions that the client has read before. Their first read starts one offset earlier, if that offset still
+   * exists, so that the client can compare the batch with its own copy and detect a restored log.
+   */
   readonly resumed?: readonly number[];
 }
 
@@ -45,9 +48,11 @@ interface Source {
 }
 
 /**
- * Writes all partitions of a topic to one sink. Partitions with records are visited round robin, and a visit is one
- * read of the log. So the stream holds one page, read or large batch at a time, like a single-partition stream, and a
- * client that stops reading holds no read slot.
+ * Writes all partitions of a topic to one sink. The stream takes the partitions that have records in round-robin order,
+ * and reads the log once for each. One such read, with the writing of its records, is called a visit.
+ *
+ * Only one visit runs at a time. So the stream keeps no more data in memory than a single-partition stream (one page,
+ * read or large batch), and a client that stops reading occupies no slot for disk reads.
  */
 export class WholeTopicStream implements ChangeListener {
   readonly subject: string;
@@ -63,11 +68,14 @@ export class WholeTopicStream implements ChangeListener {
   /** The partitions that have not reached their ends. An open transaction can keep them waiting. */
   #unfinishedCount = 0;
   #visit: { readonly partition: number; readonly stream: TailStream } | undefined;
-  /** The partitions that wait for the archive outside of `#queue`, in the order of their fetches. */
+  /**
+   * The partitions whose next records must be downloaded from the archive, in download order. They stay out of `#queue`
+   * while they wait.
+   */
   readonly #cold = new Map<number, ColdRead>();
   /**
-   * The current fetch. The next one begins only after this partition's visit, so that a slow client causes no downloads
-   * that expire unread.
+   * The current download from the archive. The next download starts only after the stream has read from this partition.
+   * Otherwise, with a slow client, downloaded data would expire before it is read.
    */
   #fetch:
     { readonly partition: number; readonly stop: AbortController; isDone: boolean } | undefined;
@@ -75,7 +83,7 @@ export class WholeTopicStream implements ChangeListener {
   /** The partition visits left in this round, and the share of the record limit that each visit gets. */
   #roundVisits = 0;
   #roundRecords = 0;
-  /** The slots taken from the whole-topic quota: one for reading, and one for each watch. */
+  /** The slots taken from the quota for whole-topic streams: one for reading, plus one for each watched partition. */
   #shareSlots = 0;
   /**
    * The stream keeps its slot between partition visits, so that it can continue even if the server reaches its stream
@@ -265,7 +273,7 @@ export class WholeTopicStream implements ChangeListener {
     return true;
   }
 
-  /** Saves the offset that the current visit has reached, and returns its partition. */
+  /** Saves the current read offset of the partition that is being visited, and returns that partition's number. */
   #advance(isInRecord: boolean): number {
     assert(this.#visit !== undefined, "only the stream of the visit calls its sink");
     const { partition, stream } = this.#visit;
