@@ -2,9 +2,12 @@ const MiB = 1024 * 1024;
 
 // The catalog
 
-/** The number of pending erasures that fit into `head` in addition to its rows. */
+/** The number of pending erasures (not yet applied to every pack) that fit into `head` alongside its catalog rows. */
 export const headErasuresMax = 100_000;
-/** Once entries have erased this many ranges, the current pack ends and the uploaded packs are listed in `head`. */
+/**
+ * The writer ends the current pack and adds the uploaded packs to `head` once their entries contain this many erasure
+ * ranges. This limits how much one update adds to `head`.
+ */
 export const listedErasuresMax = 20_000;
 /** The maximum size of `head`, including its newest rows and its pending erasures. */
 export const headBytesMax: number = 4 * MiB;
@@ -53,13 +56,19 @@ export const rewrittenFractionMin = 0.5;
  * pack.
  */
 export const mergedPackBytesMax: number = 32 * MiB;
-/** A pack with at most this many live bytes is merged with any neighbour: downloading them takes about one request. */
+/**
+ * A pack with at most this many bytes of live records may be merged with any adjacent pack. That is cheap, because
+ * downloading so little takes about one request.
+ */
 export const smallPackBytesMax: number = 64 * 1024;
 /** A restore starts an fsync after this many bytes, so up to twice as many may be appended but not yet durable. */
 export const restoreSyncBytes: number = 4 * MiB;
 /** The objects that a restore or a check downloads at a time. The memory plan limits their size. */
 export const readAheadObjectsMax = 16;
-/** The approximate size of an entry whose records are removed: when appended, and after its segment is rewritten. */
+/**
+ * The approximate disk size of an entry whose records have been removed. It takes `emptiedEntryBytes` when first
+ * appended, and shrinks to `packedEntryBytes` when its segment is rewritten.
+ */
 export const emptiedEntryBytes = 144;
 export const packedEntryBytes = 8;
 /**
@@ -79,7 +88,10 @@ export const repairRetriesMsMax = 5_000;
 
 // Jobs
 
-/** Smaller objects and ranges stay on the event loop, so that a quiet server starts no thread. */
+/**
+ * Objects and byte ranges below this size are processed on the event loop instead of in a worker thread job, so that a
+ * server with little traffic never starts a thread.
+ */
 export const jobBytesMin: number = 256 * 1024;
 /** The size of a job's reads from the log's files. Hashing one read blocks the other jobs of the same thread. */
 export const jobStepBytes: number = MiB;
@@ -95,7 +107,7 @@ export const jobRangeMsMax = 5_000;
 
 /** The number of pack offset indexes that are cached. Each is less than 1 % of the size of its pack. */
 export const packIndexesMax = 32;
-/** A request of this size is part of a replay, which will soon need the index of the next pack. */
+/** A read of at least this size is assumed to be part of a sequential scan, so the next pack's index is prefetched. */
 export const replayRequestBytesMin: number = MiB;
 /** How long a fetch of cold entries retries a failed request. */
 export const coldRetriesMsMax = 2_000;
@@ -107,27 +119,34 @@ export const coldHeadAgeMsMax = 500;
  */
 export const entryDownloadsMax = 8;
 
-/** The objects, topics and copies that a server remembers between searches in the archive. */
+/**
+ * The capacity of the `ArchivedBatches` cache. Each object counts as one item, as does each topic or compaction copy in
+ * it.
+ */
 export const searchRememberedMax = 500_000;
 
 /**
- * Rewritten packs up to this size and number share one write of `head`. `head` contains all pending erasures, and each
- * write also replaces a page, so it can be far larger than a pack.
+ * Rewritten packs are added to the catalog in batches of up to this total size and count. Updating the catalog for each
+ * pack could upload far more than the pack itself, because every update writes all pending erasures in `head` and also
+ * replaces a catalog page.
  */
 export const unlistedRewriteBytesMax: number = 32 * 1024 * 1024;
 export const unlistedRewritePacksMax = 256;
 /**
- * An election discards rewritten packs that `head` does not list yet, so they are also listed after this delay, which
- * doubles each time.
+ * A partial batch of rewritten packs is added to the catalog after this delay, which doubles each time. This limits the
+ * work lost in a leader change, which discards rewritten packs that are not in the catalog yet.
  */
 export const unlistedRewriteFirstMs = 500;
 
-/** Entries that need more requests than this are restored from a download of their whole sorted chunk. */
+/**
+ * Sorting scatters consecutive entries across a chunk. If reading them would take more range requests than this, the
+ * whole chunk is downloaded instead.
+ */
 export const chunkRequestsMax = 4;
-/** The ranges that are restored from sorted chunks at a time, and the size of each. */
+/** Limits for converting sorted chunks back to log order: the number of concurrent reads, and the size of each. */
 export const chunkRestoresMax = 2;
 export const chunkRestoreBytes: number = 1024 * 1024;
-/** The sorted packs whose directories stay in memory. A reader looks ahead into several. */
+/** The number of sorted packs whose chunk directories are cached. A single reader prefetches from several packs. */
 export const sortedPacksMax = 16;
 /**
  * How many bytes of the cached packs' directories stay decoded, not counting the most recently used pack. A decoded

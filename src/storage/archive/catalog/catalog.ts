@@ -110,19 +110,22 @@ export function deposed({ location }: Pick<ObjectStore, "location">): ProglogErr
 }
 
 /**
- * An archive as the writer of one epoch knows it, and that writer's only way to change `head`.
+ * The writer's in-memory copy of the archive catalog for one epoch. All of its changes to `head` go through this class.
  *
- * A swap without a response may have taken effect, or may do so later. Until that is known, the writer has no version
- * for its next swap, and cannot tell whether the new packs are garbage. So at most one swap has an unknown outcome, and
- * every `update` and sweep first *settles* it: it repeats the same bytes with the same condition. If the condition
- * fails, the random token in the stored `head` shows whether an earlier attempt or another writer has replaced it.
+ * A compare-and-swap of `head` that gets no response may have succeeded, or may still succeed later. Until the outcome
+ * is known, the writer has no object version for its next swap, and cannot tell whether the new packs are garbage. So
+ * every `update` and sweep first *settles* the previous swap, by resending the same bytes with the same precondition.
+ * At most one swap is therefore unresolved at a time.
+ *
+ * If the precondition fails, the writer compares its random token with the one in the stored `head`. A match means that
+ * an earlier attempt succeeded. Otherwise another writer has replaced `head`.
  */
 export class Catalog {
   readonly ports: CatalogPorts;
   /** The store may have packs or pages that `head` does not list. */
   hasGarbage = true;
   readonly #lock = new Semaphore(1);
-  /** The keys of packs that their uploader may still list. A sweep must not delete them. */
+  /** The keys of uploaded or uploading packs that may yet be added to `head`. A sweep must not delete them. */
   readonly #uploads = new Set<string>();
   /** The serials of packs that are still being built. They become uploads, so a sweep must not delete them either. */
   readonly #reserved = new Set<number>();
@@ -162,7 +165,10 @@ export class Catalog {
     await retry(() => store.put(pageKey(link), bodyOf(newPage(rows, link).bytes), { signal }));
   }
 
-  /** Stores a pack under a new name. Call `release` when `update` has listed it, or never will. */
+  /**
+   * Uploads a pack under a new name, and protects it from sweeps. Call `release` after adding the pack to `head` with
+   * `update`, or after abandoning it.
+   */
   async upload(pack: Pack): Promise<Row> {
     const { store, retry, signal } = this.ports;
     const named = pack.named(pack.name ?? this.reserveName());
@@ -172,9 +178,9 @@ export class Catalog {
     this.#uploads.add(key);
     try {
       await retry(() => putObject(store, named, signal));
-      // This pack replaces a listed one, whose entries may be evicted already. The task `verify`
-      // reads only packs after `verifiedEnd`, and the sweep deletes the old pack. So the new one
-      // must be read back before it is listed.
+      // If this pack replaces one in the catalog, verify it now. Servers may already have evicted its entries, and the
+      // sweep will delete the old pack, leaving this as the only copy. The background `verify` task is not enough,
+      // because it checks only packs after `verifiedEnd`.
       if (this.verifies && row.before.index < this.head.packsEnd) await this.#readBack(row);
     } catch (error) {
       this.release(row);
@@ -231,16 +237,17 @@ export class Catalog {
   }
 
   /**
-   * For a sweep: the current `head`, and a test for packs and pages that no `head` will ever list again. The test
-   * matches every object except the listed ones, the uploads in progress, the reserved names, and those that this
-   * writer names later.
+   * Returns the current `head`, and a predicate that tells a sweep which packs and pages will never be referenced
+   * again. `isUnused` is false for objects in the catalog, uploads in progress, reserved names, and names that this
+   * writer allocates after the snapshot.
    *
-   * The test would also match the objects of a successor. So the sweep must `confirm` the epoch after it has listed the
-   * store.
+   * It is true for everything else, including the objects of a newer writer. So the sweep must call `confirm` between
+   * listing the store and deleting from it.
    */
   snapshot(): Promise<{ head: Head; isUnused: (key: string, name: RowName) => boolean }> {
     return this.#lock.run(async () => {
-      // Settle first, or the packs of a `head` write that takes effect later would count as unused.
+      // First resolve any `head` write with an unknown outcome. Otherwise the sweep could delete packs that this write
+      // adds to the catalog when it takes effect later.
       await this.#settle();
       const { head, packs } = this.#state;
       const used = new Set([...packs.map(keyOf), ...head.pages.map(pageKey), ...this.#uploads]);
@@ -253,8 +260,8 @@ export class Catalog {
   }
 
   /**
-   * Distinguishes a lost object from a deposed writer. A successor deletes the packs that it replaces, so a missing
-   * object is lost only if this writer's epoch is still the current one.
+   * Runs `step`. If it fails because an object is missing, checks whether another writer has claimed the archive, and
+   * throws `deposed` if so. A new writer deletes the packs that it replaces, which must not be reported as data loss.
    */
   async #asOwner<T>(step: () => Promise<T>): Promise<T> {
     try {
@@ -278,8 +285,8 @@ export class Catalog {
   }
 
   /**
-   * Reserves a name for a pack that needs one before `upload`. Call `endReservations` when no such pack will be
-   * uploaded.
+   * Allocates a pack name ahead of `upload`, and protects it from sweeps. Call `endReservations` once every pack with a
+   * reserved name has been uploaded or abandoned.
    */
   reserveName(): RowName {
     const name = this.#newName();
@@ -301,8 +308,8 @@ export class Catalog {
     packs: readonly Row[],
   ): Promise<Pick<CatalogState, "pages"> & Pick<Head, "rows">> {
     const { store, retry, signal, pageRowsMax = limits.pageRowsMax } = this.ports;
-    // A claim changes no rows. It must store no page, because the name would have the epoch of the previous writer, and
-    // could overwrite a page of that writer.
+    // Do not write pages if the packs are unchanged. A claim depends on this: during its update, `#newName` still uses
+    // the previous writer's epoch, so a new page could overwrite one of that writer's pages.
     if (packs === this.packs) return { pages: this.#state.pages, rows: this.head.rows };
     const divided = paginate(packs, this.#state.pages, pageRowsMax);
     const pages: Page[] = [];

@@ -1,13 +1,13 @@
 /**
- * How a process becomes the only writer of an archive:
+ * A *claim* makes a process the only writer of an archive:
  *
- * 1. It reads the archive, and checks the owner and that its log has the last entry.
- * 2. It raises the epoch in `head`. From then on, no upload of a previous writer counts as archived.
- * 3. It reads and checks again, and stores where the tail of the previous writers ends.
+ * 1. Read the archive. Check its owner, and check that the local log contains the last archived entry.
+ * 2. Increment the epoch in `head`. This fences previous writers: their later uploads do not count as archived.
+ * 3. Read and check the archive again, and store in `head` the index at which the previous writers' tail objects end.
  *
- * Step 1 comes first so that a log that may not continue the archive never deposes its writer. The end of the tail
- * cannot be stored in step 2: tail objects are stored without a write of `head`, so the swap succeeds even if the
- * previous writer has archived more since step 1.
+ * Step 1 comes first so that a process with the wrong log never deposes the current writer. Step 3 cannot be combined
+ * with step 2, because uploading a tail object does not modify `head`. The compare-and-swap in step 2 therefore
+ * succeeds even if the previous writer has archived more entries since step 1.
  *
  * `writer/session.ts` has a worked example, and describes the effect of a crash between the steps.
  */
@@ -45,25 +45,28 @@ export type ComparedLog = Pick<BackupSource, "barrier" | "cursorAt">;
 
 export interface ClaimRequest {
   readonly kind: ArchiveKind;
-  /** A cluster id. */
+  /** The id of the cluster that is claiming the archive. */
   readonly owner: string;
   /** Absent if the log will be restored from the archive. */
   readonly log?: ComparedLog | undefined;
-  /** Whether the log may have deleted the archive's last entry. */
+  /** Allows the claim even if the log has already deleted entries that were never archived, which leaves a gap. */
   readonly allowsGap: boolean;
   /** Whether the archive may have another owner. If so, the archive must already exist. */
   readonly isTakeOver?: boolean;
-  /** Whether a take-over may take the only copy of the owner's records. */
+  /** Allows a take-over even if the archive holds the only copy of some of the current owner's records. */
   readonly isForced?: boolean | undefined;
   /** See `HeadSummary`. */
   readonly isReserved?: boolean | undefined;
-  /** Set for a take-over at startup: the epoch in which the server found that no owner objects to it. */
+  /**
+   * Set for a take-over at startup. `vacantEpoch` is the archive's epoch when the server found that the archive was not
+   * reserved, or that its owner was not responding. That finding is valid only for this epoch.
+   */
   readonly start?: { readonly vacantEpoch: number };
   /** For a server that may have cold segments. */
   readonly reliance?: Reliance | undefined;
   /**
-   * Set by a server, which starts a new archive in a location that an operator has emptied, even if its own late
-   * uploads have arrived there.
+   * Allows the claim to create a new archive after an operator has emptied the location, even if uploads that were in
+   * flight have left objects there (see `epochOfRemains`). Only servers set this.
    */
   readonly beginsAnew?: { readonly previous: PreviousArchive | undefined };
 }
@@ -82,7 +85,10 @@ export function rejectionOf(error: ProglogError): "foreign" | "diverged" | undef
   return reason === "foreign" || reason === "diverged" ? reason : undefined;
 }
 
-/** Creates the archive in an empty location. Throws `CONFIGURATION` if the log may not continue it. */
+/**
+ * Makes this process the archive's only writer, creating the archive if the location is empty. Throws `CONFIGURATION`
+ * if the log may not append to this archive, for example because the owner or the entries differ.
+ */
 export async function claim(ports: CatalogPorts, request: ClaimRequest): Promise<Claimed> {
   for (let attempt = 1; ; attempt++) {
     try {
@@ -122,8 +128,9 @@ async function inspect(
 }
 
 /**
- * The row of the archive's last object. If the request has a log, damaged tail objects are skipped, because the writer
- * can replace them only after the claim.
+ * Returns the footer of the archive's last pack or tail object. If the claimant has a log, damaged tail objects are
+ * ignored instead of failing the claim: the claimant can upload their entries again, but only after its claim has
+ * succeeded.
  */
 async function lastRow(
   ports: CatalogPorts,
@@ -221,8 +228,8 @@ export function checkOwner(store: NamedStore, head: HeadSummary, request: ClaimR
     checkTakeOver(store, head, request.isForced);
   }
   const isRebuilt = head.owner === NO_OWNER;
-  // The kind of a rebuilt `head` is only a guess, so ignore it, unless `isOnlyCopy` proves that the archive is
-  // continuous.
+  // A rebuild has to guess whether the archive is a backup or continuous, so tolerate a mismatch for a rebuilt `head`.
+  // The exception is `isOnlyCopy`: only continuous archives have that flag, so their kind is certain.
   if (head.kind !== request.kind && (!isRebuilt || head.isOnlyCopy)) {
     const message =
       head.kind === "backup"
@@ -256,11 +263,12 @@ async function compare(
   { listing, end }: Omit<Inspected, "commitIndex">,
 ): Promise<number> {
   if (log === undefined) return 0;
-  // Leaders archive only committed entries, and the barrier follows the listing. So this log has
-  // every listed entry, unless the entry is from another log.
+  // Leaders archive only committed entries, and this read barrier starts after the archive was read. So the commit
+  // index must cover every archived entry. If it does not, the archive was written from a different log.
   const { firstIndex, commitIndex } = await log.barrier(signal);
   if (listing === undefined || end === undefined) return commitIndex;
-  // Neither side can tell the original from the copy, so the advice must destroy neither.
+  // If a data directory was copied, there is no way to tell whether this log or the archived one is the original. So
+  // the advice must not lead the operator to delete either.
   const advice = isTakeOver
     ? `Nothing was changed. If the server was behind when it was recovered, ${stepsIfBehind(store, listing.head, reliance)}`
     : "Another server with this cluster's id has written there, perhaps from a copy of a data directory, or this log is an older copy. " +
@@ -288,8 +296,8 @@ async function compare(
     const message = "retention deleted entries while the log was being compared with its archive";
     throw new ProglogError("UNAVAILABLE", message);
   }
-  // The entries themselves are not compared, only the position after the archive's last one. After a gap, the log no
-  // longer has that position, so check only that the term and the offset have not decreased.
+  // Compare only the position after the last archived entry, not the entries themselves. If the log has already deleted
+  // that position, just check that the log's first term and offset are not lower than the archive's last.
   const fits = isGap
     ? cursor.term >= end.term && cursor.offset >= end.offset
     : fitsLog(cursor, end);
@@ -311,7 +319,8 @@ export interface TakeOverOptions extends CommandOptions {
  * longer add. The log of the new owner must begin with exactly these entries.
  */
 export function takeOver(options: TakeOverOptions): Promise<ArchiveView> {
-  // The new owner's server may run without `archive-restore`, so the archive is reserved until its first claim.
+  // Set `isReserved`, which stops a starting server from simply taking the archive over. The new owner's server may run
+  // without `archive-restore`, and it sets the flag from its own configuration only when it first claims the archive.
   return takeOverWith(options, { isReserved: true });
 }
 
@@ -369,12 +378,12 @@ export async function takeOverForStart(options: StartOptions): Promise<ArchiveVi
 export type PreviousArchive = Pick<CatalogState, "head" | "packs">;
 
 /**
- * If an operator empties an archive while its writer runs, late uploads leave objects there without a `head`. These
- * leftovers must not prevent the writer from starting a new archive. A location that has lost only its `head`, however,
- * must stay untouched so that it can be rebuilt.
+ * Checks that a location with objects but no `head` can be used for a new archive. It can if an operator emptied it
+ * while the writer was running, and the objects are just leftovers from uploads in flight. If only `head` was lost, the
+ * location must stay untouched so that the catalog can be rebuilt.
  *
  * Returns the highest epoch among the leftovers. The new archive uses a higher epoch, so that its sweep deletes them.
- * Throws `DATA_LOSS` if a pack may have been listed, or if the tail belongs to another log.
+ * Throws `DATA_LOSS` if a pack may have been part of the old catalog, or if the tail objects come from a different log.
  */
 async function epochOfRemains(
   { store, signal }: CatalogPorts,

@@ -42,13 +42,14 @@ export interface HeadSummary {
   /** The feature level of the last pack. */
   readonly featureLevel: number;
   readonly kind: ArchiveKind;
-  /** A cluster id. */
+  /** The id of the cluster that owns the archive, or `NO_OWNER`. */
   readonly owner: string;
   /** Whether servers may have evicted entries. Releases without tiering reject such a `head`. */
   readonly isOnlyCopy: boolean;
   /**
-   * Whether the owner expects no successor, because it lacks `archive-restore`. Releases up to 0.4.0 ignore this and
-   * write false, so the flag never survives a claim by a server that would not respond to the check in `presence.ts`.
+   * Whether the archive is protected from automatic take-over by a starting server (see `presence.ts`). An owner sets
+   * this if it runs without `archive-restore`. Releases up to 0.4.0 do not respond to the liveness probe, but they also
+   * ignore this flag and write false, so it is never set while one of them is the writer.
    */
   readonly isReserved: boolean;
 }
@@ -58,14 +59,16 @@ export interface Head extends HeadSummary {
   readonly goalIndex: number;
   /** Whether the archive had never reached a `goalIndex` before the last claim. */
   readonly isFirstUpload: boolean;
-  /** With `isOnlyCopy`: the packs that end at or before this index were read back. Otherwise 0. */
+  /** Packs that end at or before this index have been downloaded and verified after upload. 0 unless `isOnlyCopy`. */
   readonly verifiedEnd: number;
   /** With `isOnlyCopy`: the first index of each missing or damaged pack. No server evicts its entries. */
   readonly lostPacks: readonly number[];
-  /** The rows of all packs: first those in the pages, then these. */
+  /**
+   * The catalog has one row per pack. Older rows are in separate page objects, linked here. The newest are in `rows`.
+   */
   readonly pages: readonly PageLink[];
   readonly rows: readonly Row[];
-  /** The epochs whose tail objects are part of the archive, oldest first. */
+  /** The writer epochs that have valid tail objects, oldest first. Readers ignore tail objects of any other epoch. */
   readonly tails: readonly TailEpoch[];
   /** Erasures whose records can still be in packs. */
   readonly erasures: readonly KnownErasure[];

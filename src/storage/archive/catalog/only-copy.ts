@@ -26,9 +26,9 @@ export interface Reliance {
 }
 
 /**
- * States in `head` that servers may evict entries. It is never undone, because no server knows
- * whether the others still have cold segments. The copy of the id is stored first, so that every
- * marked archive has it.
+ * Sets `isOnlyCopy` in `head`, which allows servers to evict archived entries from their disks. The flag is never
+ * cleared, because a server cannot tell whether others still have cold segments. The archive id is written to `ID_KEY`
+ * first, so that the id of every flagged archive survives the loss of `head`.
  */
 export async function markOnlyCopy(catalog: Catalog): Promise<void> {
   const { store, retry, signal } = catalog.ports;
@@ -50,7 +50,10 @@ export function peekHead(options: CommandOptions): Promise<HeadSummary | undefin
   return readHeadSummary(store, { signal });
 }
 
-/** The error for a location that does not hold the archive `archiveId`; undefined if it does, or without an id. */
+/**
+ * Returns an error if the store does not contain the archive with the id `archiveId`. Returns undefined if it does, or
+ * if `archiveId` is undefined because the server has no cold segments.
+ */
 export function wrongArchive(
   store: NamedStore,
   head: HeadSummary | undefined,
@@ -92,7 +95,10 @@ export function checkReliance(
   );
 }
 
-/** What a server must do before it can use another location; empty if it has no cold segments. */
+/**
+ * Returns advice for an error message: download the evicted records before switching to another archive location.
+ * Returns an empty string if the server has no cold segments.
+ */
 export function beforeLeaving(reliance: Reliance | undefined): string {
   if (reliance?.archiveId === undefined) return "";
   return (
@@ -102,9 +108,11 @@ export function beforeLeaving(reliance: Reliance | undefined): string {
 }
 
 /**
- * Describes the two options of a recovered cluster whose log lacks the archive's last entry. The text begins in lower
- * case. Neither deletes a record: the restore continues the packs that the cold segments need, and the other option
- * only reads them.
+ * Returns advice for the operator of a recovered cluster whose log is behind its archive. The text continues a
+ * sentence, so it begins in lower case.
+ *
+ * It offers two options, and neither deletes the packs that the cluster's cold segments depend on. Restoring from the
+ * archive appends to those packs. Keeping the recovered log only downloads them.
  */
 export function stepsIfBehind(
   store: NamedStore,

@@ -45,9 +45,11 @@ export function newPage(
 }
 
 /**
- * Divides the rows among pages and `head`. Each existing page keeps its range of indexes, so that one changed row
- * changes one page. `same` is that page if its rows have not changed. Merges and retention shorten pages, so neighbours
- * are joined where they fit into one, or into `head`.
+ * Splits the catalog rows into pages. The remainder, `rest`, is stored in `head`.
+ *
+ * Existing pages keep their index ranges, so that changing one row rewrites only one page. For an unchanged page,
+ * `same` is the existing page to reuse. Merges and retention remove rows, so adjacent pages are combined if they fit
+ * into one, and the last page is moved into `head` if it fits there.
  */
 export function paginate(
   all: readonly Row[],

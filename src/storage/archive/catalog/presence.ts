@@ -20,7 +20,7 @@ import type { HeadSummary } from "./head.ts";
 const QUESTION_KEY = `${PROBE_PREFIX}owner`;
 const QUESTION = Uint8Array.of(1);
 
-/** Called by the owner, which shows that it is running by deleting the question object. */
+/** Deletes the probe object if there is one, which tells a starting server that the archive's owner is running. */
 export async function respondToProbe(ports: CatalogPorts): Promise<void> {
   const { store, signal, retry } = ports;
   if (await isAsked(ports)) await retry(() => store.delete([QUESTION_KEY], { signal }));

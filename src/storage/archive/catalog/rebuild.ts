@@ -57,8 +57,8 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
     !damaged.has(keyOf(row)) && !withdrawn.some((range) => overlaps(row, range));
   let packs: Row[];
   let erasures: readonly KnownErasure[];
-  // Reading the erasures can show more damage. The packs are then chosen again, because an older copy can replace a
-  // damaged one. Each repetition has fewer candidates, so the loop terminates.
+  // Reading a chosen pack's erasures can reveal that the pack is damaged. In that case choose again, because the store
+  // may still have an older pack with the same entries. Each iteration has fewer candidates, so the loop terminates.
   do {
     const rows = found.flatMap((row) => (row !== undefined && counts(row) ? row : []));
     packs = choosePacks(rows, listed, tails);
@@ -70,8 +70,8 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
   }
   const names = [...objects.flatMap(({ key }) => nameInKey(key) ?? []), ...listed];
   const lastEpoch = names.reduce((last, { epoch }) => Math.max(last, epoch), 0);
-  // If the last pack is damaged and left out, the archive would look like a shorter one that is
-  // complete. A goal beyond its end marks it as unfinished.
+  // If the last pack is damaged and omitted, the archive would look complete, just shorter. Setting `goalIndex` to that
+  // pack's first index makes `isUnfinished` report that entries are missing.
   const goalIndex = [...damaged].reduce((last, key) => Math.max(last, firstIndexOfPack(key)), 0);
   const archiveId = await retry(() => readOnlyCopyId(ports));
   const isOnlyCopy = archiveId !== undefined;
@@ -100,9 +100,9 @@ async function listPacks({ store, signal }: CatalogPorts): Promise<ListedObject[
 }
 
 /**
- * The index from which an epoch's objects are not part of the archive. A new writer continues at the archive's end, so
- * this is the first index of any later epoch's tail. Anything that the earlier writer stored beyond it arrived too
- * late.
+ * Reconstructs the exclusive end index of an epoch: the lowest first index among the tail objects of later epochs. A
+ * new writer starts where the archive ended at its claim. So anything that the earlier writer stored from that index on
+ * was uploaded after it was deposed, and is not part of the archive.
  */
 function endFor(epoch: number, listed: readonly ListedTail[]): number {
   const later = listed.filter((object) => object.epoch > epoch);
@@ -118,9 +118,12 @@ function tailEpochs(listed: readonly ListedTail[]): TailEpoch[] {
 }
 
 /**
- * If two packs overlap or are inconsistent, the newer one wins. Packs are chosen from newest to oldest, because the
- * result of a merge may never have been listed: if a later pack replaces part of that result, the merge's other inputs
- * must be used again.
+ * Chooses the packs for the rebuilt catalog. If two packs overlap, or disagree about the position where they meet, the
+ * newer upload wins.
+ *
+ * Packs are visited from newest to oldest, so that a rejected pack cannot displace older ones. For example, packs A and
+ * B are merged into M, which never reaches the catalog, and A is later rewritten. The new A displaces M, so B must be
+ * kept.
  */
 function choosePacks(
   rows: readonly Row[],
@@ -131,7 +134,7 @@ function choosePacks(
   for (const epoch of ends.keys()) ends.set(epoch, endFor(epoch, listed));
   const conflicts = ({ after }: Row, { before }: Row): boolean =>
     after.index > before.index || (after.index === before.index && !isSameCursor(after, before));
-  // Sorted by descending index, so that most packs are inserted at the end of the array.
+  // Rows are visited newest first. Keeping this array in descending index order turns most insertions into appends.
   const packs: Row[] = [];
   for (const row of rows.toSorted((a, b) => b.epoch - a.epoch || b.serial - a.serial)) {
     if (row.after.index > (ends.get(row.epoch) ?? 0)) continue;
@@ -146,8 +149,9 @@ function choosePacks(
     }
   }
   packs.reverse();
-  // Packs are uploaded in parallel, so the last one can exist although the one before it failed.
-  // Listing it would make a gap, and would replace the tail that has the entries of that gap.
+  // Packs are uploaded in parallel, so the last pack can exist even though the previous upload failed. Omit the last
+  // pack if tail objects cover the gap before it. Including it would make those tail objects obsolete, and the archive
+  // would lose their entries.
   const [before, last] = packs.slice(-2);
   if (before !== undefined && last !== undefined && before.after.index < last.before.index) {
     const chain = chainOf({ packsEnd: before.after.index, tails }, listed);
@@ -173,8 +177,9 @@ async function erasuresOf(
   const { all } = erasureTable(found.flat());
   const last = packs.at(-1);
   if (all.length <= limits.headErasuresMax || last === undefined) return all;
-  // The previous `head` could not hold this many erasures, so most of them are finished. An unfinished erasure is
-  // either among the newest, or still in the log's state, because the log waits before it forgets one.
+  // There are more erasures than fit into `head`, so the lost `head` cannot have had them all pending. Keep only those
+  // that may not have been applied to the packs yet: the newest ones, and those in the last pack's log state. That is
+  // sufficient because the log delays dropping a pending erasure from its state.
   const side = await unlessDamaged(keyOf(last), () => readSide(ports, last));
   const remembered = side === undefined ? [] : erasuresIn(side.state);
   const newest = all.toSorted((a, b) => b.index - a.index);

@@ -1,13 +1,17 @@
 /**
- * Deletes the objects that `head` does not need. Objects with unrecognised keys are left alone.
+ * Garbage collection for the archive: a *sweep* deletes the objects that `head` does not reference. Objects with
+ * unrecognised keys are left alone.
  *
- * A sweep needs no clock and no lease, because its deletions are harmless however late they arrive:
+ * A sweep needs no clock or lease. Its delete requests are safe even if they arrive after another writer has taken
+ * over:
  *
- * - It confirms its epoch after it has listed the keys, so none of them is a successor's.
- * - A successor lists only its own uploads and what it has inherited in `head`. So a pack or a page that this writer
- *   has dropped is never listed again.
- * - A tail object that is obsolete stays obsolete: `packsEnd` only grows, and the end of an epoch is never raised.
- * - The key of a pack or a page is used only once, so a deletion cannot hit a later upload.
+ * - After listing the store, the sweep confirms that its epoch is still current. So none of the keys it found belongs
+ *   to a later writer.
+ * - A later writer's catalog contains only its own uploads and the objects that were in `head` when it took over. So a
+ *   pack or page that this writer has removed from the catalog is never referenced again.
+ * - An obsolete tail object never becomes valid again, because `packsEnd` never decreases and an epoch's end index
+ *   never increases.
+ * - Pack and page keys are never reused, so a delayed request cannot delete a later upload.
  */
 import type { KnownErasure } from "#storage/log";
 import * as limits from "../limits.ts";
@@ -21,7 +25,10 @@ import { asTail, firstIndexOfPack, nameInKey, PAGE_PREFIX } from "./keys.ts";
 import { isCounted } from "./tail.ts";
 import { inParallel } from "./view.ts";
 
-/** Returns the number of deleted objects. `onKept` gets each unlisted pack that may be a last copy. */
+/**
+ * Deletes unneeded tail objects, packs and pages, and returns how many were deleted. A pack that is not in the catalog
+ * but may hold the last copy of some entries is kept, and reported to `onKept`.
+ */
 export async function sweepAll(catalog: Catalog, onKept?: (key: string) => void): Promise<number> {
   catalog.hasGarbage = false;
   try {
@@ -52,8 +59,9 @@ async function sweep(
   let deleted = 0;
   const remove = async (keys: readonly string[]): Promise<void> => {
     if (keys.length === 0) return;
-    // A successor uploads only after it has raised the epoch. If the epoch is still this one after
-    // the listing, no listed key is a successor's, or that of a new archive in this location.
+    // Confirm the epoch after listing the keys and before deleting them. A new writer increments the epoch before it
+    // uploads anything. So if `head` still has this archive id and epoch, none of these keys belongs to a newer writer
+    // or to a new archive in this location.
     await catalog.confirm();
     await store.delete(keys, { signal });
     deleted += keys.length;
@@ -71,7 +79,8 @@ async function sweep(
     };
     await retry(async () => {
       const objects: ListedObject[] = [];
-      // The checks take time, and an election discards their results. So the first deletions are small.
+      // `mayBeLastCopy` is slow, and a leader change aborts the sweep and wastes the checks for the current batch.
+      // Start with a small batch and double it, so that even a short-lived leader deletes some packs.
       let countMax = hasOnlyCopies ? limits.catalogReadsMax : limits.sweptKeysMax;
       for await (const object of store.list(prefix, { signal })) {
         if (isGarbage(object)) objects.push(object);
@@ -86,12 +95,14 @@ async function sweep(
 }
 
 /**
- * Whether an unlisted pack may have an entry that the log needs, and that no intact listed pack has.
+ * Whether a pack that is not in the catalog must be kept, because it may hold the last intact copy of entries that the
+ * log still needs.
  *
- * Normally an unlisted pack is garbage. But an operator may have put back an older copy of `head`, or have rebuilt it:
- * a rebuild leaves out damaged packs, and chooses among overlapping ones without reading them. With tiering no log can
- * upload such entries again, so the sweep first reads the listed packs that replace this one. `checks` caches the
- * results, because a merged pack replaces many.
+ * Such a pack is normally garbage. But an operator may have restored an older `head`, or rebuilt it. A rebuild omits
+ * damaged packs, and chooses among overlapping packs without verifying their entries. With tiering, servers may have
+ * evicted those entries and cannot upload them again. So this function first checks that readable packs in the catalog
+ * cover the same index range. `checks` caches the result for each of them, because one merged pack can cover many old
+ * packs.
  */
 async function mayBeLastCopy(
   { head, packs, ports }: Catalog,
@@ -115,7 +126,8 @@ async function mayBeLastCopy(
     if (after.index <= next) continue;
     if (next >= endIndex || before.index > next) break;
     next = after.index;
-    // If the unlisted pack's row is unreadable, its end is unknown. Avoid reading all later packs in that case.
+    // If the unlisted pack's footer is unreadable, its end index is unknown and this loop visits every later pack.
+    // Check those packs only for gaps, to avoid downloading them all.
     if (row === undefined && before.index > first) continue;
     const isVerified = after.index <= head.verifiedEnd && !head.lostPacks.includes(before.index);
     const read = (): Promise<unknown> =>
@@ -140,7 +152,10 @@ function frozenOrUndefined(error: unknown): "frozen" | undefined {
   return undefined;
 }
 
-/** The erasures that can have records, or copies of them, in an unlisted pack. */
+/**
+ * Returns the erasures that may affect the pack `key`, which a sweep has kept although it is not in the catalog. This
+ * considers both original records and copies made by compaction.
+ */
 export async function erasuresInKept(
   { packs, ports }: Catalog,
   key: string,

@@ -1,7 +1,10 @@
 /**
- * Determines which tail objects are part of the archive, or *count*. `head` does not list them, because each upload
- * would then need a compare-and-swap. It records only the epochs that have a tail and where each ends, so readers list
- * the store and filter by key.
+ * Determines which tail objects are part of the archive. A tail object is a small upload of recent entries that are not
+ * in a pack yet.
+ *
+ * `head` does not list tail objects, because each upload would then need a compare-and-swap. It stores only the writer
+ * epochs that have tail objects, and the end index of each epoch. Readers list the store and compare each key with
+ * those epochs.
  */
 import { TAIL_PREFIX } from "../packs/row.ts";
 import type { CallOptions, ObjectStore } from "../stores/object-store.ts";
@@ -34,8 +37,9 @@ export async function listTail(
 }
 
 /**
- * Whether a tail object has entries after the packs, and is not a late upload of a deposed writer.
- * After a take-over, the new owner has other entries at those indexes.
+ * Whether a tail object is part of the archive. It must contain entries that no pack covers yet, and must not extend
+ * past the end index of its epoch. The second condition excludes late uploads by a deposed writer: after a take-over,
+ * the new owner has different entries at those indexes.
  */
 export function isCounted(head: Pick<Head, "packsEnd" | "tails">, object: ListedTail): boolean {
   const end = head.tails.find(({ epoch }) => epoch === object.epoch)?.end ?? 0;
@@ -43,9 +47,10 @@ export function isCounted(head: Pick<Head, "packsEnd" | "tails">, object: Listed
 }
 
 /**
- * Follows the epochs from the end of the packs. It continues past a missing object, because the
- * later ones can have erasures, and a claim must not end the tail before them. `listed` is in the
- * order of its keys.
+ * Collects the valid tail objects that follow the last pack, epoch by epoch. `listed` must be sorted by key.
+ *
+ * A missing object is reported in `missingIndex` but does not end the chain. Later objects can contain erasures, which
+ * would be lost if a claim closed the epoch at the gap.
  */
 export function chainOf(
   head: Pick<Head, "packsEnd" | "tails">,

@@ -19,7 +19,7 @@ import type { TailChain } from "./tail.ts";
 
 export type ListableStore = Pick<ObjectStore, "get" | "list" | "location" | "commandWords">;
 
-/** An archive at one moment. It has everything that was archived before the reading began. */
+/** A snapshot of an archive's contents. It includes everything that was archived before the read began. */
 export interface ArchiveView {
   readonly head: Head;
   /** In the order of their indexes. There can be gaps between them. */
@@ -31,13 +31,13 @@ export interface ArchiveView {
   /** The index after the last entry; 0 if there is none. */
   readonly nextIndex: number;
   /**
-   * Set if a missing or damaged tail object cuts `tail` and `nextIndex` short. `erasures` still includes the erasures
-   * of later objects, but not those of the lost entries.
+   * Set if a tail object is missing or damaged. `tail` and `nextIndex` then stop before that object. `erasures` still
+   * includes the erasures from later tail objects, but cannot include those from the lost entries.
    */
   readonly damage?: ProglogError | undefined;
 }
 
-/** `head` with its pages, and the tail objects that count for it. */
+/** The stored `head`, its catalog pages, and the tail objects that are valid according to that `head`. */
 export interface Listing extends StoredHead {
   readonly pages: readonly Page[];
   readonly packs: readonly Row[];
@@ -91,7 +91,7 @@ export async function readIntactPart(
   try {
     return await withListing(store, options, async (listing) => {
       last = viewOf(store, listing, await inParallel(listing.chain.objects, read));
-      // Throw, because only `withListing` can tell a loss from a deletion by the writer.
+      // The writer may simply have deleted the tail object. Throw, so that `withListing` retries to rule that out.
       if (last.damage !== undefined) throw last.damage;
       return last;
     });
@@ -101,7 +101,7 @@ export async function readIntactPart(
   }
 }
 
-/** `found` has the result for each object of the chain. */
+/** Builds a view from a listing. `found[i]` is the result of reading tail object `chain.objects[i]`, or its error. */
 function viewOf(
   store: ListableStore,
   { head, packs, chain }: Listing,
@@ -147,10 +147,12 @@ function tailMissing({ location }: ListableStore, index: number): ProglogError {
 }
 
 /**
- * Calls `use` with a listing. If listing or `use` fails with `DATA_LOSS`, the writer may have deleted an object
- * meanwhile, or an unordered listing may have missed an upload and shown the next one. So a loss counts only if the
- * same one repeats under the same `head`. Undefined if the location is empty. `admit` can reject a `head` before its
- * pages are read.
+ * Reads the catalog, lists the tail objects, and calls `use` with the result. Returns undefined if the location is
+ * empty. `admit` can throw to reject a `head` before its pages are read.
+ *
+ * A `DATA_LOSS` error, including one from `use`, may just be a race with the writer. The writer may have deleted an
+ * object, or an unordered store listing may have missed one upload but included the next. So the whole read is retried,
+ * and the error is thrown only if it occurs twice with the same `head`.
  */
 export async function withListing<T>(
   store: ListableStore,
@@ -160,9 +162,9 @@ export async function withListing<T>(
   const known = new Map<string, Page>();
   const losses = new Set<string>();
   for (let attempt = 0; attempt < limits.viewAttemptsMax; attempt++) {
-    // The tail is listed first. A tail object is deleted only after a `head` has listed a pack with
-    // its entries, so the later `head` covers all that the listing lacks. In the other order, the
-    // old `head` would need objects that are gone, and the archive would seem to end too early.
+    // List the tail objects before reading `head`. The writer deletes a tail object only after adding a pack with its
+    // entries to `head`, so any object deleted before the listing is covered by a pack in the `head` read here. In the
+    // opposite order, both the pack and the tail object could be missed, and the archive would seem to end too early.
     const listed = await listTail(store, options);
     const stored = await readHead(store, options);
     const token = stored?.head.token ?? 0;
@@ -205,7 +207,8 @@ async function requireEmpty(store: ListableStore, { signal }: CallOptions): Prom
     if (key.startsWith(PROBE_PREFIX)) continue;
     const isOwn = (nameInKey(key) ?? asTail(object)) !== undefined;
     if (key === HEAD_KEY || (isOwn && key.startsWith(PACK_PREFIX))) {
-      // Retention deletes the first packs too, so only the operator knows whether they are lost.
+      // If the oldest pack does not start at index 1, earlier packs were either lost or deleted by retention. The two
+      // cases look the same here, so the message leaves it to the operator to decide.
       const ifLost =
         key !== HEAD_KEY && firstIndexOfPack(key) > 1
           ? `. The oldest remaining pack is ${key}. A rebuild cannot recover older packs: if the servers need a lost pack, see proglog archive give-up --help`

@@ -1,15 +1,20 @@
 /**
- * A *withdrawn* range holds the entries of a lost last pack, after a restore has guessed the state that follows them.
- * Later entries build on that guess, with offsets and topics that the lost entries would contradict. `head` therefore
- * has a permanent gap there, and an empty object with the range in its key prevents a rebuild from listing the pack if
- * it is put back.
+ * If the archive's last pack is lost, a restore has to guess the log state after it. New entries build on that guess,
+ * so their offsets and topics could contradict the lost entries. The lost index range is therefore *withdrawn*: it
+ * stays a gap in the catalog permanently.
+ *
+ * An empty object with the range in its key stores that decision. If the lost pack is put back later, this object stops
+ * a catalog rebuild from using it.
  */
 import { keyNumber } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { bodyOf } from "../stores/body.ts";
 import type { CatalogPorts } from "./catalog.ts";
 
-/** This prefix sorts after the packs, so that a location without `head` is still recognised as an archive. */
+/**
+ * This prefix must sort after `packs/`. If `head` is missing, `requireEmpty` then sees a pack first and recognises the
+ * location as an archive, instead of rejecting this key as an unrelated file.
+ */
 const PREFIX = "withdrawn/";
 
 export interface Withdrawn {

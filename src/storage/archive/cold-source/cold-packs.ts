@@ -62,10 +62,11 @@ interface Step {
 }
 
 /**
- * The packs of a continuous archive as the source of a log's cold segments. It changes nothing in the store.
+ * Reads a log's cold segments from the packs of a continuous archive. Never modifies the store.
  *
- * Readers skip records that fail with `DATA_LOSS`. So every failure is `UNAVAILABLE`, unless the server's own archive
- * responds but lacks the entries. If the location lacks that archive, the error has the detail `absent`.
+ * Readers skip records that fail with `DATA_LOSS`, so that code is used only if the correct archive is reachable and
+ * the entries are missing or damaged there. Every other failure is `UNAVAILABLE`. If the location does not contain the
+ * correct archive, the error also has the `absent` detail.
  */
 export class ColdPacks implements ColdSource {
   readonly runs: RunSource;
@@ -101,14 +102,15 @@ export class ColdPacks implements ColdSource {
     // Evictions require ownership. Reads need only the archive's id, so that they keep working after `cluster recover`.
     if (listed.head.owner !== this.#options.log.clusterId) return false;
     try {
-      // The owner is not enough: a copy of a data directory has the same cluster id, and other entries from some index
-      // on. So the position after the last pack must be this log's too. The log does not know positions inside a skip,
-      // but a match at a later position proves the same.
+      // A matching cluster id does not prove that the packs hold this log's entries: a server started from a copied
+      // data directory has the same id but a diverging log. So also check that the end position of the last pack exists
+      // in this log. If that position falls inside a skip entry, it cannot be compared. A later position is then used,
+      // because a match there implies that all earlier entries match.
       const isOwn =
         end.index === to.index ? isSameCursor(to, end) : await this.#hasEndFrom(listed, end);
       if (!isOwn) return false;
-      // The packs may have been verified weeks ago, and the leader finds a loss only after minutes.
-      // One small request for each shows that it still exists.
+      // Read each pack's footer to confirm that the pack still exists before the local copy is evicted. It may have
+      // been verified weeks ago, and the leader takes minutes to notice a lost pack.
       await inParallel(rows, (row) => readRow(this.#ports, objectOf(row)));
     } catch (error) {
       // The whole store is failing, not just one pack. Drop the cached listing, so that the next call lists again and
@@ -122,7 +124,10 @@ export class ColdPacks implements ColdSource {
     return true;
   }
 
-  /** Whether the log contains the position `end`, or else the end of the last verified pack within its commit index. */
+  /**
+   * Whether the local log matches the archive at `end` or at a later position. The later position that is tried is the
+   * end of the newest verified pack whose entries this server has all committed.
+   */
   async #hasEndFrom(listed: ListedPacks, end: Cursor): Promise<boolean> {
     const { log } = this.#options;
     const has = async (position: Cursor): Promise<boolean> => {
@@ -134,15 +139,18 @@ export class ColdPacks implements ColdSource {
     return newest !== undefined && newest.index > end.index && has(newest);
   }
 
-  /** Binds the data directory to the archive before an eviction, or releases it. */
+  /**
+   * With true, persists the archive's id in the data directory before an eviction, so that the server can detect a
+   * wrong archive later. With false, clears the stored id.
+   */
   setOnlyCopy(isOnlyCopy: boolean): Promise<void> {
     assert(!isOnlyCopy || this.#coveringId !== undefined, "an eviction follows `covers`");
     return this.#options.storeArchiveId(isOnlyCopy ? this.#coveringId : undefined);
   }
 
   /**
-   * Calls `take` with the entries from `fromIndex` to `toIndex` in order, without those that retention has deleted.
-   * `DATA_LOSS` has the details `from_index` and `to_index`.
+   * Passes the entries from `fromIndex` to `toIndex` to `take` in order, omitting any that retention has deleted. A
+   * `DATA_LOSS` error reports the lost range in its `from_index` and `to_index` details.
    */
   async read(
     fromIndex: number,
@@ -180,8 +188,9 @@ export class ColdPacks implements ColdSource {
   async pendingErasures(): Promise<(erasure: KnownErasure) => boolean> {
     const { erasures, packsEnd } = (await this.#list()).head;
     const listed = erasureTable(erasures);
-    // An erasure enters `head` with the pack that has its entry, and leaves when all packs are
-    // clean. So it is pending if it is after the packs, or in `head`.
+    // The writer adds an erasure to `head` along with the pack that contains the erasure's entry, and removes it once
+    // no pack contains the erased records. So an erasure is pending if its entry is not in a pack yet, or if `head`
+    // still lists it.
     return (erasure) => erasure.index >= packsEnd || listed.within(erasure, erasure).length > 0;
   }
 
@@ -196,7 +205,10 @@ export class ColdPacks implements ColdSource {
     ];
   }
 
-  /** The state before the first entry that `read` passes, if that is after `index`. */
+  /**
+   * If retention has deleted entry `index` from the archive, returns the log state before the first entry that `read`
+   * can still return. Otherwise returns undefined.
+   */
   async startAfter(index: number, signal: AbortSignal): Promise<PrefixMarker | undefined> {
     const { store } = this.#ports;
     const listed = await unlessAborted(this.#list(), signal).catch(unlessAbsent);
@@ -246,11 +258,13 @@ export class ColdPacks implements ColdSource {
         const mayBeReplaced =
           error.code === "DATA_LOSS" || (error.code === "UNAVAILABLE" && error.retryable);
         if (!mayBeReplaced || failures.length === limits.rereadsMax) throw unavailable(error);
-        // A download can be corrupted in transit, and the leader replaces packs. So a pack is lost only if it fails
-        // twice, and a `head` that was requested after that still lists it.
+        // One failure does not prove data loss: the download may have been corrupted in transit, or the leader may have
+        // replaced the pack. Report a loss only if the same pack fails twice and is still in the catalog afterwards. A
+        // catalog read that is already in flight may predate the failure, so wait for it and start a new one.
         await unlessAborted(Promise.allSettled([this.#listing]), signal);
         listed = await unlessAborted(this.#list(), signal);
-        // A rebuilt `head` does not record lost packs after its last pack, so check the store itself.
+        // The entry is beyond the catalog's last pack. A rebuilt `head` has no trace of packs that were lost from the
+        // end of the archive, so list the store to find out whether any later pack exists.
         if (listed.from(next) === undefined && failures.length > 0) {
           throw unavailable(await this.#absentFrom(listed.head.packsEnd, error));
         }
@@ -296,7 +310,8 @@ export class ColdPacks implements ColdSource {
     const head = (await readHead(store, { signal }))?.head;
     const wrong = wrongArchive(store, head, reliance.archiveId);
     if (head === undefined) throw await this.#withoutHead(wrong);
-    // The packs under a rebuilt `head` can be this server's own, so their records must not be offered as lost.
+    // A rebuild can assign a new archive id, so the packs may be this server's own despite the mismatch. Do not mark
+    // the error as `absent`, which would let an operator give up their records as lost.
     if (wrong !== undefined && head.owner === NO_OWNER) throw wrong;
     if (wrong !== undefined && head.owner !== this.#options.log.clusterId) throw absent(wrong);
     const known = previous?.head.archiveId === head.archiveId ? previous.pages : [];
@@ -312,14 +327,15 @@ export class ColdPacks implements ColdSource {
   }
 
   /**
-   * Whether this archive can replace the one that the cold segments rely on. A leader starts a new archive when it has
-   * no cold segments left. Other servers may switch to it under the same conditions as for an eviction: verified packs
-   * hold the entries, and end at a position that is in this log.
+   * Whether this server's cold segments can switch to an archive with a different id. A leader without cold segments
+   * can start a new archive while other servers still depend on the old one. Switching has the same conditions as
+   * eviction: verified packs must contain the cold entries, and the end position of those packs must match this log.
    */
   async #replacesPreviousArchive({ head, rows, missing }: ListedPacks): Promise<boolean> {
     const { reliance, log } = this.#options;
     const end = rows.findLast(({ after }) => after.index <= head.verifiedEnd)?.after;
-    // Only a local entry can be compared, because reading a cold entry would wait for this very call.
+    // The entry to compare must be on the local disk. Reading a cold entry would deadlock, because that read would wait
+    // for the catalog load that called this method.
     if (end === undefined || reliance.isCold(end.index - 1, Infinity)) return false;
     if (missing.some(({ from, to }) => reliance.isCold(from, to - 1))) return false;
     const own = await log.cursorAt(end.index);
@@ -340,11 +356,13 @@ export class ColdPacks implements ColdSource {
   }
 
   /**
-   * The error for a location without `head`. `wrong` is undefined if no segment is cold.
+   * Chooses the error for a location that has no `head`. `wrong` is the result of `wrongArchive`, and is undefined if
+   * no segment is cold.
    *
-   * A leader whose archive is deleted while it runs can store further packs. They begin after all cold entries,
-   * because only entries of listed packs are evicted. A rebuild would get no cold entry from them, so the archive is
-   * absent despite them. A location that has lost only its `head` has packs that begin earlier.
+   * If only `head` was lost, the error should advise a rebuild. If the whole archive was deleted, the error should be
+   * marked `absent`. Packs can exist in both cases, because a running leader may upload more after the deletion.
+   * However, those new packs start after all cold entries, since servers evict only entries that are already in the
+   * catalog. So a rebuild helps only if some pack starts at or before the last cold entry.
    */
   async #withoutHead(wrong: ProglogError | undefined): Promise<ProglogError> {
     const { store } = this.#ports;
@@ -358,7 +376,7 @@ export class ColdPacks implements ColdSource {
     );
   }
 
-  /** The key of a pack in the store, listed or not, whose first index is accepted. */
+  /** Returns the key of a stored pack whose first index satisfies `accepts`, even if the pack is not in the catalog. */
   async #findPack(accepts: (firstIndex: number) => boolean): Promise<string | undefined> {
     const { store, signal } = this.#ports;
     for await (const { key } of store.list(PACK_PREFIX, { signal })) {
@@ -368,7 +386,10 @@ export class ColdPacks implements ColdSource {
   }
 }
 
-/** `row` is the pack with the entry `fromIndex`, or the one after its gap. */
+/**
+ * Builds a `DATA_LOSS` error with the lost index range. `row` is the pack that contains entry `fromIndex`, or the next
+ * pack if that entry falls in a gap.
+ */
 function lossOf(cause: ProglogError, row: Row, fromIndex: number, toIndex: number): ProglogError {
   // The rest of a damaged pack may be readable, so report only the requested entries as lost.
   const packEnd = Math.min(row.after.index, isMissingObject(cause) ? Infinity : toIndex + 1);
@@ -385,8 +406,8 @@ function frozenAt(cause: ProglogError, { after }: Row, fromIndex: number): Progl
 }
 
 /**
- * Marks an error: the store has responded, but lacks the archive. A wrong setting has the same effect, so this is not
- * `DATA_LOSS`.
+ * Adds the `absent` detail to an error, meaning that the store is reachable but does not contain the archive. Callers
+ * do not report this as `DATA_LOSS`, because a misconfigured location looks the same.
  */
 function absent(cause: ProglogError): ProglogError {
   return new ProglogError(cause.code, cause.message, { cause, details: { absent: "true" } });

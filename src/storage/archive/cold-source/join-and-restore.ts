@@ -76,9 +76,9 @@ export interface ColdHistory {
   readonly packs: readonly Row[];
   /** Whether the entries between the log start and the first pack are lost too. */
   readonly lacksFirst?: boolean | undefined;
-  /** The state after `packs`. */
+  /** The log state after the last of `packs`. */
   readonly marker: PrefixMarker;
-  /** Creates an empty state of the component above the log. */
+  /** Creates an empty producer table, the state that the layer above the log keeps in side files. */
   readonly newState: () => SideState;
   /** The packs that are known to be unreadable, by their first index. */
   readonly known?: ReadonlyMap<number, Unreadable> | undefined;
@@ -97,7 +97,7 @@ export interface Stretch {
   readonly why: Unreadable;
   readonly start: Cursor;
   readonly end: Cursor;
-  /** The unreadable packs; empty for a gap between packs. */
+  /** The unreadable packs in this range. Empty if the catalog lists no pack for these entries. */
   readonly rows: readonly Row[];
 }
 
@@ -137,20 +137,22 @@ async function sideAfter(reading: Reading, row: Row, above: SideState): Promise<
   return (await current(reading, row, replay)).marker();
 }
 
-/** The state before a pack. */
+/** Reads the log state before the first entry of a pack. */
 export function sideBefore(reading: Reading, row: Row): Promise<PrefixMarker> {
   return current(reading, row, readSide);
 }
 
 /**
- * Makes a cold segment of each pack, from its state and its indexes. The entries between two readable packs
- * become a segment without indexes, which the log fetches whole once the archive or other replicas have them.
+ * Creates one cold segment per pack, downloading only the pack's initial log state and its indexes. Entries in missing
+ * or unreadable packs get a placeholder segment without indexes. The log downloads such a segment in full once its
+ * entries are available from the archive or another replica.
  */
 export async function resetCold(reading: Reading, history: ColdHistory): Promise<void> {
   const { log, packs, marker, newState, known, passes, onPassed, lacksFirst = false } = history;
   const { index, offset } = marker.logStart;
   const first = packs[0]?.before ?? cursorOfMarker(marker);
-  // If a rebuild has left out the first pack, no object records the term and the time before that pack.
+  // If a catalog rebuild has dropped the first pack, begin at the log start. The term and timestamp at that position
+  // are no longer stored anywhere in the archive, so use 0 for both.
   const beginning = lacksFirst ? { index, offset, term: 0, appendedAt: 0 } : first;
   const unread: { readonly row: Row; readonly why: Unreadable }[] = [];
   let previous: Row | undefined;
@@ -175,7 +177,10 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
     current(reading, row, coldPackOf).catch((error: unknown) =>
       mergedWith(reading, row) === undefined ? passes(error) : "merged",
     );
-  /** The packs that now hold the entries of `rows`. The first can also hold entries that are already processed. */
+  /**
+   * Replaces each pack in `rows` that has meanwhile been merged with the result of that merge. The first returned pack
+   * may therefore overlap entries that have already been processed.
+   */
   const afterMerges = (rows: readonly Row[]): Row[] => {
     const merged = [...new Set(rows.map((row) => mergedWith(reading, row) ?? row))];
     if ((merged.at(-1) as Row).after.index > marker.firstIndex) throw overtaken(reading.store);
@@ -244,8 +249,9 @@ export async function planJoin(options: ReadOptions): Promise<JoinPlan | undefin
 }
 
 /**
- * Whether a rebuild has left out the first pack. This cannot be inferred during a first upload, which may not yet have
- * reached the entry that advances the log start.
+ * Whether a catalog rebuild has dropped the first pack, which shows as a gap between the log start and the oldest
+ * remaining pack. Always false during the initial upload: the entry that advanced the log start may not be archived
+ * yet, so such a gap proves nothing.
  */
 function lacksFirstPack({ head, packs }: ArchiveView): boolean {
   const first = packs[0] as Row;
@@ -255,7 +261,7 @@ function lacksFirstPack({ head, packs }: ArchiveView): boolean {
 
 export interface JoinOptions extends Omit<ReadOptions, "view">, JoinPlan {
   readonly log: Log;
-  /** Creates an empty state of the component above the log. */
+  /** Creates an empty producer table, the state that the layer above the log keeps in side files. */
   readonly newState: () => SideState;
 }
 
@@ -267,7 +273,8 @@ export async function fillForJoin(options: JoinOptions): Promise<void> {
       await fill({ ...options, ...plan });
       return;
     } catch (error) {
-      // If the join has lasted longer than the retention, even its last pack can be merged or deleted.
+      // If the join takes longer than the retention period, even the last pack in its plan may be merged or deleted.
+      // Start over with a new plan in that case.
       if (!isOvertaken(error) || attempts === limits.rereadsMax) throw error;
       const next = await planJoin(options);
       if (next?.view.head.archiveId !== archiveId || next.view.head.owner !== owner) throw error;

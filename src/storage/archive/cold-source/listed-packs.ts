@@ -6,17 +6,20 @@ import { isSparse } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 
 /**
- * The minimum size charged per entry. Emptied entries take only a few bytes in a pack, but a reader must unpack each
- * one.
+ * The minimum size that `bytesIn` assumes for an entry. Emptied entries take only a few bytes in a pack, which
+ * understates the cost of reading them, because each one must still be unpacked.
  */
 const ENTRY_BYTES_MIN = 64;
 
-/** The packs of one `head` that a log can need, by the indexes of their entries. */
+/** Looks up packs by entry index in one version of the catalog. Omits packs that precede a gap below the log start. */
 export class ListedPacks {
   readonly head: Head;
   readonly pages: readonly Page[];
   readonly rows: readonly Row[];
-  /** Earlier entries are below the log start. A later one without a pack is lost. */
+  /**
+   * The lowest index that the archive is expected to contain. Earlier entries are below the log start and no longer
+   * needed. From this index on, a gap in the packs means that entries are lost.
+   */
   readonly firstIndex: number;
 
   constructor(head: Head, pages: readonly Page[]) {

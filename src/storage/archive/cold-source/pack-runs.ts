@@ -10,8 +10,8 @@ interface Listing {
 }
 
 /**
- * Finds the runs of a partition in the listed packs. Reading a replaced pack fails, and the subsequent read of its
- * entries refreshes the listing.
+ * Finds a partition's runs (consecutive batches) in sorted packs, using the cached catalog. If a pack has since been
+ * replaced, the read fails. The reader then falls back to reading whole entries, which refreshes the catalog.
  */
 export class PackRuns implements RunSource {
   readonly #access: ReadAccess;

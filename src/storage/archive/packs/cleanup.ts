@@ -41,10 +41,12 @@ import {
 } from "./stored.ts";
 
 /**
- * The topics, the log start and the configuration after the entry `index`. `rows` are packs, then
- * tail objects, and have that entry. Reads at most one pack, and the tail up to the entry.
- * `above` is a new state of the component above the log. Without it, that state is left out.
- * No sparse pack may hide the state (`hidesStateAfter`).
+ * Computes the log state (topics, log start and configuration) after entry `index`, by replaying at most one pack and
+ * the tail objects up to that entry.
+ *
+ * `rows` lists packs followed by tail objects, and must contain the entry. The entry must not be in the middle of a
+ * sparse pack (see `hidesStateAfter`). To also compute the producer table, which belongs to the layer above the log,
+ * pass an empty one as `above`.
  */
 export async function stateAfter(
   access: ReadAccess,
@@ -75,8 +77,8 @@ export async function stateAfter(
 }
 
 /**
- * Caches the table for each list, because a cleaner round rewrites many packs with the same list of possibly thousands
- * of erasures.
+ * Caches the lookup table built from each array of erasures. One cleaner pass rewrites many packs with the same array,
+ * which can contain thousands of erasures.
  */
 const tables = new WeakMap<readonly KnownErasure[], Erasures>();
 
@@ -87,8 +89,8 @@ export function erasureTable(erasures: Iterable<KnownErasure>): Erasures {
 }
 
 /**
- * The packs that can have records of these erasures, in order, each with those erasures. It reads no
- * entries.
+ * Maps each pack that may contain erased records to the erasures that affect it, in pack order. Downloads only pack
+ * metadata, not entries.
  */
 export async function packsWithErased(
   access: ReadAccess,
@@ -107,7 +109,7 @@ export async function packsWithErased(
   return found;
 }
 
-/** The erasures of one partition, with the range and the last index of them all. */
+/** The erasures of one partition. `from` and `to` span all their offsets, and `index` is their highest entry index. */
 interface PartitionErasures extends KnownErasure {
   readonly all: readonly KnownErasure[];
 }
@@ -130,14 +132,14 @@ function byPartition(erasures: readonly KnownErasure[]): PartitionErasures[] {
   });
 }
 
-/** The erasures whose records compaction may have copied into a pack. */
+/** Returns the erasures that may affect this pack because compaction copied the erased records into it. */
 async function erasuresInCopies(
   access: ReadAccess,
   row: Row,
   inPartitions: readonly PartitionErasures[],
 ): Promise<readonly KnownErasure[]> {
   if (row.sectionBytes.copies === 0) return [];
-  // A copy that was written after an erasure does not contain the erased records.
+  // Compaction does not copy records that are already erased, so ignore erasures that precede this pack.
   const isSought = ({ topicId, index }: KnownErasure): boolean =>
     topicId !== DEFAULT_TOPIC_ID && topicId < row.after.index && index > row.before.index;
   if (!inPartitions.some(isSought)) return [];
@@ -147,15 +149,17 @@ async function erasuresInCopies(
   return inPartitions.filter(isCopied).flatMap(({ all }) => all.filter(isCopied));
 }
 
-/** The part of an erasure's offset range that may lie in a given span of packs. */
+/** A subrange of the offsets in `erasure`. `originalsIn` splits ranges as it narrows down which packs contain them. */
 export interface ErasurePart extends Erasure {
   readonly erasure: KnownErasure;
 }
 
 /**
- * Finds the packs that may hold the original (not compacted) records of the erasures, with one binary search over the
- * packs' start offsets. Each step narrows the ranges, so a pack that lies between two matching packs is returned only
- * if it has records in the range too.
+ * Finds the packs to which the erased records may originally have been written, ignoring copies made by compaction.
+ *
+ * All erasures share one binary search over the packs' start offsets. Each step splits the offset ranges at the middle
+ * pack and passes each half only its own part. This excludes a pack with no records in the range, even if the packs on
+ * both sides of it have some.
  */
 export async function originalsIn(
   access: ReadAccess,
@@ -187,7 +191,7 @@ export async function originalsIn(
   return found;
 }
 
-/** The erasures that can have records before a pack. */
+/** Returns the erasures that may affect records written before the pack `row`. */
 export async function erasuresBefore(
   access: ReadAccess,
   row: Row,
@@ -230,8 +234,8 @@ async function divide(
 }
 
 /**
- * The topics before a pack. Undefined if they cannot be read, or if the server had to skip damaged entries when it
- * computed them.
+ * Reads the topic state as of the start of a pack. Returns undefined if that state is unreadable, or is unreliable
+ * because the server skipped damaged entries while computing it.
  */
 export async function reliableTopicsBefore(
   access: ReadAccess,
@@ -255,9 +259,12 @@ export function undefinedIfDamaged(error: unknown): undefined {
 }
 
 /**
- * The packs that would shrink by about half or more without the records that are removed in `state`. It compares the
- * states before each pack and before the next one, so it needs one request for each, and skips a pack whose successor
- * is unreadable. Packs below the log start are left out too: they can be deleted.
+ * Yields the packs that would shrink by about half or more if they were rewritten without the records that `state`
+ * marks as removed.
+ *
+ * The estimate compares the topic state at the start of a pack with that at the start of the next pack. This costs one
+ * request per pack, and a pack is omitted if either state is unreadable. Packs below the log start are omitted too,
+ * because they can simply be deleted.
  */
 export async function* packsWithRemoved(
   access: ReadAccess,
@@ -296,15 +303,19 @@ export function removedIn({ topics, control }: ReplayedState): Removed {
 
 export interface RewriteOptions {
   readonly erasures: readonly KnownErasure[];
-  /** A state after the pack. Its removed records are emptied, and its index becomes `requiredCommitIndex`. */
+  /**
+   * A log state from the end of the pack or later. The rewrite drops the records that this state marks as removed. If
+   * it drops any, the pack's `requiredCommitIndex` is raised to the state's last index.
+   */
   readonly removed?: ReplayedState | undefined;
   /** Called after each step with its size, to limit the rate. */
   readonly pause?: ((bytes: number) => Promise<void>) | undefined;
 }
 
 /**
- * The pack without erased and removed records; undefined if it has none. Throws `ProofFailed`, and
- * `UNSUPPORTED_COMPRESSION` for a batch that cannot be stored without some of its records.
+ * Builds a replacement for a pack, without its erased and removed records. Returns undefined if nothing would change.
+ * Throws `ProofFailed` if the output fails the safety check (`Proof`), and `UNSUPPORTED_COMPRESSION` if a batch cannot
+ * be re-encoded to drop some of its records.
  */
 export function rewritePack(
   access: ReadAccess & SpoolOptions,
@@ -321,7 +332,8 @@ async function rewriteInto(
   options: RewriteOptions,
 ): Promise<Proven<Pack> | undefined> {
   const { removed, pause } = options;
-  // In an earlier state, topics that are created in the pack would count as deleted.
+  // `removed` must be a state from the end of the pack or later. An older state would not contain the topics created
+  // within the pack, so their records would be dropped as if the topics had been deleted.
   assert((removed?.cursor.index ?? Infinity) >= row.after.index, "the state is after the pack");
   const erasures = tables.get(options.erasures) ?? erasureTable(options.erasures);
   tables.set(options.erasures, erasures);

@@ -30,8 +30,8 @@ export class CopiedRanges {
   }
 
   /**
-   * For each range: topic id u64 · partition u32 · first offset u64 · the one after the last u64. Then
-   * their CRC-32 u32. Nothing if there are none.
+   * Encodes each range as: topic id u64 · partition u32 · first offset u64 · exclusive end offset u64. A u32 CRC-32 of
+   * all ranges follows. Returns an empty array if there are no ranges.
    */
   encode(): Uint8Array {
     const end = this.#byOrigin.size * ROW_BYTES;

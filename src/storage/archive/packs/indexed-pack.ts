@@ -39,7 +39,10 @@ interface Seen {
   readonly ends: Map<string, number>;
 }
 
-/** The entries of one row of an index. They begin less than `indexIntervalBytes` after `position`. */
+/**
+ * A request for the entries covered by one row of a pack's offset or partition index. All of them start less than
+ * `indexIntervalBytes` after `position`.
+ */
 interface Lookup {
   readonly position: number;
   readonly isComplete: (seen: Seen) => boolean;
@@ -71,7 +74,7 @@ export class IndexedPack {
     this.#row = row;
   }
 
-  /** The topics and copies with batches that are not emptied. */
+  /** Returns the ids of the topics and compaction copies that have batches in this pack, ignoring emptied batches. */
   async topicIds(): Promise<number[]> {
     return this.#intact(await (await this.#openParts()).topicIds(this.#section));
   }
@@ -158,8 +161,9 @@ export class IndexedPack {
   }
 
   /**
-   * Where the first request for a lookup ends. The last entry of a lookup can be a large one of another partition, so a
-   * large entry is included in that request only if it is the lookup's first entry.
+   * Returns the end position of the first download for the lookup at `position`. The lookup's last entry may be large
+   * and belong to another partition, so the download is capped, and `#readRun` fetches the rest only if needed. The cap
+   * does not apply if the large entry is the lookup's first entry.
    */
   #firstEnd(offsets: OffsetIndex, position: number): number {
     const end = this.#endOf(offsets, position);

@@ -53,7 +53,10 @@ const putMergedJob: Job<StoreInput & { name: RowName }, boolean> = {
   },
 };
 
-/** The next chunk of a pass, for an upload that only the event loop can make. */
+/**
+ * Returns the next chunk of the merged pack to the main thread, for when the worker thread cannot upload it. The body
+ * may be read several times, and `pass` identifies which of those reads to continue.
+ */
 const readMergedJob: Job<{ name: RowName; pass: number }, Uint8Array | undefined> = {
   name: "archive.read-merged",
   async run({ name, pass }, _, session) {
@@ -76,7 +79,10 @@ function keptIn(session: JobSession | undefined): Kept {
   return session.kept as Kept;
 }
 
-/** Undefined without threads, with erasures, or if the job fails. The caller then merges on the event loop. */
+/**
+ * Runs `mergePacks` in a worker thread. Returns undefined if threads are unavailable, if `state` contains erasures, or
+ * if the job fails. The caller then merges on the event loop.
+ */
 export async function mergeInThread(
   { store: { threads }, signal, spoolDirectories }: ReadAccess & SpoolOptions,
   inputs: readonly MergeInput[],

@@ -1,8 +1,11 @@
 /**
- * Merges neighbouring packs into one sparse pack, as a log merges its segments (`storage/log/sparse/merge.ts`). It
- * finds the live entries through the indexes of the packs, and downloads little else. It therefore uses the same safety
- * check (`Proof`): the states around the inputs say which offsets they have, and the bytes of the result must have all
- * live ones.
+ * Merges adjacent packs into one sparse pack, in the same way that a log merges segments
+ * (`storage/log/sparse/merge.ts`).
+ *
+ * The merge uses the packs' indexes to locate the entries with live records, and downloads little else, so a wrong
+ * index could silently drop records. The same safety check as for segments (`Proof`) prevents that. It derives the
+ * expected live offsets from the log states before and after the input packs, and verifies that the output contains
+ * them all.
  */
 import { assert, ProglogError } from "#base";
 import {
@@ -28,18 +31,21 @@ import { PackSpool, type SpoolOptions } from "./spool.ts";
 import { damagedObject, readSide, readSideAfter } from "./stored.ts";
 import type { ReadAccess } from "./stored.ts";
 
-/** A pack and its successor, which together provide the state after the pack. */
+/** A pack and the next one, which `Boundaries.after` needs to read the log state after the first of the two. */
 export interface Neighbours {
   readonly row: Row;
   /**
-   * The following pack, which begins with the state after `row`. A sparse pack stores that state itself, so a gap may
-   * follow it.
+   * The next pack in the catalog. Its stored initial state serves as the log state after `row`, so the two must be
+   * contiguous. A gap is allowed only if `row` is sparse, because a sparse pack stores its own final state.
    */
   readonly next: Row;
 }
 
 export interface MergeInput extends Neighbours {
-  /** A hint: if false, most packs are merged without any request. The safety check (`Proof`) does not rely on it. */
+  /**
+   * False if the pack is known to have no live records, so that the merge can usually avoid reading it. This is only an
+   * optimisation: the safety check (`Proof`) does not rely on it.
+   */
   readonly mayHaveLive: boolean;
 }
 
@@ -75,7 +81,8 @@ export class Boundaries {
     if (this.#last?.firstIndex === index) return this.#last;
     const marker = await read(this.#access, row);
     assert(marker.firstIndex === index, "a dense pack is merged only if another one continues it");
-    // The offsets of an incomplete state are guessed, so the proof cannot use them.
+    // A state is incomplete if it was computed without some damaged entries. Its offsets are then guesses, so the
+    // merge's safety check (`Proof`) cannot rely on them.
     if (flagsOfTable(topicsIn(marker.state)).isIncomplete) {
       throw damagedObject(this.#access.store, keyOf(row), "its stored log state is incomplete");
     }
@@ -94,8 +101,9 @@ export function spanOf(
 }
 
 /**
- * The entries of consecutive packs that have live records in `state`, as one pack. `pause` is called after
- * each download with its size. Throws `ProofFailed`, and `DATA_LOSS` if a part that it needs is damaged.
+ * Merges consecutive packs into one, keeping only the entries whose records are still live in `state`. `pause` is
+ * called with the size of each download. Throws `ProofFailed` if the output fails the safety check, and `DATA_LOSS` if
+ * a required part of an input pack is damaged.
  */
 export function mergePacks(
   access: ReadAccess & SpoolOptions,
@@ -116,8 +124,8 @@ async function mergeInto(
   const first = (inputs[0] as MergeInput).row;
   const last = inputs.at(-1) as MergeInput;
   const index = state.cursor.index - 1;
-  // With an earlier state, topics created in the inputs would count as deleted, and records that the inputs no longer
-  // have would count as live.
+  // `state` must be newer than the input packs, and include every removal already applied to them. An older state would
+  // treat topics created within the packs as deleted, and would expect records that the packs no longer contain.
   const isLater = ({ row }: MergeInput): boolean =>
     Math.max(row.after.index, row.requiredCommitIndex) <= index;
   assert(inputs.every(isLater), "the state is after the inputs, and has all their removals");

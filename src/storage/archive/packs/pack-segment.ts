@@ -11,8 +11,9 @@ import { damagedObject, entriesAt, readIndexes, withSortedPacks } from "./stored
 import type { ReadAccess } from "./stored.ts";
 
 /**
- * How far after an index row an entry without a row can begin. This allows for a run of emptied entries, which share
- * one frame, even if that frame does not compress.
+ * The offset index does not have a row for every entry. This is the maximum distance from an index row to the start of
+ * an unindexed entry that follows it. It leaves room for one frame of consecutive emptied entries, even if that frame
+ * does not compress.
  */
 const NEAR_BYTES = baseLimits.indexIntervalBytes + logLimits.emptiedRunBytesWanted + 1024;
 
@@ -24,7 +25,8 @@ export function framesOf(
   toIndex: number,
 ): ByteRange {
   const later = firstIndexWhere(offsets.rows, (at) => (offsets.row(at)?.index ?? 0) > toIndex);
-  // An entry without a row begins soon after the row before it, but it can be very large.
+  // The next index row can be far away, because the last entry before it can be very large. But if entry `toIndex + 1`
+  // has no index row, it starts within `NEAR_BYTES` of the previous row, so the range can end there.
   const isNextNear = toIndex + 1 < (offsets.row(later)?.index ?? row.after.index);
   const nearEnd = (offsets.row(later - 1)?.position ?? 0) + NEAR_BYTES;
   return {

@@ -1,6 +1,7 @@
 /**
- * Sorts the section `log` of a pack by partition, in the same chunks as a segment (`storage/log/sorted`). The frames
- * of a pack are read twice, for its digest and for its upload, so they are sorted twice too.
+ * Sorts the `log` section of a pack by partition, chunk by chunk, in the format of a sorted segment
+ * (`storage/log/sorted`). Sorting runs twice because the frames are read twice: once to compute the pack's digest, and
+ * again to upload it.
  */
 import { isMainThread } from "node:worker_threads";
 import { crc32 } from "node:zlib";
@@ -10,7 +11,10 @@ import { directoryOf, type Frames, indexAfter, sortInPlace, wholeFramesBytes } f
 import * as limits from "../limits.ts";
 import { RUNS_BYTES_MAX } from "./row.ts";
 
-/** A row of the section `runs`: position u32 · first index u64 · next index u64. The chunk's head and directory follow. */
+/**
+ * The size of the prefix of each chunk's record in the `runs` section: position u32 · first index u64 · next index u64.
+ * The prefix is followed by the chunk's header and directory.
+ */
 export const CHUNK_ROW_BYTES = 20;
 
 /** A sorted chunk in the section `log`. */
@@ -28,7 +32,7 @@ export class PackSorter {
   #sectionBytes = 0;
   #buffer: Buffer | undefined;
   #length = 0;
-  /** Where the buffered frames begin, in the section and in the log. */
+  /** The byte position of the buffered frames in the `log` section. The next two fields are their entry index range. */
   #position = 0;
   #fromIndex = 0;
   #nextIndex = 0;
@@ -42,7 +46,8 @@ export class PackSorter {
   add({ bytes, entries, positions }: Frames): void {
     for (const [at, position] of positions.entries()) {
       const end = positions[at + 1] ?? bytes.length;
-      // Emptied entries share a frame, which is added with the last one.
+      // Consecutive emptied entries share one frame and have the same position. Add that frame only once, when the loop
+      // reaches the last of them.
       if (end > position) this.#addFrame(bytes.subarray(position, end), entries[at] as Entry);
     }
   }

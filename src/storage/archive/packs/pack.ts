@@ -42,14 +42,21 @@ export interface Pack {
   readonly facts: RowFacts;
   /** The erasures in the pack's entries, including entries that skips have replaced. */
   readonly erasures: readonly KnownErasure[];
-  /** The erasures in the state before the pack. After a gap, no archived entry records them. */
+  /**
+   * The erasures in the log state before the pack. If the archive has a gap before this pack, the writer uses them to
+   * recover erasures whose entries were in the gap.
+   */
   readonly earlierErasures: readonly KnownErasure[];
-  /** The index of the latest forgotten erasure in the state before the pack, or in the state after a sparse pack. */
+  /**
+   * The entry index of the newest erasure whose exact ranges have been dropped from the log state, or 0. If that entry
+   * was never archived, the writer has missed an erasure. The value comes from the state before the pack, or for a
+   * sparse pack from the state after it.
+   */
   readonly forgottenIndex: number;
-  /** Set if a job has built the pack, which must then be uploaded under this name. */
+  /** Set if a worker thread has already encoded a name in the pack's footer. The upload must use that name. */
   readonly name?: RowName;
   readonly named: (name: RowName) => NamedPack;
-  /** Closes its temporary file, after which its body cannot be read. `Catalog.upload` calls it. */
+  /** Closes the pack's temporary file, which makes the body unreadable. Called by `Catalog.upload`. */
   readonly release?: (() => Promise<void>) | undefined;
 }
 
@@ -79,7 +86,10 @@ export interface BodyInFiles {
   readonly after: Uint8Array;
 }
 
-/** Lets a job build an object. The MD5 covers the row, so the job needs the name. */
+/**
+ * What a worker thread needs to build an object. The name must be chosen up front, because it is stored in the footer,
+ * and the thread computes an MD5 that includes the footer.
+ */
 export interface InThread {
   readonly threads: StoreThreads;
   readonly newName: () => RowName;
@@ -99,20 +109,21 @@ export interface PackOptions extends SpoolOptions {
   /** Sorts the pack by partition, in chunks of this size. That needs `SORTED_LEVEL`. */
   readonly sortedChunkBytes?: number | undefined;
   /**
-   * The state before an entry, if the archive has it. A log has none inside a sparse segment, so a pack can begin or
-   * end there only with this.
+   * Fetches the log state before entry `index` from the archive, if it is stored there. The local log cannot compute
+   * its state inside a sparse segment, so this callback is required for a pack to begin or end inside one.
    */
   readonly archivedStateAt?: ((index: number) => Promise<PrefixMarker | undefined>) | undefined;
 }
 
-/** `sortedChunkBytes` for a pack that replaces these. */
+/** Returns `sortedChunkBytes` for a pack that replaces `rows`. The new pack is sorted if any of the old ones is. */
 export function chunkBytesLike(rows: readonly RowFacts[]): number | undefined {
   return rows.some(isSorted) ? memoryPlan().sortedChunkBytes : undefined;
 }
 
 /**
- * Fetches the state before a pack's first entry from the archive, because the log lacks it. The entry's segment ends
- * before `nextIndex`.
+ * Fetches the log state before entry `fromIndex` from the archive. This is needed when a new pack starts inside a
+ * sparse segment, where the local log cannot compute its state. `nextIndex` is the first index after that segment. If
+ * the archive does not have the state either, the `DATA_LOSS` error includes that index (see `nextStateIndex`).
  */
 export async function archivedStart(
   { archivedStateAt }: PackOptions,
@@ -125,7 +136,10 @@ export async function archivedStart(
   throw new ProglogError("DATA_LOSS", message, { details: { state_index: String(nextIndex) } });
 }
 
-/** For the error of `archivedStart`: the next index before which the log has a state. */
+/**
+ * Given an error from `archivedStart`, returns the next index at which the local log can supply the initial state for a
+ * pack. Returns undefined for other errors.
+ */
 export function nextStateIndex({ details }: ProglogError): number | undefined {
   return details["state_index"] === undefined ? undefined : Number(details["state_index"]);
 }
@@ -160,8 +174,8 @@ export class EntryFacts {
   }
 
   /**
-   * Adds the erasures since `firstIndex` from the final state, which is the only record of erasures that skips have
-   * replaced.
+   * Adds the erasures with an entry index of at least `firstIndex` from `end`, the log state after a sparse pack. Their
+   * removal entries may have been replaced by skip entries, so scanning the pack's entries would miss them.
    */
   addErasuresOf(end: PrefixMarker, firstIndex: number): void {
     for (const erasure of erasuresIn(end.state)) {
@@ -242,8 +256,10 @@ export class PackBuilder {
   }
 
   /**
-   * Completes the pack. `frames` must yield the bytes of all added frames again. Passing `end`, the state after the
-   * frames, makes the pack sparse. Skips require `end`, and raise `requiredCommitIndex` to their own value.
+   * Completes the pack. `frames` is called for each upload, and must yield the same bytes that were passed to `add`.
+   *
+   * Passing `end`, the log state after the last entry, makes the pack sparse. It is required if the pack contains skip
+   * entries. `requiredCommitIndex` is then raised to at least the highest value stored in those entries.
    */
   async finish(requiredCommitIndex: number, frames: Chunks, end?: PrefixMarker): Promise<Pack> {
     const { entries } = this;
@@ -270,7 +286,8 @@ export class PackBuilder {
       after,
       logStartBefore: start.logStart.index,
       logStartAfter: end?.logStart.index ?? (entries.logStart || start.logStart.index),
-      // No state is known inside a sparse pack, so a restore must reach at least its last entry.
+      // The log state cannot be computed in the middle of a sparse pack, so a restore must not stop before the pack's
+      // last entry.
       requiredCommitIndex:
         end === undefined
           ? requiredCommitIndex
@@ -301,7 +318,7 @@ export class PackBuilder {
     return prepared(facts, erased, sections, this.#md5);
   }
 
-  /** `finish` for frames in a spool, which the pack takes over. */
+  /** Like `finish`, but reads the frames from `spool`. The returned pack owns the spool, and closes it in `release`. */
   async finishSpooled(
     requiredCommitIndex: number,
     spool: PackSpool,
@@ -396,7 +413,10 @@ function prepared(
   return { ...erased, facts, named };
 }
 
-/** Continues a checksum with the length and the checksum of each frame, which cover all its bytes. */
+/**
+ * Updates a running checksum with these frames. Hashing only each frame's length and checksum fields is sufficient,
+ * because the frame's own checksum covers the rest.
+ */
 export function checksumOf({ bytes, positions }: Frames, checksum: number): number {
   const heads = new Uint32Array(2 * positions.length);
   for (const [at, position] of positions.entries()) {
@@ -407,7 +427,7 @@ export function checksumOf({ bytes, positions }: Frames, checksum: number): numb
   return crc32(new Uint8Array(heads.buffer), checksum);
 }
 
-/** The section `log` with these frames. */
+/** Returns the bytes of the `log` section as they are stored: `frames`, with each range in `sortedChunks` sorted. */
 export function storedFrames(
   frames: ReturnType<Chunks>,
   sortedChunks: readonly ChunkRange[],

@@ -5,9 +5,12 @@ import type { Cursor, KnownCursor } from "#storage/log";
 import type { ByteRange, ListedObject } from "../stores/object-store.ts";
 
 /**
- * The parts of an object before its row, in their order. A tail object has only `log`. Only a *sparse* pack has
- * `after`, the state after its entries: it can have skips, so no replay gives that state. Only a *sorted* pack has
- * `runs`, the directories of the sorted chunks in its `log`.
+ * The sections of an archive object, in storage order. The footer (`Row`) follows them.
+ *
+ * - A tail object has only `log`, which holds the entries.
+ * - Only a *sparse* pack has `after`, the log state after its last entry. Skip entries replace some of the original
+ *   entries, so that state cannot be computed by replaying the pack.
+ * - Only a *sorted* pack has `runs`, the directories of the sorted chunks in its `log` section.
  */
 export const SECTIONS = [
   "side",
@@ -33,24 +36,36 @@ export interface RowFacts {
    */
   readonly logStartBefore: number;
   readonly logStartAfter: number;
-  /** A restore that uses the object is exact from this index on; 0 if no batch in it is emptied or skipped. */
+  /**
+   * A restore that uses this object must continue at least to this index. If it stopped earlier, it could lack records
+   * that were still live at that point but have since been removed from the object. 0 if the object has no emptied
+   * batches or skip entries.
+   */
   readonly requiredCommitIndex: number;
   /** Whether it has a lost skip: an operator has given up entries that may have had live records. */
   readonly hasLost: boolean;
-  /** The feature level of the log after the entries; in a tail object, it may be a later one. */
+  /**
+   * The log's feature level after the last entry. A tail object stores the level at build time, which may be higher.
+   */
   readonly featureLevel: number;
-  /** The number of ranges that the entries erase. */
+  /** The number of offset ranges that are erased by the removal entries in this object. */
   readonly erasureCount: number;
   /** The size of the batches that are not emptied. */
   readonly batchBytes: number;
-  /** The size of the batches of `default` before any was emptied. */
+  /** The original size of the `default` topic's batches, including records that have since been removed. */
   readonly defaultBytes: number;
   readonly sectionBytes: Readonly<Record<Section, number>>;
-  /** The digest of all sections. Zeros in a tail object: its entries have checksums, and no catalog lists it. */
+  /**
+   * The digest of all sections. A tail object stores zeros instead, because its entries have their own checksums and
+   * the catalog has no row to compare a digest with.
+   */
   readonly sha256: Uint8Array;
 }
 
-/** With the first index, this makes the key of an object unique. Tail objects have the serial 0. */
+/**
+ * The writer's epoch and a sequence number within that epoch. Together with the index of the first entry, they make an
+ * object's key unique. `serial` is 0 for tail objects.
+ */
 export interface RowName {
   readonly epoch: number;
   readonly serial: number;
@@ -69,9 +84,10 @@ const VERSION = 1;
 /** Sparse packs have their own kinds, so that older releases reject them regardless of their feature level. */
 const KIND = { pack: 0, tail: 1, sparse: 2, sparseWithLost: 3 } as const;
 /**
- * The size of `copies` is stored in the three bytes after the kind, and the size of `runs` in the three bytes after the
- * version, so older releases reject a sorted pack as an unknown version. The sizes of the sections before `copies` are
- * stored consecutively.
+ * Shifts a section size left by one byte, so that it can share a u32 with a one-byte field. The size of `copies` shares
+ * a u32 with the kind, and the size of `runs` shares one with the version. Older releases read that whole u32 as the
+ * version, and therefore reject sorted packs. The sizes of the sections before `copies` are stored consecutively at
+ * `AT.sections`.
  */
 const SIZE_FACTOR = 256;
 export const RUNS_BYTES_MAX: number = 2 ** 24 - 1;
@@ -150,8 +166,9 @@ export function isSamePlace(a: Cursor, b: Cursor): boolean {
 }
 
 /**
- * Whether a position in the archive is consistent with the log's `own`. After a skip, the log knows only a range for
- * the offset, so the index, the term and that range are compared.
+ * Whether `cursor`, a position in the archive, matches `own`, the corresponding position in the local log. After a skip
+ * entry, the log may have only lower and upper bounds for the offset. The index and term must then be equal, and the
+ * archive's offset must lie within those bounds.
  */
 export function fitsLog(own: KnownCursor, cursor: Cursor): boolean {
   if (own.offsetMin === undefined) return isSameCursor(own, cursor);

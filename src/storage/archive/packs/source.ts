@@ -47,7 +47,7 @@ export interface SourceState {
   readonly featureLevel: number;
   /** The first entry that the log still has. */
   readonly firstIndex: number;
-  /** Covers everything that was acknowledged before the barrier began. */
+  /** At least the index of every entry that was acknowledged before the read barrier began. */
   readonly commitIndex: number;
 }
 
@@ -73,7 +73,8 @@ export interface BackupSource {
 }
 
 /**
- * Given the entries read from `index`, returns the state at which their pack must end, if the pack has to be sparse.
+ * Called with the entries that were read starting at `index`. If they come from a sparse segment, the pack must be
+ * sparse too, and this returns the log state at the position where the pack must end. Otherwise it returns undefined.
  */
 type EndOf = (index: number, entries: readonly Entry[]) => Promise<PrefixMarker | undefined>;
 
@@ -81,14 +82,14 @@ interface Read extends CallOptions {
   readonly fromIndex: number;
   readonly toIndex: number;
   readonly bytesMax: number;
-  /** The position before the first entry. Without it, the first skip is not trimmed. */
+  /** The position before entry `fromIndex`. If set, a skip entry that begins earlier is trimmed to begin here. */
   readonly start: Cursor | undefined;
   readonly endOf: EndOf;
   readonly erased?: Erasures | undefined;
 }
 
 export interface LogPackOptions extends CallOptions, PackOptions {
-  /** Further erasures to apply to the pack, in addition to those that the log knows. */
+  /** Erasures to apply to the pack in addition to those in the log's current state (see `erasuresFrom`). */
   readonly erased?: Erasures | undefined;
 }
 
@@ -113,8 +114,9 @@ export class PackSource implements BackupSource {
   readonly #entries: Log["entries"]["committed"];
   readonly #options: LogSourceOptions;
   /**
-   * The state after the last pack, if that ended inside a segment. The next one then needs no replay. It is never
-   * stale: it depends only on committed entries, and an erasure changes the state only from its own entry on.
+   * Caches the log state after the most recently built pack, if that pack ended in the middle of a segment. The next
+   * pack can then start without replaying the segment. The cache never becomes stale: it depends only on committed
+   * entries, and a later erasure does not change the state at earlier indexes.
    */
   #stateAfter: PrefixMarker | undefined;
 
@@ -132,17 +134,20 @@ export class PackSource implements BackupSource {
     return this.#log.entries.firstIndex;
   }
 
-  /** The first entry that a restore to the present needs. The disk can have earlier ones. */
+  /** The log start index: restoring the latest state needs no earlier entry, although some may still be on disk. */
   get logStartIndex(): number {
     return this.#log.control.logStart.index;
   }
 
-  /** The last committed entry on this disk, without a barrier. */
+  /** The index of the last committed entry on this server's disk. It can be stale, because there is no read barrier. */
   get commitIndex(): number {
     return Math.max(this.#entries.lastIndex, this.firstIndex - 1);
   }
 
-  /** Keeps deleted records on disk from this index on, as long as there is space. `Infinity` releases the hold. */
+  /**
+   * Keeps records from `index` on readable for archiving even after they are deleted, as long as the disk has space.
+   * Pass `Infinity` to stop keeping them.
+   */
   hold(index: number): void {
     this.#entries.hold(index);
   }
@@ -180,8 +185,9 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * The erasures that apply to the entries from `fromIndex` on. The log itself forgets an erasure when its start passes
-   * that entry, although a segment with the content can still be on the disk.
+   * Collects the erasures that apply to the entries from `fromIndex` on. The log's current state is not sufficient: it
+   * drops an erasure once the log start passes the erasure's entry, even if a segment with the erased records is still
+   * on disk. Such erasures are recovered by scanning the entries below the log start.
    */
   async erasuresFrom(fromIndex: number, signal?: AbortSignal): Promise<Erasures> {
     const erasures = erasureTable(this.#log.committedTopics.table.erasures.all);
@@ -201,8 +207,8 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * Reads the entries once for the row and the digests, and again for each upload, so that they need not stay in
-   * memory.
+   * Builds a pack without keeping its entries in memory. They are read from the log once here, to compute the footer
+   * and digests, and again for each upload attempt.
    */
   async pack(fromIndex: number, lastIndex: number, options: LogPackOptions = {}): Promise<Pack> {
     const { signal, erased, archivedStateAt } = options;
@@ -255,7 +261,7 @@ export class PackSource implements BackupSource {
     return builder.finish(await this.#requiredIndexOf(hasEmptied, signal), again, sparse?.end);
   }
 
-  /** The content of `pack` for `receivePack`, in chunks of at most `copyStepBytes`. */
+  /** Streams a pack's content to a remote `receivePack` (see `stream.ts`), in chunks of at most `copyStepBytes`. */
   async *stream(
     fromIndex: number,
     lastIndex: number,
@@ -282,8 +288,9 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * The entries from `fromIndex` to `lastIndex`, or the first `archiveTailBytes` of them. A tail object is replayed, so
-   * it ends before a sparse segment. Throws `UNAVAILABLE` if it would begin in one: such entries must go into a pack.
+   * Builds a tail object from the entries `fromIndex` to `lastIndex`, stopping early at `archiveTailBytes`. It also
+   * stops before a sparse segment, because readers replay tail objects and cannot replay skip entries. Throws
+   * `UNAVAILABLE` if `fromIndex` is in a sparse segment: such entries must be archived in a pack.
    */
   async tail(
     fromIndex: number,
@@ -325,12 +332,15 @@ export class PackSource implements BackupSource {
     return tailObject(entries, chunks, { before, requiredCommitIndex, featureLevel });
   }
 
-  /** Whether a pack can begin or end before this entry without a state from the archive. */
+  /**
+   * Whether the local log can compute its state before entry `index`. If not, a pack can begin or end there only by
+   * fetching that state from the archive.
+   */
   async hasStateAt(index: number, signal?: AbortSignal): Promise<boolean> {
     return (await this.#stateAt(index, signal)) !== undefined;
   }
 
-  /** The index of the first entry in the segment with this one. */
+  /** Returns the first index of the segment that contains entry `index`. */
   segmentStart(index: number): number {
     return this.#entries.segmentStart(index);
   }
@@ -397,16 +407,18 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * Records are emptied only after their removal is committed, here or on the server that sent them. A barrier after
-   * the read therefore covers that removal.
+   * Returns the `requiredCommitIndex` for entries that have just been read. A batch is emptied only after the entry
+   * that removes its records is committed. This also holds for a batch that another server emptied and sent here. So
+   * the commit index after a read barrier is at least the index of that removal entry.
    */
   async #requiredIndexOf(hasEmptied: boolean, signal: AbortSignal | undefined): Promise<number> {
     return hasEmptied ? (await this.barrier(signal)).commitIndex : 0;
   }
 
   /**
-   * A merge can happen between any two reads. Once a read hits a sparse segment, reading continues up to the state that
-   * `endOf` returns, regardless of the limits, because the pack can end nowhere else.
+   * Reads the entries of one object and yields their frames. A segment merge can make the segment sparse at any time,
+   * so `endOf` checks each read. Once it returns a log state, reading continues to exactly that state's position,
+   * ignoring `toIndex` and `bytesMax`. A sparse pack must store its final state, so it cannot end anywhere else.
    */
   async *#reads(read: Read): AsyncGenerator<readonly Frames[]> {
     const { endOf, signal, erased } = read;
@@ -423,8 +435,8 @@ export class PackSource implements BackupSource {
         [toIndex, bytesMax] = [end.index - 1, Infinity];
       }
       if (end !== undefined) fitBetween(entries, cursor, end);
-      // End the pack early if needed: all its erasures enter `head` in one write, and a segment can have more than
-      // `head` holds.
+      // End the pack early once it contains `listedErasuresMax` erasure ranges. All erasures of a pack are added to
+      // `head` in a single write, and a whole segment can contain more than fit into `head`.
       const fullAt =
         bytesMax === Infinity
           ? -1
@@ -458,7 +470,8 @@ export class PackSource implements BackupSource {
       for (const step of steps) {
         logBytes += step.bytes.length;
         if (logBytes > first.logBytes) throw changed();
-        // The final checksum would detect a merge too late: a backup replays entries as they arrive, and cannot replay a skip.
+        // A new skip entry means that the segment was merged since the first read. Fail now instead of at the final
+        // checksum, because a backup replays entries as they arrive and cannot replay a skip entry.
         if (!first.hasSkips && step.entries.some(({ type }) => type === ENTRY_TYPE.skip))
           throw changed();
         checksum = checksumOf(step, checksum);
@@ -469,7 +482,10 @@ export class PackSource implements BackupSource {
   }
 }
 
-/** Trims the skips at both ends of a read. Throws if a position from the archive contradicts them. */
+/**
+ * Restricts `entries` in place to the range from `start` to `end`, trimming skip entries that cross either bound. A
+ * bound may come from the archive, so this throws if the entries do not line up with `start`.
+ */
 function fitBetween(entries: Entry[], start: Cursor | undefined, end: Cursor): void {
   entries.length = entries.findLastIndex(({ index }) => index < end.index) + 1;
   for (const at of new Set([0, entries.length - 1])) {

@@ -1,6 +1,6 @@
 /**
- * An upload needs the size and the MD5 of a pack before its first byte, and may be repeated. So the frames of a pack
- * that does not come from the local log wait in a temporary file.
+ * Buffers the frames of a pack in a temporary file (a *spool*) if they cannot be reread from the local log. They cannot
+ * be streamed straight to the store, because an upload needs the size and MD5 up front, and may be retried.
  *
  * The file is unlinked before the first write, so a crash leaves no records behind. It is encrypted with a key that
  * exists only in memory, because its disk may be less protected than the archive. AES-GCM also detects damage.
@@ -45,7 +45,7 @@ export class PackSpool {
   #sizeBytes = 0;
   #file: Promise<SpoolFile | undefined> | undefined;
   #fileBytes = 0;
-  /** Collects the bytes after `#parts`. */
+  /** The incomplete last block. When it is full, it is written to the file and added to `#parts`. */
   #buffer: Buffer | undefined;
   #bufferedBytes = 0;
 
@@ -53,7 +53,10 @@ export class PackSpool {
     this.#directories = spoolDirectories;
   }
 
-  /** The spool stays open only if `build` returns an object, which then owns it. */
+  /**
+   * Calls `build` with a new spool. If `build` returns an object, that object takes ownership of the spool and must
+   * close it. If `build` throws or returns anything else, the spool is closed here.
+   */
   static async with<T>(options: SpoolOptions, build: (spool: PackSpool) => Promise<T>): Promise<T> {
     const spool = new PackSpool(options);
     let result: T | undefined;
@@ -95,7 +98,10 @@ export class PackSpool {
     if (file !== undefined) await inPool(() => file.handle.close()).catch(() => undefined);
   }
 
-  /** Returns a copy if the write fails, because a full disk must not stop an erasure or a backup. */
+  /**
+   * Encrypts a block and writes it to the file. If the write fails, returns a copy of the bytes to keep in memory
+   * instead, because a full disk must not stop an erasure or a backup.
+   */
   async #write(file: SpoolFile, bytes: Buffer): Promise<Block | Uint8Array> {
     const { length } = bytes;
     const position = this.#fileBytes;

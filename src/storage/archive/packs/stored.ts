@@ -50,21 +50,21 @@ import {
 import type { Row, Section } from "./row.ts";
 import { type Download, SortedPacks } from "./sorted-pack.ts";
 
-/** A store, and the signal that aborts the reads. The ports of a catalog and a `Reading` have both. */
+/** The store to read from, and a signal to abort the reads. `CatalogPorts` and `Reading` both satisfy this type. */
 export interface ReadAccess extends CallOptions {
   readonly store: ReadableStore;
   /** Keeps sorted chunks between reads of parts of a pack. */
   readonly sortedPacks?: SortedPacks | undefined;
 }
 
-/** For a task that reads many parts of one pack. */
+/** Adds a fresh cache for sorted packs, so that repeated reads from one pack can reuse earlier downloads. */
 export function withSortedPacks({ store, signal }: ReadAccess): ReadAccess {
   return { store, signal, sortedPacks: new SortedPacks() };
 }
 
 /**
- * Whether an error says that an object does not exist. The writer may have replaced it, so it is lost
- * only if the archive still lists it afterwards.
+ * Whether an error reports that an object does not exist. This alone does not prove data loss, because the writer
+ * deletes the objects that it replaces. The object is lost only if a fresh read of the catalog still includes it.
  */
 export function isMissingObject(error: unknown): error is ProglogError {
   return error instanceof ProglogError && error.details["missing"] === "true";
@@ -120,12 +120,12 @@ export async function readRow(access: ReadAccess, object: ListedObject): Promise
   return row;
 }
 
-/** The state before the entries of a pack, with one request. */
+/** Downloads the log state before a pack's first entry, with one request. */
 export async function readSide(access: ReadAccess, row: Row): Promise<PrefixMarker> {
   return sideOf(access.store, row, "before", await readSection(access, row, "side"));
 }
 
-/** The state after the entries of a sparse pack, with one request. */
+/** Downloads the log state after a sparse pack's last entry, with one request. */
 export async function readSideAfter(access: ReadAccess, row: Row): Promise<PrefixMarker> {
   return sideOf(access.store, row, "after", await readSection(access, row, "after"));
 }
@@ -141,7 +141,7 @@ function sideOf(
   throw damagedObject(store, keyOf(row), `the stored log state ${end} its entries is invalid`);
 }
 
-/** The section `copies` of a pack that has one, with one request; undefined if it is damaged. */
+/** Downloads the `copies` section with one request. The pack must have one. Returns undefined if it is damaged. */
 export async function readCopiedRanges(
   access: ReadAccess,
   row: Row,
@@ -152,7 +152,9 @@ export async function readCopiedRanges(
 export interface ObjectVisitor {
   /** Called first, for a pack. */
   readonly side?: ((side: PrefixMarker) => Promise<void> | void) | undefined;
-  /** Called for each step, with frames whose own checksums are right. */
+  /**
+   * Called with each group of decoded frames. Their checksums have been verified, but the pack's digest has not yet.
+   */
   readonly frames: (frames: Frames) => Promise<void> | void;
   /** Called last, for a sparse pack that is intact: the state after its entries. */
   readonly after?: ((side: PrefixMarker) => Promise<void> | void) | undefined;
@@ -181,8 +183,8 @@ export async function readObject(
     const decoder = new FrameReader(row.before, damaged);
     const decode = decoderOf(row, decoder);
     for await (const chunk of reader.chunks(log)) {
-      // The digest covers the bytes as stored. An unsorted pack is hashed along with its frames, which keeps each step
-      // short.
+      // The digest covers the bytes in storage order, so a sorted pack must be hashed before decoding. An unsorted pack
+      // is hashed one group of frames at a time, which blocks the event loop for less time.
       if (isSorted(row)) hash?.update(chunk);
       for await (const frames of inTurns(decode(chunk), access.signal)) {
         if (!isSorted(row)) hash?.update(frames.bytes);
@@ -217,7 +219,10 @@ function decoderOf(row: Row, decoder: FrameReader): (chunk: Uint8Array) => Itera
   };
 }
 
-/** Reads ranges of the section `log` of a sorted pack, as it would be unsorted. Undefined if its directory is damaged. */
+/**
+ * Opens a sorted pack, and returns a function that reads byte ranges of its `log` section in the original, unsorted
+ * order. Returns undefined if the chunk directories (the `runs` section) are damaged.
+ */
 export async function openSorted(
   access: ReadAccess,
   row: Row,
@@ -239,7 +244,10 @@ export const checkJob: Job<StoreInput & { row: Row; bytesPerSecond: number }, bo
   },
 };
 
-/** `readObject` as a job. Resolves with true if the object is intact. Undefined if it is not worth a job. */
+/**
+ * Verifies an object with `readObject` in a worker thread, and resolves with true if it is intact. Returns undefined
+ * immediately if no thread is available or the object is too small to justify one.
+ */
 export function checkInThread(
   { store: { threads }, signal }: ReadAccess,
   row: Row,
@@ -249,12 +257,15 @@ export function checkInThread(
   return tryInThread(threads, checkJob, { row, bytesPerSecond }, signal);
 }
 
-/** Lets other work run between the steps of one chunk, which can be large or tightly packed. */
+/**
+ * Iterates over `steps`, yielding to the event loop between them. Processing a downloaded chunk in one go could block
+ * for too long if it is large or contains very many entries.
+ */
 async function* inTurns<T>(steps: Iterable<T>, signal: AbortSignal | undefined): AsyncGenerator<T> {
   let count = 0;
   for (const step of steps) {
-    // Do not yield for the usual two steps per chunk: the frame continued from the previous chunk, and the remaining
-    // frames.
+    // A typical chunk is decoded in two steps: one completes the frame that began in the previous chunk, and one
+    // decodes the remaining frames. Yield to the event loop only if there are more steps than that.
     if (++count > 2) await nextTurn();
     throwIfAborted(signal);
     yield step;
@@ -273,8 +284,9 @@ export async function readErasures(access: ReadAccess, row: Row): Promise<readon
 }
 
 /**
- * Some entries of an object from `fromIndex` on, at least one. Reads only a part of a pack, so only
- * the checksums of the entries are checked. See `entriesAt` for skips.
+ * Reads entries of an object, starting at `fromIndex`. Returns at least one, but stops before `toIndex` once they reach
+ * `writeBytesMax`. Because this is a partial read, it verifies the entries' checksums but not the pack's digest. Skip
+ * entries may extend beyond the range, as in `entriesAt`.
  */
 export async function readEntries(
   access: ReadAccess,
@@ -297,12 +309,12 @@ export async function readEntries(
 }
 
 /**
- * Yields an object's entries within an index range, in steps. `byteRange` locates their frames in the section `log`.
- * Only the checksums of these frames are checked. Skips are not trimmed: one can begin before the range, and end after
- * it.
+ * Yields an object's entries from `fromIndex` to `toIndex`, in groups. `wantedBytes` is the byte range of their frames
+ * in the `log` section. Verifies the checksums of these frames, but not the pack's digest. Skip entries are returned
+ * whole, so they can extend beyond either end of the index range.
  *
- * `onMemory` is called first if a job has downloaded the frames. It may keep their buffer, which nothing else uses
- * after the last step.
+ * If a worker thread downloads the frames, their buffer is passed to `onMemory` before any entry is yielded. The caller
+ * may keep that buffer, because nothing else uses it after the last group.
  */
 export async function* entriesAt(
   access: ReadAccess,

@@ -1,14 +1,15 @@
 /**
- * The content of a pack on its way from a server to a backup. The receiver builds the indexes and
- * the digest, so the server reads its log only once. Little-endian:
+ * The wire format in which a server streams a pack's content to a backup client. The receiver computes the indexes and
+ * the digest, so the server reads its log only once. Integers are little-endian:
  *
- *     length u32 · the state before the entries, as a `.side`
+ *     length u32 · the log state before the entries, encoded like a `.side` file
  *     for each read: length u32 · whole frames
  *     0 u32 · index after the last entry u64 · required commit index u64 · CRC-32 of these two u32
- *     only for a sparse pack: length u32 · the state after the entries
+ *     only for a sparse pack: length u32 · the log state after the entries
  *
- * The server has no state inside a sparse segment. If the pack begins there, the first length is 0, and the index
- * after that segment follows as a u64. The first skip can then begin before the pack.
+ * If the pack begins inside a sparse segment, the server cannot compute the initial log state. It then sends a length
+ * of 0, followed by the first index after that segment as a u64. In that case the first entry may be a skip entry that
+ * begins before the pack, and the receiver trims it.
  */
 import { crc32 } from "node:zlib";
 import { getU32, getU64, ProglogError, putU32, putU64 } from "#base";
@@ -111,7 +112,8 @@ async function receiveFrames(
   spool: PackSpool,
 ): Promise<void> {
   const decoder = new FrameReader(undefined, invalid);
-  // A sparse pack ends only with its segment, and the last entry of a segment can exceed the segment size limit.
+  // `packBytesMax` is not an upper bound here, because a sparse pack extends to the end of its segment. Allow for the
+  // largest segment, plus a margin because a segment's last entry can exceed the segment size limit.
   const bytesMax =
     baseLimits.segmentBytesHighest + 2 * (limits.readBytesMax + baseLimits.largeEntryBytesMax);
   for (;;) {
@@ -129,7 +131,10 @@ async function receiveFrames(
   }
 }
 
-/** The first frames of a pack, without the part of a skip that is before it. */
+/**
+ * Checks that the first received frames continue from `start`. If they begin with a skip entry that also covers earlier
+ * indexes, trims it to begin at `start`.
+ */
 function continuing(frames: Frames, start: Cursor): Frames {
   const first = frames.entries[0] as Entry;
   const own = clipped(first, start);

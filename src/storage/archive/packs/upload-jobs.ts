@@ -17,7 +17,7 @@ import type { Row, RowFacts, RowName } from "./row.ts";
 
 export interface BuildInput {
   readonly entries: EntriesInFiles;
-  /** The object ends early once its entries reach this size. */
+  /** The job stops reading once the entries reach this size, so the object may hold fewer entries than requested. */
   readonly bytesMax: number;
   readonly name: RowName;
   readonly needsMd5: boolean;
@@ -53,7 +53,7 @@ export function packJob(newState: () => SideState): PackJob {
       const { start, name, needsMd5, sortedChunkBytes } = input;
       const builder = await PackBuilder.after(start, { needsMd5, sortedChunkBytes });
       const state = input.needsStateAfter ? new ReplayedState(start, newState()) : undefined;
-      // A state may keep views of the entries, so the read buffer can be reused only without a state.
+      // The replayed state may keep references into the read buffer, so reuse the buffer only if there is no replay.
       const how = { signal, reusesMemory: state === undefined };
       const read = await readPlain(input, builder.entries, how, (frames) => {
         builder.add(frames);
@@ -98,12 +98,16 @@ export const tailJob: Job<BuildInput & Pick<RowFacts, "before" | "featureLevel">
   },
 };
 
-/** Whether `framesInSteps` has made a new buffer for these frames, and not a view of what was read. */
+/** Whether `framesInSteps` encoded these frames into a new buffer. If false, they point into the read buffer. */
 function isEncoded({ bytes, entries }: Frames): boolean {
   return bytes.buffer !== entries[0]?.payload.buffer;
 }
 
-/** `add` must update `facts`. Rejects emptied entries and erasures, which need information that is not in the files. */
+/**
+ * Reads entries from the log's files and passes their frames to `add`, which must update `facts`. Throws if it finds an
+ * emptied entry or an erasure. Those need information that is not in the files, so `PackSource` then builds the object
+ * on the event loop.
+ */
 async function readPlain(
   { entries, bytesMax }: BuildInput,
   facts: EntryFacts,
@@ -136,8 +140,9 @@ async function allOf(body: ObjectBody): Promise<Uint8Array> {
 type PutInput = StoreInput & Omit<ObjectBody, "chunks"> & { key: string; inFiles: BodyInFiles };
 
 /**
- * An erasure that was committed after the build does not stop this upload. Its entry is in a later pack, whose listing
- * makes the cleaner replace this one, like any older pack (invariant 6 of `writer/session.ts`).
+ * Uploads an object directly from the log's files. The upload continues even if some of its records were erased after
+ * it was built. That is safe because the erasure's entry goes into a later pack. Once that pack is in the catalog, the
+ * cleaner rewrites all affected packs, including this one (invariant 6 of `writer/session.ts`).
  */
 export const putJob: Job<PutInput, boolean> = {
   name: "archive.put",
@@ -205,7 +210,10 @@ export function packOf(
   return { ...earlier, erasures: [], facts: row, name: row, named };
 }
 
-/** A tail object that a job has built. Its frames outlive minor garbage collections, so they are freed explicitly. */
+/**
+ * Wraps a tail object that a worker thread has built. Its frame buffers live long enough to survive minor garbage
+ * collections, so `free` releases them explicitly instead of waiting for a major one.
+ */
 export function tailOf({ frames, ...built }: BuiltTail): Pack {
   const pack = packOf(built, () => frames, { earlierErasures: [], forgottenIndex: 0 });
   const free = (): void => {
@@ -214,7 +222,7 @@ export function tailOf({ frames, ...built }: BuiltTail): Pack {
   return { ...pack, named: (name) => ({ ...pack.named(name), free }) };
 }
 
-/** Stores a pack or a tail object, in a thread if one has built it. */
+/** Uploads a pack or tail object. If a worker thread built the object, the upload is first tried in a thread too. */
 export function putObject(
   store: ObjectStore,
   pack: NamedPack,

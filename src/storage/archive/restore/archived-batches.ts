@@ -1,4 +1,4 @@
-/** The batches of an archive, for an erasure or a restore that looks for records which its log does not have. */
+/** Searches the archive for batches. Erasures and restores use this to find records that are not in the local log. */
 import { ENTRY_TYPE, hasCode, isDerivedName, misconfigured } from "#base";
 import type { Entry, ProglogError } from "#base";
 import {
@@ -26,9 +26,9 @@ import { isFrozen } from "../stores/object-store.ts";
 const VIEWS_MAX = 3;
 
 export interface BatchSearch {
-  /** The offsets whose batches are wanted, in originals and in copies. */
+  /** The offset ranges to search for, both in the original batches and in copies made by compaction. */
   readonly ranges: readonly Erasure[];
-  /** Whether all batches of a deleted topic with this derived name are wanted too. */
+  /** Called with the name of a deleted derived (dead-letter) topic. Return true to receive all of its batches too. */
   readonly wantsDeleted: ((name: string) => boolean) | undefined;
   /** The current topics. */
   readonly topics: TopicTable;
@@ -39,12 +39,15 @@ export interface BatchSearch {
   readonly take: (batch: StoredBatch) => Promise<void>;
 }
 
-/** A topic or a copy that has batches in an object. */
+/** A topic or a compaction copy that has batches in a pack or tail object. */
 interface Content {
   readonly id: number;
-  /** The partition that the records belong to. For a topic in a pack, this is the topic's first partition. */
+  /**
+   * The partition that the records belong to. For a compaction copy, this is the partition that was compacted. For a
+   * topic in a pack, the first partition stands for the whole topic.
+   */
   readonly origin: PartitionId;
-  /** The name of the origin's topic. Unknown in a tail object, which stores no state. */
+  /** The topic name for `origin`. Undefined for a tail object, which stores no topic state to look it up in. */
   readonly name?: string | undefined;
 }
 
@@ -55,12 +58,16 @@ interface Pass extends BatchSearch {
 }
 
 /**
- * Reads only the wanted batches of packs. The offsets before each pack show where the originals of a range are. No
- * state shows all earlier copies and deleted topics, so the index of each pack is read for them, once.
+ * Finds batches without downloading whole packs. Original batches are located by the start offsets stored with each
+ * pack. That does not work for old compaction copies and deleted topics, because no single log state lists them all. To
+ * find those, each pack's partition index is read once, and the result is cached.
  */
 export class ArchivedBatches {
   readonly #options: CommandOptions;
-  /** By key: the copies and the derived topics of a pack, or all partitions of a tail object. Objects never change. */
+  /**
+   * Caches what each object contains, by object key: the compaction copies and derived topics for a pack, and all
+   * partitions for a tail object. Objects are immutable, so the cache never becomes stale.
+   */
   readonly #contents = new Map<string, readonly Content[]>();
   #remembered = 0;
 
@@ -69,9 +76,11 @@ export class ArchivedBatches {
   }
 
   /**
+   * Passes the matching archived batches to `search.take`.
+   *
    * Rejects with `CONFIGURATION` unless the archive belongs to the cluster `owner`, because another cluster has
-   * different records at the same offsets. Store errors are passed on. If an object is lost or frozen, the other
-   * objects are searched before the call rejects.
+   * different records at the same offsets. Store errors propagate. If an object is lost or frozen (in an offline
+   * storage class), the remaining objects are still searched before the call rejects.
    */
   async search(owner: string, search: BatchSearch): Promise<void> {
     const { signal } = search;
@@ -192,7 +201,7 @@ export class ArchivedBatches {
   }
 }
 
-/** The wanted offsets of a copy or a derived topic in a pack. */
+/** Returns the offset ranges to read from a compaction copy or a derived (dead-letter) topic in a pack. */
 function wantedOf(
   { wanted, wantsDeleted, topics }: Pass,
   { id, origin, name = "" }: Content,
@@ -205,9 +214,12 @@ function wantedOf(
 }
 
 /**
- * Lists the compaction copies and derived topics in a pack. If one no longer exists, it is looked up in the state
- * before the pack, or in the entry that created it, whose index is its id. A sparse pack lacks such entries, but all
- * its batches were live at its end, so its final state is used instead.
+ * Lists the compaction copies and derived (dead-letter) topics that have batches in a pack.
+ *
+ * The pack's index contains only ids. An id that is no longer in the current topic table is looked up in the topic
+ * state before the pack, or else in the entry that created it (the id is that entry's index). A sparse pack has dropped
+ * those entries, so its final state is used instead. That works because all of its batches were still live at the end
+ * of the pack.
  */
 async function contentsOf(
   { access, topics }: Pass,
