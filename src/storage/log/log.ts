@@ -39,12 +39,15 @@ import { LogState } from "./topics/log-state.ts";
 import type { TopicTable } from "./topics/topic-table.ts";
 
 /**
- * One log on one disk. The class itself opens, appends, commits and closes. Everything else is a part that callers use
- * directly. No part depends on this class.
+ * One log on one disk. This class opens, appends, commits and closes. For everything else, callers use its components
+ * (`entries`, `records` and so on) directly. No component depends on this class.
  *
- * Invariants: indexes and offsets have no gaps; everything confirmed by `sync` survives a crash;
- * recovery truncates durable data only if it is unreadable and other replicas have it (`loseTail`); readers
- * never see records at or above their limit.
+ * Invariants:
+ *
+ * - Indexes and offsets have no gaps.
+ * - Everything confirmed by `sync` survives a crash.
+ * - Recovery truncates durable data only if it is unreadable and other replicas have it (`loseTail`).
+ * - Readers never see records at or above their `limitOffset`.
  */
 export class Log implements AsyncDisposable {
   /** Reads by index, for Raft and for copies of the log. */
@@ -229,7 +232,7 @@ export class Log implements AsyncDisposable {
     return this.#appender.sync();
   }
 
-  /** Sets the commit index. The next fence stores it. */
+  /** Sets the commit index. It is persisted later, in the fence that begins the next write. */
   setCommitIndex(index: number): void {
     this.#appender.setCommitIndex(index);
     const skipped = this.committedTopics.commit(index);

@@ -41,11 +41,17 @@ export interface LogOptions {
   readonly ifMissing?: "make" | "refuse" | "damaged";
   /** Opens a segment whose `.log` file is missing as a damaged one, instead of throwing `DATA_LOSS`. */
   readonly toleratesMissingFiles?: boolean;
-  /** Whether segments have been evicted. If so, and `cold.list` is not intact, a missing file does not imply damage. */
+  /**
+   * Whether segments have been evicted to the archive. `cold.list` says which ones. If that list is missing or damaged,
+   * an absent segment file may have been evicted, and does not prove data loss.
+   */
   readonly hasColdSegments?: boolean;
-  /** The replica that opens the log. Default: its first voter. */
+  /** The id of the replica that opens the log. Defaults to the first voter in the log's configuration. */
   readonly replicaId?: number;
-  /** Opens a damaged log even if its state will then permanently differ from that of other replicas. */
+  /**
+   * If true, a damaged log is opened even if the state rebuilt from it will permanently differ from that of the other
+   * replicas.
+   */
   readonly salvages?: boolean;
   /**
    * The approximate maximum size of a segment, at most 2 GiB.
@@ -58,7 +64,8 @@ export interface LogOptions {
    */
   readonly tailCacheBytesMax?: number;
   /**
-   * After this long without an append, a fence is written and the synced mark is updated.
+   * After this long without an append, the log records how much of it is durable: it writes a fence to the segment, and
+   * updates the synced mark in `raft.state`.
    * @defaultValue 20
    */
   readonly idleFenceMs?: number;
@@ -78,9 +85,9 @@ export interface LogOptions {
    */
   readonly scrubBytesPerSecond?: number;
   /**
-   * The highest rate at which sealed segments are read to rewrite them without removed and erased
-   * records; 0 disables this, so that their content stays on the disk. By default, the rate follows
-   * the backlog. With a limit below the rate of appends, the disk can fill despite retention.
+   * Limits the read rate of the background rewrites that drop removed and erased records from sealed segments. 0
+   * disables these rewrites, so the records' data stays on the disk. By default, the rate adapts to the backlog. If the
+   * limit is below the append rate, the disk can fill up despite retention.
    */
   readonly reclaimBytesPerSecond?: number;
   /** @internal The size of the chunks in which segments are sorted by partition. */

@@ -11,7 +11,7 @@ import type { SegmentList } from "./segment/segment-list.ts";
 import type { CommittedTopics } from "./topics/committed-topics.ts";
 import type { Removed } from "./topics/removed.ts";
 
-/** The parts of a log that its background tasks and its copies share. */
+/** The components of a log that are shared by its background tasks and by the code that copies its entries. */
 export interface LogParts {
   readonly options: ResolvedLogOptions;
   readonly appender: Appender;
@@ -30,8 +30,8 @@ export interface LogParts {
 type RemovalParts = Pick<LogParts, "committed" | "start">;
 
 /**
- * The removed records, whose batches a copy may empty. Uncommitted removals and deletions do not count, because they
- * may be truncated.
+ * Describes which records have been removed, and may therefore be left out when entries are rewritten or copied. Only
+ * committed removals and topic deletions count, because uncommitted ones may still be truncated.
  */
 export function removedFor({ committed, start }: RemovalParts): Removed {
   return {
@@ -43,8 +43,8 @@ export function removedFor({ committed, start }: RemovalParts): Removed {
 }
 
 /**
- * The removed records that a skip may replace. `VisibleStart.committedOffset` explains how this differs from
- * `removedFor`.
+ * Like `removedFor`, but for deciding which entries may be replaced by a skip entry. It uses a more conservative lowest
+ * offset for the `default` topic: see `VisibleStart.committedOffset`.
  */
 export function skippableFor({ committed, start }: RemovalParts): Removed {
   return {

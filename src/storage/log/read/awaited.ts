@@ -14,13 +14,17 @@ export function missingCopy(offset: number, end: number): ProglogError {
 }
 
 /**
- * Marks an `OFFSET_OUT_OF_RANGE` error as provisional, because later entries may have a compacted copy of the records.
+ * Marks an `OFFSET_OUT_OF_RANGE` error so that the read is retried once this replica has caught up. The entries that it
+ * is still missing may contain a compacted copy of the records.
  */
 export function perhapsCompacted({ code, message, details }: ProglogError): ProglogError {
   return new ProglogError(code, message, { details: { ...details, awaits: AWAITS } });
 }
 
-/** Whether a read must be repeated when the replica has caught up, before a client gets its error. */
+/**
+ * Whether the read that threw `error` must be retried after the replica has caught up, before the client is sent an
+ * error.
+ */
 export function awaitsCopy(error: unknown): boolean {
   return error instanceof ProglogError && error.details["awaits"] === AWAITS;
 }

@@ -24,15 +24,19 @@ import { SegmentStarts } from "./segment-starts.ts";
 import { interleavingOf, type SharedWindows } from "./shared-windows.ts";
 import { type FilterDeps, TransactionFilter } from "./transaction-filter.ts";
 
-/** After this many segments without a batch, a binary search for the next one is cheaper. */
+/**
+ * After this many consecutive segments without a batch of the partition, a read finds the next batch by binary search,
+ * which is cheaper than trying each segment.
+ */
 const EMPTY_SEGMENTS_MAX = 8;
 
 /**
- * Finds the batches of a partition among those of all topics. The state before each segment shows
- * which segment has an offset, and the segment's index shows where.
+ * Finds one partition's batches in the log that all topics share. Each segment's side file has the partition's next
+ * offset at the start of the segment, which identifies the segment to read. That segment's index then gives the file
+ * position.
  *
- * Neither is verified as a whole, so batches are accepted only if their offsets are consecutive. If the first one is
- * not found this way, a slower search finds out why.
+ * These lookups do not verify the whole side file or index, so they can be wrong. Batches are therefore accepted only
+ * if their offsets are consecutive. If the first batch is not found, `#search` looks again using verified data.
  */
 export class BatchFinder {
   readonly #segments: SegmentList;
@@ -53,8 +57,8 @@ export class BatchFinder {
   }
 
   /**
-   * A partition's offset range in the segment that covers `timestampMs`, so that a search by time downloads from no
-   * other segment. Returns undefined if no segment is cold.
+   * Returns the partition's offset range in the segment that covers `timestampMs`. Limiting a search by time to this
+   * range avoids downloads from other segments. Returns undefined if no segment is cold.
    */
   offsetsAround(id: PartitionId, timestampMs: number): Promise<OffsetRange> | undefined {
     if (!this.#segments.hasCold) return undefined;
@@ -89,7 +93,10 @@ export class BatchFinder {
     return found.batches.length > 0 ? found.batches : this.#search(id, offset, options);
   }
 
-  /** Filters the result of `read` by isolation level. May return only a prefix, but always includes the first batch. */
+  /**
+   * Replaces the batches of `found` that the isolation level hides with gap batches (see `visibleBatch`). The result
+   * may cover only a prefix of `found`, but always its first batch.
+   */
   visible(
     id: PartitionId,
     found: readonly FoundBatch[],
@@ -144,7 +151,10 @@ export class BatchFinder {
     if (!segment.isCold) this.#segments.markIndexesUsed(segment);
   }
 
-  /** If windows are cheaper than the index, this reads nothing, and returns the row of the next batch. */
+  /**
+   * Adds the segment's batches to `found`, unless loading a shared window is cheaper. In that case, it returns the
+   * index row of the next batch, and the caller loads the window at that position.
+   */
   async #readUnlessInterleaved(
     segment: Segment,
     id: PartitionId,
@@ -195,8 +205,8 @@ export class BatchFinder {
       return;
     }
     if (segment.cold?.indexBytes === 0) {
-      // Without indexes, only the next segment's state can show that this segment has no wanted batch. A frozen pack
-      // then need not block the read.
+      // This cold segment has no indexes, but the next segment's side file can show that it has no wanted batch. The
+      // read then avoids the archive, so it succeeds even if the pack is in an offline storage class (see `isFrozen`).
       const after = await this.#segments.after(segment)?.topicsBefore();
       if (endsBy(after?.find(id), found.next)) return;
     }
@@ -246,7 +256,10 @@ export class BatchFinder {
     );
   }
 
-  /** The slow path for a batch that was not found where expected. Uses only verified data. */
+  /**
+   * The slow path for a batch that the normal lookup did not find. Searches again using only verified data, and either
+   * returns the batches or throws an error that says why they are missing.
+   */
   async #search(id: PartitionId, offset: number, options: TimedReadOptions): Promise<FoundBatch[]> {
     this.#starts.clear();
     const { all } = this.#segments;
@@ -277,7 +290,8 @@ export class BatchFinder {
         await segment.reading(() => scanWhole(segment, id, found));
       }
       if (found.batches.length > 0) return found.batches;
-      // Report the first cause of the gap. Skips and lost packs in later segments do not explain earlier records.
+      // The error must name the earliest cause of the missing records. If local damage comes first, report that, even
+      // if later segments have skip entries or lost packs.
       const isExplained = hasLost || sparse.length > 0 || (cold ?? removedTo) !== undefined;
       isDamaged ||= !isExplained && found.removedTo === undefined && lossesIn(segment).length > 0;
       if (found.hasSkips) sparse.push(segment);
@@ -296,8 +310,8 @@ export class BatchFinder {
       throw hasGivenUp ? givenUp(offset, end, { awaits: AWAITS }) : behindArchive();
     }
     if (sparse.length > 0 && sparse.every((each) => lossesIn(each).length === 0)) {
-      // Unless the records were given up as lost, they were removed by an entry that this replica has not committed
-      // yet.
+      // Skip entries have replaced the records. Either the records were given up as permanently lost, or they were
+      // removed by an entry that this replica has not committed yet.
       const aborted = await Promise.all(sparse.map((each) => each.abortedRanges()));
       const isGivenUp = aborted.some((each) => each.givenUp.length > 0);
       throw isGivenUp ? givenUp(offset, end, { awaits: AWAITS }) : missingCopy(offset, end);
@@ -313,8 +327,9 @@ function damagedRecords(from: number, to: number): ProglogError {
 }
 
 /**
- * Whether a partition ended at or below `offset` before a segment. If the partition has no row there, its topic had
- * been deleted by then, although readers may not know that yet.
+ * Whether all of a partition's records before a segment are below `offset`. `before` is the partition's state at the
+ * start of that segment. It is undefined if the topic had been deleted by then, even if the deletion is not yet visible
+ * to readers.
  */
 function endsBy(before: TopicRow | undefined, offset: number): boolean {
   return before !== undefined && before.nextOffset <= offset;
@@ -347,9 +362,9 @@ async function lastThat(
 }
 
 /**
- * The index at which a read of a cold segment ends; infinite unless the partition is interleaved with others. All such
- * partitions end their reads at the same entries, so all their readers use the downloaded entries before these are
- * evicted from the cache.
+ * Returns the entry index at which a read of a cold segment should stop, or `Infinity` unless the partition is
+ * interleaved with others. Reads of interleaved partitions all stop at the same entries. This keeps their readers close
+ * together, so that all of them use the downloaded entries before the cache evicts these.
  */
 async function coldWindowEnd(
   cold: ColdReads,
@@ -370,7 +385,10 @@ interface SparseRead {
   readonly isComplete: boolean;
 }
 
-/** Whether the directories in memory show that a partition has too many runs for `readSparse`. */
+/**
+ * Whether a sorted segment has too many runs of the partition for `readSparse`. Uses only the chunk directories that
+ * are already cached, so it needs no disk read.
+ */
 function isKnownToBeDense(segment: Segment, id: PartitionId): boolean {
   const sorted = segment.knownSortedFile;
   const runs = sorted?.frames.chunks.flatMap((chunk) => sorted.cachedRunsOf(chunk, id) ?? []);
@@ -378,8 +396,9 @@ function isKnownToBeDense(segment: Segment, id: PartitionId): boolean {
 }
 
 /**
- * Reads a segment that has only a few batches of the partition, up to the remaining capacity of `found`. Makes one disk
- * call at a time, and leaves damage and missing indexes to `readSegment`.
+ * Prefetches the partition's batches from a segment that has only a few of them, with one disk call at a time. Reads up
+ * to the remaining capacity of `found`, but does not add to it. If data is damaged or the index is missing, the result
+ * is incomplete, and the caller falls back to `readSegment`.
  */
 async function readSparse(
   segment: Segment,
@@ -417,8 +436,8 @@ async function readSparse(
 }
 
 /**
- * Adds the batches of a segment by reading its frames in order. The first time, it reads all of them
- * and notes the damage, so that it is repaired.
+ * Adds the partition's batches to `found` by scanning the segment from its start, without the index. If the segment has
+ * no known damage yet, the scan continues to the end and records any damage, so that it gets repaired.
  */
 async function scanWhole(segment: Segment, id: PartitionId, found: FoundBatches): Promise<void> {
   found.retry();

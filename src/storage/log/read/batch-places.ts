@@ -1,7 +1,9 @@
 /**
- * Lets readers at different positions share one pass over an unsorted segment. If a window is evicted before a lagging
- * reader reaches it, the file positions (*places*) of that reader's batches are kept. They need at most a tenth as much
- * memory as the batches. The reader then loads only those batches, which the pass has brought into the page cache.
+ * Lets a lagging reader benefit from a scan that another reader has made (see `shared-windows.ts`).
+ *
+ * If a window is evicted before the lagging reader reaches it, the file positions (*places*) of that reader's batches
+ * are kept. The positions need at most a tenth as much memory as the batches. The reader then loads just those batches,
+ * which the scan has brought into the page cache, instead of scanning the window again.
  */
 import { BATCH_CRC_START, BATCH_MAGIC, crc32c, freeBuffer, heldEntries } from "#base";
 import { batchEndOffset, type Job } from "#base";
@@ -17,7 +19,7 @@ import { clientFlow } from "./reader.ts";
 import { type FileInput, readableOf, runOnFile, type ScanPorts } from "./scan-jobs.ts";
 import { BATCH_FIELD, BATCH_FIELDS, type ScannedWindow } from "./window-scan.ts";
 
-/** An estimate of the heap that `Places` use besides their rows. */
+/** The estimated heap overhead of one `Places` object, excluding its `rows` array. */
 const PLACES_MEMORY_BYTES = 300;
 
 /** The file positions of consecutive plain batches (see `isPlainBatch`) of one partition. */
@@ -26,7 +28,7 @@ interface Places extends PartitionId {
   readonly generation: number;
   readonly from: number;
   readonly to: number;
-  /** As in `ScannedWindow.batches`. */
+  /** The metadata of the batches: `BATCH_FIELDS` numbers per batch, laid out as in `BATCH_FIELD`. */
   readonly rows: Float64Array;
 }
 
@@ -40,8 +42,8 @@ export class BatchPlaces {
   }
 
   /**
-   * Records the positions of a run's batches. At the memory limit, the new positions are dropped and the earlier ones
-   * stay, because their readers arrive first.
+   * Stores the file positions of the batches in `run`. At the memory limit, it discards the new positions instead of
+   * evicting older ones, because readers will need the older ones first.
    */
   keep(segment: Segment, generation: number, run: BatchRun): void {
     const { topicId, partition, from, to, isPlain } = run;
@@ -63,7 +65,8 @@ export class BatchPlaces {
   }
 
   /**
-   * The consecutive known positions from the reader's offset, within one segment. Drops positions behind the reader.
+   * Returns the stored `Places` that continue from the reader's next offset without a gap, within one segment. Also
+   * discards those that the reader has passed, or whose segment has changed.
    */
   #chainFrom(id: PartitionId, { next }: FoundBatches): Places[] {
     const own = [...(this.#byPartition.get(id) ?? [])].sort((a, b) => a.from - b.from);
@@ -100,8 +103,9 @@ export class BatchPlaces {
       new BatchRun(run, scanned).addTo(found);
     }
     freeBuffer(scanned.bytes.buffer);
-    // If at most half of the batches were loaded, they have left the page cache or are damaged. Fall back to a window,
-    // which is then cheaper. That path also leads to the error for damaged batches.
+    // The load stops early if the batches are no longer in the page cache, or are damaged. If it got at most half of
+    // them, discard the positions, so that the reader falls back to loading a window. That is cheaper for uncached
+    // data, and damage is then reported by the normal read path.
     if (2 * loadedCount <= rowCount) for (const places of chain) this.#drop(places);
   }
 
@@ -122,7 +126,7 @@ function memoryOf({ rows }: Places): number {
   return rows.byteLength + PLACES_MEMORY_BYTES;
 }
 
-/** The rows of the batches that fit into the read; at least one. */
+/** Returns the metadata of the next batches, as many as the read has capacity for, but at least one. */
 function wantedRows(
   chain: readonly Places[],
   { next, remainingBytes }: FoundBatches,
@@ -176,7 +180,10 @@ export const loadPlaces: Job<FileInput & { readonly rows: Float64Array }, Scanne
   },
 };
 
-/** The batch's CRC does not cover its first header fields, so they are compared with the row. */
+/**
+ * Whether a reloaded batch is still the one that the scan verified. The batch's CRC does not cover the first header
+ * fields, so these are compared with the metadata that the scan saved in `rows`.
+ */
 function isUnchanged(batch: Buffer, rows: Float64Array, at: number): boolean {
   return (
     batchEndOffset(batch) === rows[at + BATCH_FIELD.endOffset] &&

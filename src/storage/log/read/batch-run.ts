@@ -29,7 +29,10 @@ export class BatchRun implements PartitionId {
     this.to = rowCount === 0 ? 0 : this.#field(rowCount - 1, BATCH_FIELD.endOffset);
   }
 
-  /** Adds copies of the next batches, as adjacent views of one buffer. Returns their number. */
+  /**
+   * Copies the batches from the offset `found.next` on into one new buffer, and adds them to `found`. Returns the
+   * number of batches copied.
+   */
   addTo(found: FoundBatches): number {
     const { topicId, partition } = this;
     const first = firstIndexWhere(
@@ -40,7 +43,7 @@ export class BatchRun implements PartitionId {
     if (joinedCount > 0) return joinedCount;
     let end = first;
     let bytes = 0;
-    // This includes the first batch that does not fit, from which `found` learns that it is full.
+    // Include the first batch that does not fit, so that `found.take` rejects it and marks the result as full.
     while (end < this.#count && (end === first || bytes <= found.remainingBytes)) {
       bytes += this.#field(end++, BATCH_FIELD.length);
     }

@@ -68,7 +68,9 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     return this.#topics.lowestOffsetOf(this.#state);
   }
 
-  /** The first offset from which reads return batches as they were appended. */
+  /**
+   * The first offset that is read from the partition itself. Any readable offsets below it are in the compacted copy.
+   */
   get ownLowestOffset(): number {
     return Math.max(this.#state.ownLowestOffset, this.lowestOffset);
   }
@@ -92,7 +94,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
 
   readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined {
     const { table } = this.#topics;
-    // A partition that is not committed yet has no removed records.
+    // The partition is not in the table until its creation is committed. Until then, its lowest offset is 0.
     if (offset < (table.partition(this)?.ownLowestOffset ?? 0)) return undefined;
     const { maxBytes, limitOffset, isolation } = this.#belowOpen(options);
     if (offset >= limitOffset) return [];
@@ -101,7 +103,10 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     return batches?.some((batch) => isUntracked(batch, table)) === true ? undefined : batches;
   }
 
-  /** Throws an error for which `awaitsCopy` is true if only later entries can have the records. */
+  /**
+   * If the records are missing but may still arrive in a compacted copy as this replica catches up, this throws an
+   * error for which `awaitsCopy` is true.
+   */
   async readBatches(offset: number, options: TimedReadOptions): Promise<Uint8Array[]> {
     if (offset >= options.limitOffset) return [];
     const cached = this.readCached(offset, options);
@@ -152,7 +157,8 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     const around = this.#finder.offsetsAround(this, timestampMs);
     if (around !== undefined) {
       const { from, to } = await around;
-      // A copy's batches were appended after their records, so their times do not identify their segments.
+      // Never exclude the offsets of the compacted copy from the search. Its batches keep their original timestamps but
+      // were written later, so a timestamp does not identify the segment that stores them.
       if (from > this.ownLowestOffset) low = from;
       high = Math.min(high, Math.max(to, this.ownLowestOffset));
     }
@@ -172,8 +178,9 @@ export class CommittedPartition implements PartitionReads, PartitionId {
   }
 
   /**
-   * Reads from the copy or from the partition itself, and passes the batches to `take`. Restarts if compaction moves
-   * the offset to a new copy during the read, because the batches or their abort markers may no longer be on the disk.
+   * Reads from the compacted copy if that covers `offset`, otherwise from the partition itself, and passes the batches
+   * to `take`. Restarts if compaction switches to a new copy that covers `offset` during the read, because the old
+   * batches or their abort markers may no longer be on the disk.
    */
   async #routed<T>(
     offset: number,
@@ -228,10 +235,12 @@ export class CommittedPartition implements PartitionReads, PartitionId {
   }
 
   /**
-   * Marks an `OFFSET_OUT_OF_RANGE` error that may be caused by replication lag. A replica that is catching up can lack
-   * records that its topic table still lists, because the other replicas have since removed them. If compaction removed
-   * them, a reader must not skip them. This applies to every topic, because the missing entries may also change its
-   * policy to `compact`.
+   * Marks an `OFFSET_OUT_OF_RANGE` error for a retry (see `awaitsCopy`) if replication lag may have caused it.
+   *
+   * A replica that is catching up does not receive records that the other replicas have already removed, although its
+   * own topic table still lists their offsets. If compaction removed them, some survive in a compacted copy, and a
+   * reader that skipped ahead would miss those. Topics without compaction are treated alike, because an entry that has
+   * not arrived yet may change their policy to `compact`.
    */
   #markedIfBehind(error: ProglogError, offset: number): ProglogError {
     if (error.code !== "OFFSET_OUT_OF_RANGE" || offset < this.lowestOffset) return error;

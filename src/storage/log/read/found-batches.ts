@@ -9,23 +9,25 @@ import type { TimedReadOptions } from "./reader.ts";
 import type { PlacedBatch } from "./transaction-filter.ts";
 
 /**
- * The bytes that are read from an index row's position if the batch size is unknown. A larger batch needs a second
- * read.
+ * How many bytes to read at the file position of an index row if the batch size is unknown. A larger batch needs a
+ * second disk read.
  */
 export const ROW_READ_BYTES: number = 2 * baseLimits.indexIntervalBytes;
 
 /** Partition statistics from the topic table, used to choose between shared windows and the index. */
 export interface PartitionShape {
-  /** The average size of its records. */
+  /** The average size of the partition's records. */
   readonly recordBytes: number;
   /** The number of partitions in the topic. */
   readonly partitionCount: number;
 }
 
 export interface FoundBatch extends PlacedBatch {
-  /** The base offset of the batch's entry, which is an offset of `default`. */
+  /**
+   * The `baseOffset` of the entry that contains the batch. It counts records of the `default` topic, not of this one.
+   */
   readonly baseOffset: number;
-  /** When the batch was appended. In a copy, this is the time of its newest source batch. */
+  /** When the batch was appended. In a compacted copy, this is the time of the newest batch that it was built from. */
   readonly appendedAt: number;
   /** The batch's size when it was appended. */
   readonly formerBytes: number;
@@ -38,7 +40,7 @@ export interface FoundBatch extends PlacedBatch {
 export interface TopicReadOptions extends TimedReadOptions {
   /** Called with the size of each disk read, which can include batches of other partitions. */
   readonly onRead?: ((bytes: number) => void) | undefined;
-  /** Without a shape, the read uses no window. */
+  /** If undefined, the read does not use `SharedWindows`. */
   readonly shape?: PartitionShape | undefined;
 }
 
@@ -70,17 +72,17 @@ export class FoundBatches {
   next: number;
   /** Whether damaged data was seen, or a batch is missing. */
   hasGap = false;
-  /** The first offset after the missing ones, if a later batch was seen. */
+  /** The offset at which the gap ends. Undefined until a batch after the gap has been seen. */
   gapEnd: number | undefined;
-  /** The offset after the wanted records, if they are removed. */
+  /** Set if the read has found batches whose records were removed: the end offset of the last such batch. */
   removedTo: number | undefined;
-  /** Whether some of the removed records were compacted, so that a copy has the surviving ones. */
+  /** Whether compaction removed some of those records. The ones that survived are then in the compacted copy. */
   isCompacted = false;
-  /** Whether the read has skipped entries that the archive has lost. */
+  /** Whether the read has passed over entries that are missing or damaged in the archive. */
   hasLost = false;
-  /** Whether the archive returned a skip that stands for lost entries. */
+  /** Whether the archive returned a skip entry in place of entries that were given up as permanently lost. */
   hasGivenUp = false;
-  /** Whether a scan has seen a skip. */
+  /** Whether a scan of the segment has found a skip entry, the placeholder for entries that were dropped. */
   hasSkips = false;
 
   constructor(offset: number, options: TopicReadOptions) {
@@ -100,7 +102,7 @@ export class FoundBatches {
     this.next = offset;
   }
 
-  /** Whether the reader looks at a few records, and is not reading through the partition. */
+  /** Whether `maxBytes` is so small that this is a point lookup rather than a sequential read of the partition. */
   get isProbe(): boolean {
     return this.#maxBytes < limits.windowReadBytesMin;
   }
@@ -110,8 +112,8 @@ export class FoundBatches {
   }
 
   /**
-   * The size of the last batch if that was large, or 0. It predicts the size of the next batch, because a busy producer
-   * fills all batches to the same size.
+   * The expected size of the next batch if the previous batch was large, otherwise 0. The estimate is the previous
+   * batch's size, because a busy producer fills all its batches to the same size.
    */
   get largeBytes(): number {
     const last = this.batches.at(-1);
@@ -119,7 +121,9 @@ export class FoundBatches {
     return bytes > ROW_READ_BYTES && bytes <= baseLimits.batchBytesMax ? bytes : 0;
   }
 
-  /** `largeBytes` if neighbouring batches of that size are read together, or 0. */
+  /**
+   * `largeBytes` for a bulk read (see `lastBatchBytes`), which loads several large batches per disk call. Otherwise 0.
+   */
   get bulkBytes(): number {
     return this.#lastBatchBytes > 0 ? this.largeBytes : 0;
   }
@@ -145,7 +149,8 @@ export class FoundBatches {
   take(batch: FoundBatch, keeps: "view" | "copy" = "view"): boolean {
     if (this.#isFull || this.gapEnd !== undefined) return false;
     if (batch.to <= this.next) return true;
-    // A follower can receive an emptied batch before the entry that removes its records.
+    // Never return a batch whose records were removed, but note its end for the error. A read can reach such a batch on
+    // a follower that has not yet received the entry that removes the records.
     if (isEmptiedBatch(batch.batch)) {
       this.removedTo = batch.to;
       this.isCompacted ||= isCompactedAway(batch.batch);
@@ -172,8 +177,8 @@ export class FoundBatches {
   }
 
   /**
-   * `take` for consecutive plain batches, if `joinsBatches` is set. They must fit into the remaining capacity, and end
-   * at or below `limitOffset`.
+   * Like `take`, but for several concatenated batches that need no filtering (see `isPlainBatch`). Requires
+   * `joinsBatches`. The batches must fit into `remainingBytes`, and end at or below `limitOffset`.
    */
   takeJoined(batch: Uint8Array, { from, to }: OffsetRange, first: EntryPlace): boolean {
     const { index, baseOffset, appendedAt } = first;

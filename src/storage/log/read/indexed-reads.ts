@@ -1,4 +1,4 @@
-/** Reads the batches of a partition from the entries that its index names. */
+/** Reads a partition's batches through a segment's index. Each index row maps an offset to a file position. */
 import { type Entry, Semaphore } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { FileWindow } from "../disk/file-window.ts";
@@ -14,21 +14,27 @@ import { clientFlow } from "./reader.ts";
 
 /** The maximum number of index rows that are read and followed in one step. */
 export const INDEX_ROWS_MAX = 128;
-/** Rows that are closer than this are read together. */
+/** Index rows whose file positions are at most this far apart form a *group*, which is loaded with one disk read. */
 const GAP_BYTES_MAX = 64 * 1024;
-/** A longer group is divided, so that one part is verified while the next one is read. */
+/**
+ * The maximum file range of a group of index rows. Splitting longer ranges lets one group's checksums be verified while
+ * the next group is being read.
+ */
 const GROUP_BYTES_MAX = 256 * 1024;
-/** Replaces `GROUP_BYTES_MAX` for reads with `lastBatchBytes`, where event loop time matters more than read latency. */
+/**
+ * The larger group size for bulk reads (those that set `lastBatchBytes`). For these, saving event loop time matters
+ * more than read latency.
+ */
 const BULK_GROUP_BYTES_MAX = 1024 * 1024;
-/** Groups of rows that are read concurrently. */
+/** The maximum number of groups of index rows that one read loads concurrently. */
 export const GROUPS_MAX = 8;
 
-/** A segment, or the `.kept` file of a cold one. */
+/** A segment, or a `.kept` file, which keeps a cold segment's batches of internal topics on the local disk. */
 type BatchFile = Pick<Segment, "partRows" | "withFile" | "sizeBytes">;
 
 /**
- * Adds a segment's batches to `found`, using its index. `firstRows` are the index rows from the next offset, if the
- * caller has already read them.
+ * Looks up the partition's batches in a segment's index, and adds them to `found`. A caller that has already loaded the
+ * index rows for `found.next` can pass them as `firstRows`.
  */
 export async function readSegment(
   segment: BatchFile,
@@ -71,9 +77,11 @@ export async function readRows(
 }
 
 /**
- * The leading rows whose batches probably fit into the read; at least one. The index stores no sizes, so this uses two
- * estimates: the batches before a row are no larger than its distance from the first row, and records are usually as
- * large as those already read.
+ * Returns as many of the first index rows as are probably needed to fill the read, but at least one. The index stores
+ * no batch sizes, so rows are included until two estimates both say that the read is full:
+ *
+ * - The distance in the file from the first row, which is an upper bound on the size of the batches in between.
+ * - The number of records, assuming that they are as large as those already read.
  */
 function wantedOf(rows: readonly PartRow[], found: FoundBatches): readonly PartRow[] {
   const { remainingBytes, expectedEnd, largeBytes } = found;
@@ -89,7 +97,10 @@ export function batchesIn(entry: Entry, id: PartitionId): FoundBatch[] {
     .map((part) => foundBatch(part, entry));
 }
 
-/** Groups nearby rows, so that each group needs one read. The `bulkBytes` after a row do not count toward a gap. */
+/**
+ * Groups index rows with nearby file positions, so that each group needs one disk read. `bulkBytes` is the expected
+ * batch size at each row. These bytes are needed anyway, so they do not count toward `GAP_BYTES_MAX`.
+ */
 export function groupsOf(rows: readonly PartRow[], bulkBytes = 0): PartRow[][] {
   const groupBytesMax = bulkBytes > 0 ? BULK_GROUP_BYTES_MAX : GROUP_BYTES_MAX;
   const groups: PartRow[][] = [];
@@ -119,9 +130,10 @@ export interface GroupRead {
 }
 
 /**
- * The batches of a partition that belong to these rows, up to the first damaged frame. With `isAhead`, the read is
- * speculative and one of many concurrent reads, so it loads no large frame. If the last row has a batch of about
- * `expectedBytes`, one disk call is enough.
+ * Reads a partition's batches at a group of index rows, and stops at the first damaged frame.
+ *
+ * `isAhead` marks one of many concurrent, speculative reads. Such a read stops before a large frame instead of loading
+ * it. `expectedBytes` is the expected size of the batch at the last row. If it is about right, one disk call is enough.
  */
 export function readGroup(
   segment: BatchFile,

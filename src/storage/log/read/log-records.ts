@@ -13,7 +13,7 @@ export interface LogRecordsDeps {
   readonly start: VisibleStart;
   readonly committed: CommittedTopics;
   readonly tail: TailCache;
-  /** `reader` and `finder` also read cold segments. */
+  /** Unlike those in `LogParts`, this `reader` and `finder` can read cold segments from the archive. */
   readonly reader: Reader;
   readonly finder: BatchFinder;
 }

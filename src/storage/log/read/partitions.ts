@@ -17,7 +17,7 @@ interface KnownTopic extends TopicState {
   readonly partitions: readonly PartitionId[];
 }
 
-/** The retention of `default` is a part of the log start, so it has no settings. */
+/** The `default` topic. Its `settings` are empty, because its retention settings are stored with the log start. */
 const DEFAULT: KnownTopic = {
   id: DEFAULT_TOPIC_ID,
   name: DEFAULT_TOPIC,
@@ -61,7 +61,10 @@ export interface PartitionRecords extends PartitionReads, PartitionId {
   readonly stableOffset: number;
   /** The offset after the last record that is neither aborted nor in an open transaction. */
   readonly visibleEnd?: number;
-  /** Whether the partition has ever had a marker, an aborted record or a gap batch. */
+  /**
+   * Whether the partition has ever had offsets without a visible record: a transaction marker, an aborted record or a
+   * gap batch.
+   */
   readonly hasHiddenOffsets?: boolean;
   /** Calls back after each commit that changes the partition. Returns a function that unsubscribes. */
   onCommit(listener: () => void): () => void;
@@ -93,7 +96,9 @@ export class Partitions {
     return id instanceof Partition ? this.#log.records.partition(id) : this.default;
   }
 
-  /** As `RecordCounts.count`; 0 for an unknown partition. */
+  /**
+   * The number of records from the offset `from` up to `to` or the stable offset. Returns 0 for an unknown partition.
+   */
   countRecords(id: PartitionId, from: number, to: number): number {
     if (id.topicId !== DEFAULT_TOPIC_ID) {
       return this.#log.committedTopics.records.count(id, from, to);
@@ -111,7 +116,7 @@ class DefaultRecords implements PartitionRecords {
   readonly topicId: number = DEFAULT_TOPIC_ID;
   readonly partition: number = 0;
   readonly isCompacted: boolean = false;
-  /** The owner of the high watermark calls these listeners when it advances. */
+  /** The `onCommit` listeners. This class never calls them: the replica does when it advances the high watermark. */
   readonly listeners: Set<() => void> = new Set<() => void>();
   readonly #log: PartitionReads;
   readonly #end: () => number;

@@ -32,14 +32,16 @@ export interface ReadBatchesOptions {
 
 export interface TimedReadOptions extends ReadBatchesOptions {
   /**
-   * A deadline check. Once it returns true, a topic read stops as soon as it has a batch. `maxBytes` does not limit the
-   * time: each small batch that lies between the records of a busy topic needs its own disk read. Reads of `default`
-   * need no such limit, because they load no further chunk once they have a batch.
+   * Returns true once the read's deadline has passed. The read then stops as soon as it has at least one batch.
+   *
+   * `maxBytes` alone does not bound the duration: if small batches are scattered among those of a busy topic, each
+   * needs its own disk read. Reads of the `default` topic need no deadline, because they stop loading from the disk
+   * once they have a batch.
    */
   readonly isDue?: (() => boolean) | undefined;
   /**
-   * For a reader of a whole partition: the size of its last batch. If that is large, one disk call reads several
-   * batches.
+   * Set by bulk readers, which read a whole partition, to the size of the last batch that they received. If that batch
+   * was large, the log reads several batches per disk call.
    */
   readonly lastBatchBytes?: number | undefined;
   /**
@@ -69,7 +71,10 @@ export function clientFlow({ topicId }: PartitionId, expectedBytes: number): IoF
 
 /** The parameters of a search through segments. */
 interface Search {
-  /** For cold segments: the first wanted offset or index, and the position at which prefetching stops. */
+  /**
+   * `first` is the first wanted offset or entry index, and `limit` the one at which prefetching stops. Both are only
+   * used for cold segments.
+   */
   readonly first: number;
   readonly limit?: number;
   /** The index row from which to start. */
@@ -118,8 +123,8 @@ export class Reader {
   async #batches(offset: number, maxBytes: number, limitOffset: number): Promise<Uint8Array[]> {
     const batches: Uint8Array[] = [];
     let bytes = 0;
-    // A follower can receive an emptied batch before the entry that removes its records. This is the batch's end
-    // offset.
+    // The end offset of the last emptied batch found, that is, a batch whose records were removed. A read can reach one
+    // on a follower that has not yet received the entry that advances the log start.
     let removedTo: number | undefined;
     let isBehindRemoved = false;
     const search: Search = {
@@ -152,8 +157,9 @@ export class Reader {
   }
 
   /**
-   * Entries from `fromIndex`, at least one if it exists. Their payloads are views. Cold entries are downloaded. A skip
-   * is returned whole, so it can begin before `fromIndex` and end after `toIndex`.
+   * Reads entries starting at `fromIndex`, at least one if it exists, and downloads them if they are cold. Payloads can
+   * be views of a larger buffer. A skip entry covers a range of indexes and is not split, so it can begin before
+   * `fromIndex` and end after `toIndex`.
    */
   entries(
     fromIndex: number,
@@ -189,7 +195,7 @@ export class Reader {
     return entries;
   }
 
-  /** The entry with the record at `offset`, which may be removed. */
+  /** Returns the entry that covers `offset`, even if its records have already been removed. */
   entryAt(offset: number): Promise<Entry | undefined> {
     return retryAfterEdits(() => this.#entryAt(offset));
   }
@@ -214,8 +220,9 @@ export class Reader {
   }
 
   /**
-   * The base offset of the first batch appended at or after a time. Damaged records count as a match unless a later
-   * entry is older than that time, so that a reader gets their error and does not skip them.
+   * Returns the base offset of the first batch appended at or after a time. The time of damaged records is unknown, so
+   * they count as a match, unless an entry after them is still older than `timestampMs`. A reader then gets an error
+   * for them, instead of silently skipping them.
    */
   offsetAtTime(timestampMs: number, lowestOffset = 0): Promise<number | undefined> {
     return retryAfterEdits(() => this.#offsetAtTime(timestampMs, lowestOffset));
@@ -231,7 +238,8 @@ export class Reader {
       chunkBytes: 4096,
       hasSome: () => found !== undefined,
       from: async (segment) => {
-        // Discard damage found in this segment: it is being searched again, because a wrong index can look like damage.
+        // A segment is searched a second time after its index has been rebuilt. Discard the damage that the first
+        // attempt found in this segment, because a wrong index can make intact data look damaged.
         if ((lostFrom ?? -1) >= segment.start.offset) lostFrom = undefined;
         const { offsets, times } = await segment.indexes();
         const before = times.offsetBefore(timestampMs);
@@ -254,7 +262,10 @@ export class Reader {
     return lostFrom ?? found;
   }
 
-  /** Uses a binary search, because the time index can be very sparse where entries of other topics dominate. */
+  /**
+   * `offsetAtTime` for a cold segment. It does a binary search over offsets instead of scanning from a row of the time
+   * index, because these rows can be far apart where most entries belong to other topics.
+   */
   async #coldOffsetAtTime(
     segment: Segment,
     timestampMs: number,
@@ -266,7 +277,8 @@ export class Reader {
       const middle = Math.floor((low + high) / 2);
       const entry = await this.entryAt(middle).catch((error: unknown) => {
         if (hasCode(error, "DATA_LOSS")) return undefined;
-        // A skip has removed the records up to its end. A local search passes over it too.
+        // The record was removed, and a skip entry has replaced it. Continue after that entry, as the search in a local
+        // segment does.
         if (hasCode(error, "OFFSET_OUT_OF_RANGE")) return Number(error.details["lowest"]);
         throw error;
       });
@@ -282,8 +294,9 @@ export class Reader {
   }
 
   /**
-   * Checks the offset on every attempt, because an edit can delete the segment between two attempts, and the read must
-   * not silently skip its records.
+   * Returns the segment that contains `offset`, or throws `OFFSET_OUT_OF_RANGE` if that segment has been deleted. Every
+   * retry of a read repeats this check. Otherwise a deletion between two attempts would make the read silently continue
+   * in a later segment.
    */
   #segmentWith(offset: number): Segment | undefined {
     rejectBelow(this.#segments.first.head.nextOffset, offset);
@@ -306,7 +319,7 @@ export class Reader {
     if (this.#cold === undefined) throw notLocal(segment, end.offset);
     const { forEntries = false, hasSome, limit = 0 } = search;
     let next = Math.max(search.first, forEntries ? start.index : start.offset);
-    // The end of the missing records or entries, if the reader gets nothing.
+    // If the search finds nothing, the offsets or entry indexes from `next` up to `gapEnd` are reported as missing.
     let gapEnd = forEntries ? end.index : end.offset;
     let cursor = start;
     const take = (given: Entry): boolean => {
@@ -343,8 +356,8 @@ export class Reader {
     const known = segment.damage.find(isLost);
     if (known !== undefined) throw dataLoss(segment, known);
     const row = await search.from(segment);
-    // Even a search that ignores damage must check damage at its starting row: the row may be wrong, and intact entries
-    // would then be skipped.
+    // Apparent damage exactly where the scan starts may only mean that the index row is wrong, in which case the scan
+    // would skip intact entries. So it triggers an index rebuild, even in a search that otherwise ignores damage.
     const isAtRow = (range: DamagedRange): boolean => range.position === row?.position;
     const lost = await this.#walk(segment, row, search, search.isLost ?? isAtRow);
     this.#segments.markIndexesUsed(segment);
@@ -381,7 +394,7 @@ export class Reader {
       onDamage: (range) => {
         search.onDamage?.(range);
         if (isLost(range)) lost ??= range;
-        // Returns what was found before the damage. Later entries would not be consecutive.
+        // End the search with what was found before the damage. Adding later entries would leave a gap in the result.
         gap ||= lost !== undefined || (search.hasSome() && range.toIndex >= range.fromIndex);
       },
     });
@@ -389,12 +402,15 @@ export class Reader {
   }
 }
 
-/** Whether an entry is a skip over records of `default` at or after an offset. */
+/** Whether `entry` is a skip entry that replaces at least one record of the `default` topic at or after `offset`. */
 function skipsFrom(entry: Entry, offset: number): boolean {
   return isSkip(entry) && decodeSkip(entry).nextOffset > Math.max(offset, entry.baseOffset);
 }
 
-/** A log start removes all records below an offset, so a skip proves that everything up to its end is removed. */
+/**
+ * Returns the error for a read whose offset falls into a skip entry. Unless the entry stands for lost data, its end is
+ * reported as the lowest offset, because records of the `default` topic are only removed from the front.
+ */
 function skippedRecords(entry: Entry, offset: number): ProglogError {
   const { isLost, nextOffset } = decodeSkip(entry);
   return isLost

@@ -1,6 +1,7 @@
 /**
- * A row scan reads the small batches of one partition for a reader that shares no window with other readers. One job
- * visits only the entries that the index names, so it neither scans the rest of the log nor awaits a promise per batch.
+ * A *row scan* reads one partition's small, scattered batches when a shared window (see `shared-windows.ts`) would not
+ * benefit other readers. A single job reads just the entries that the partition's index rows point to. This avoids both
+ * scanning the entries in between and awaiting a promise per batch.
  */
 import { freeBuffer, heldEntries } from "#base";
 import type { PartitionId } from "../format/topic-entry.ts";
@@ -39,7 +40,8 @@ export async function scanRows(
   try {
     const scanned = await segment.withFile((file) => runScan(ports, file, range), flow);
     const run = scanned.runs[0] && new BatchRun(scanned.runs[0], scanned);
-    // The run must contain the next offset. Otherwise `found` would mistake the start of the run for the end of a gap.
+    // Only add the batches if they include the next wanted offset. If they began later, `found` would conclude that the
+    // offsets in between are missing from the log.
     if (run !== undefined && run.from <= found.next && found.next < run.to) run.addTo(found);
     freeBuffer(scanned.bytes.buffer);
   } finally {

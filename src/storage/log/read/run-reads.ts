@@ -1,4 +1,7 @@
-/** Reads a partition from a sorted segment. It loads and verifies only that partition's runs. */
+/**
+ * Reads a partition from a sorted segment. Such a segment consists of *chunks*, within which each partition's batches
+ * are stored together as checksummed *runs*. A read loads and verifies only the runs of its own partition.
+ */
 import { batchEndOffset, handOver, hasErasedRecords } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import type { DiskFile } from "../disk/disk.ts";
@@ -31,7 +34,7 @@ interface Plan {
   readonly loads: Load[];
   /** The position after the last chunk that the plan has considered. */
   endPosition: number;
-  /** Whether the read ends with these loads. */
+  /** Whether these loads reach the read's size or offset limit, so that no later chunk is needed. */
   isLast: boolean;
   /** The chunk after the loads, if its directory is damaged. */
   damaged?: SortedChunk;
@@ -59,8 +62,9 @@ export function takeRun(found: FoundBatches, run: Run, bytes: Uint8Array): boole
 }
 
 /**
- * One read of one segment. The index shows which chunk directories to load, and locates batches in unsorted and damaged
- * ranges. If the directories are in memory, the read needs no index, and accesses the disk only for its runs.
+ * One read of a partition from one sorted segment. Each chunk has a directory that lists its runs. The segment's index
+ * is used to decide which directories to load, and to find batches in unsorted or damaged parts of the file. Once the
+ * directories are cached, reading intact chunks needs no index, and loads only the partition's runs.
  */
 export class RunReads {
   readonly #segment: Segment;
@@ -97,7 +101,7 @@ export class RunReads {
     return this.#segment.partRows(this.#id, next, countMax, flow);
   }
 
-  /** False if the index shows that a range has none of the wanted batches. */
+  /** Whether this byte range of the file may contain wanted batches. Returns false only if the index rules that out. */
   async #mayHaveBatches(position: number, endPosition: number): Promise<boolean> {
     const rows = (this.#rows ??= await this.#nextRows(FIRST_ROWS_MAX));
     if (rows.length === FIRST_ROWS_MAX && (rows.at(-1) as PartRow).position < endPosition) {
@@ -119,7 +123,9 @@ export class RunReads {
     }
   }
 
-  /** Reads a sequence of adjacent chunks. Returns the position at which the read continues. */
+  /**
+   * Reads from adjacent sorted chunks, starting with chunk number `first`. Returns the file position to continue at.
+   */
   async #readChunks(first: number): Promise<number> {
     const found = this.#found;
     const load = async (file: DiskFile): Promise<[Plan, Buffer]> => {
@@ -140,8 +146,8 @@ export class RunReads {
   }
 
   /**
-   * Plans the loads. A read stops at a run boundary if possible, so that the next read need not load and verify the
-   * same run again.
+   * Chooses the runs to load, starting with chunk number `first`. If possible, it includes only runs that fit into the
+   * result completely. Otherwise the next read would have to load and verify the same run again.
    */
   async #plan(file: DiskFile, first: number): Promise<Plan> {
     const { chunks } = this.#sorted.frames;
@@ -168,7 +174,8 @@ export class RunReads {
       const sizeBytes = runs.reduce((sum, run) => sum + run.sizeBytes, 0);
       const rest = wanted[runs.length];
       plan.isLast = rest !== undefined || remainingBytes <= 0;
-      // If only a small part of a chunk's runs fits, leave them to the next read, which loads all with one disk call.
+      // If only a few bytes of this chunk's runs still fit into the result, leave the chunk to the next read. That read
+      // can load its runs with one disk call, instead of both reads making one.
       const isSplit = rest !== undefined && rest.from < limitOffset;
       if (isSplit && !wasEmpty && sizeBytes < expectedBytes * limits.sortedPostponedFraction) break;
       if (runs.length > 0) plan.loads.push({ chunk, runs, sizeBytes });
@@ -216,7 +223,10 @@ export class RunReads {
   }
 }
 
-/** Whether the entries of a row can be in a range of the file. */
+/**
+ * Whether an entry that an index row covers can start in this byte range. A row covers the entries that start within
+ * `indexIntervalBytes` of its position.
+ */
 function reaches(row: PartRow, position: number, endPosition: number): boolean {
   return row.position < endPosition && row.position + baseLimits.indexIntervalBytes > position;
 }

@@ -15,11 +15,17 @@ type Readable = Pick<DiskFile, "read">;
 export interface FileInput {
   /** The file, or its descriptor if the job runs in another thread. The caller keeps the file open. */
   readonly file: Readable | number;
-  /** Set only for a job that makes one disk call per row. Such a job has a tighter deadline. */
+  /**
+   * Set if the job reads a list of scattered file positions, with one disk call each. Such a job has a tighter
+   * deadline.
+   */
   readonly rows?: unknown;
 }
 
-/** Runs a job in a thread if it `isLarge`, and if the file has a descriptor. */
+/**
+ * Runs a job that reads `file`. Uses a worker thread if `isLarge` is set and the file has a descriptor to pass to it.
+ * Otherwise the job runs on this thread.
+ */
 export async function runOnFile<Input extends FileInput, Output>(
   { clock, jobs }: ScanPorts,
   job: Job<Input, Output>,

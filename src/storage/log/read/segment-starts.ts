@@ -3,12 +3,16 @@ import type { Segment } from "../segment/segment.ts";
 import type { RowHint } from "../segment/side-search.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
 
-/** The cache size: about 2 MB, and enough for 1,024 concurrently read partitions in a log of 65,536 segments. */
+/**
+ * The maximum number of cached values, which take about 2 MB. A binary search over 65,536 segments takes 16 steps, so
+ * this is enough for 1,024 partitions that are read concurrently in a log of that size.
+ */
 const ROWS_MAX = 16_384;
 
 /**
- * A cache of `Segment.rowBefore`. Consecutive reads of a partition search the same segments, which would
- * cost two disk calls for each step. The offsets before a segment never change.
+ * Caches each partition's offsets at the start of each segment (`Segment.rowBefore`), which never change. Consecutive
+ * reads of a partition repeat the same binary search over the segments. Without the cache, each step of that search
+ * would cost two disk calls.
  */
 export class SegmentStarts {
   #rows = new WeakMap<Segment, Map<string, TopicRow>>();
@@ -26,7 +30,10 @@ export class SegmentStarts {
     return row;
   }
 
-  /** Call this if a batch was not found: the rows have no checksum, and their file may be repaired. */
+  /**
+   * Call this if a batch was not found. The cached values were read without a checksum, so they may be wrong, and their
+   * side file may since have been repaired.
+   */
   clear(): void {
     this.#rows = new WeakMap();
     this.#count = 0;

@@ -1,19 +1,20 @@
 /**
- * One pass over the log for all partitions that are being read.
+ * Lets the readers of many partitions share one scan of the log.
  *
- * Services often write small batches to many partitions, so each entry has batches of dozens. Reading such a partition
- * through its index would load and verify the same entries again for each of them. Instead, the first reader loads a
- * *window*, an aligned range of the segment, and keeps the batches of every partition that is likely to be read there.
- * The other readers find theirs in memory. They need not know each other, so this serves all protocols, and the members
- * of a group on separate connections.
+ * Services often write small batches to many partitions, so one entry contains batches of dozens of partitions. Reading
+ * each partition through its index would load and verify the same entries again and again. Instead, the first reader
+ * loads a *window*, an aligned byte range of the segment, and caches the batches of every partition that is likely to
+ * be read there. The other readers find their batches in memory. Readers need no coordination, so this works for all
+ * protocols, and for group members on separate connections.
  *
  * ## Invariants
  *
- * - **Readers stay together.** A read that finds batches in memory returns those, and loads nothing. So a reader that is
- *   behind catches up with the first one, which waits only for the disk, and never for a slow or paused reader.
- * - **Memory has only what the file has.** A window is dropped when its segment is truncated or replaced. Erasures and
- *   aborts are applied to the result of a read, as they are for batches from the disk.
- * - **Nothing depends on a window.** A batch that is not found here is searched through the index, which reports errors.
+ * - **Readers stay together.** A read that finds batches in memory returns those, and loads nothing. So a lagging
+ *   reader catches up with the leading reader, which waits only for the disk, and never for a slow or paused reader.
+ * - **The cache matches the file.** A window is dropped when its segment is truncated or replaced. Erasures and aborts
+ *   are applied to the result of a read, as they are for batches from the disk.
+ * - **Windows are only an optimization.** A batch that is not found here is read through the index, and that path
+ *   reports any errors.
  */
 import { firstIndexWhere, freeBuffer, heldEntries, Semaphore } from "#base";
 import { memoryPlan } from "#memory";
@@ -33,13 +34,16 @@ import type { ScanPorts } from "./scan-jobs.ts";
 import { runScan, wholePartition } from "./window-scan.ts";
 import type { ScannedWindow, WantedPartition, WindowToScan } from "./window-scan.ts";
 
-/** An estimate of the heap that a run uses. */
+/** The estimated heap overhead of one cached `BatchRun`, excluding its batches. */
 const RUN_MEMORY_BYTES = 300;
 
 interface Window {
   readonly segment: Segment;
   readonly generation: number;
-  /** The window begins at the first index row at or after `number * windowBytes`. */
+  /**
+   * The window's number within its segment. The window begins at the first file position at or after
+   * `number * windowBytes` that the offset index lists.
+   */
   readonly number: number;
   /**
    * The segment's size when the window was created. It shows whether the last window of the active segment has grown.
@@ -50,7 +54,7 @@ interface Window {
   readonly missingPartitions: PartitionMap<true>;
   /** The window's memory. It can be freed at any time, because readers get copies. */
   readonly buffers: ArrayBufferLike[];
-  /** Whether the window has a run for every partition, or cannot be loaded. */
+  /** Whether another load would add nothing: either all partitions are cached, or the window cannot be loaded. */
   isComplete: boolean;
   loading: Promise<void> | undefined;
   memoryBytes: number;
@@ -58,7 +62,10 @@ interface Window {
   usedInSweep: number;
 }
 
-/** Tracks whether loading a window has paid off. Readers keep this object after the window is dropped. */
+/**
+ * Tracks whether a window has served enough batches to justify loading it. `Demand` keeps this object after the window
+ * is evicted, to decide whether the partition's next read should load a window too.
+ */
 interface Usage {
   /** The number of batches that readers must still take from the window before it is cheaper than the index. */
   batchesUntilBreakEven: number;
@@ -66,13 +73,13 @@ interface Usage {
 
 /** A partition that was read recently. */
 interface Demand extends PartitionId {
-  /** The first index of the segment in which the partition was last read. */
+  /** The `firstIndex` of the segment in which the partition was last read. */
   segmentIndex: number;
   nextOffset: number;
   recordBytes: number;
   /** The number of the partition's reads that had to load a window. */
   loads: number;
-  /** The usage of the window that last served the partition. */
+  /** The `Usage` of the last window that served this partition. It decides whether the next read loads a window too. */
   usage: Usage | undefined;
   usedInSweep: number;
 }
@@ -134,7 +141,10 @@ export class SharedWindows {
     }
   }
 
-  /** Whether the reader would share its windows with no other reader, and has enough rows for `scanRows`. */
+  /**
+   * Whether to read with `scanRows` instead of loading a window. That is the case if the partition has many small,
+   * scattered batches, and too few other readers would benefit from the window.
+   */
   isWorthScanningRows(
     id: PartitionId,
     found: FoundBatches,
@@ -150,13 +160,17 @@ export class SharedWindows {
     return demand.loads > 0 && this.#isAlone(demand, segment);
   }
 
-  /** Whether windows are cheaper than the index. `rows` are the partition's next index rows in a local segment. */
+  /**
+   * Whether loading shared windows is likely to be cheaper than reading each batch through the index. `rows` are the
+   * partition's next index rows in a local segment.
+   */
   isWorthLoading(id: PartitionId, found: FoundBatches, rows: readonly PartRow[]): boolean {
     const spacing = found.isProbe ? undefined : interleavingOf(rows, found.shape);
     if (spacing === undefined) return false;
     const { companions } = found;
     if (companions !== undefined) {
-      // If the range needs more than `windowsMax` windows, the first are evicted before the companions read them.
+      // The `companions` are read only after this partition is finished. If that takes more than `windowsMax` windows,
+      // the first windows would be evicted before they are used again.
       const isKept = bytesLeftIn(rows, found) <= limits.windowsMax * limits.windowBytes;
       return isKept && spacing <= (1 + companions.length) * limits.windowBytesPerBatchMax;
     }
@@ -174,8 +188,9 @@ export class SharedWindows {
     first: Segment,
     position: number,
   ): Promise<void> {
-    // The first loads cache the whole topic, because the members of a group, and the partitions of one client, start
-    // reading at slightly different times.
+    // A partition's first few loads cache all partitions of its topic, even those without a reader yet. Their readers
+    // probably follow soon: group members, and a client's reads of different partitions, start at slightly different
+    // times.
     const kept =
       found.companions ??
       (++this.#noteDemand(id, found, first).loads <= limits.windowWholeTopicReadsMax
@@ -189,7 +204,8 @@ export class SharedWindows {
       Math.floor(position / limits.windowBytes),
     )) {
       const window = await this.#windowFor(id, segment, number, kept);
-      // Continue if only the first window had nothing, because an index row's batches can lie in the next window.
+      // Stop at a window without any of the reader's batches, unless it is the first one. An index row can point near
+      // the end of one window while the wanted batch is in the next.
       if (!this.takeCached(id, found) && count > 0) return;
       loadedBytes += window.memoryBytes;
       // Limit how much one read loads, so that the batches of other readers are not evicted before they are read.
@@ -226,7 +242,10 @@ export class SharedWindows {
     }
   }
 
-  /** Whether no other partition of the topic is being read, and none of another topic in or beside this segment. */
+  /**
+   * Whether no other reader is likely to use this reader's windows. Returns false if another partition of the same
+   * topic is being read anywhere, or a partition of another topic is being read in this or an adjacent segment.
+   */
   #isAlone(own: Demand, segment: Segment): boolean {
     for (const other of this.#demands) {
       if (other === own) continue;
@@ -255,7 +274,10 @@ export class SharedWindows {
     return !this.#isClosed && segment.generation === generation;
   }
 
-  /** Returns a window after loading as much of the partition's run as is readable. */
+  /**
+   * Returns a window, after loading the partition's batches into it if that has not been tried yet. Batches can still
+   * be missing, for example because of damage.
+   */
   async #windowFor(
     id: PartitionId,
     segment: Segment,
@@ -264,8 +286,8 @@ export class SharedWindows {
   ): Promise<Window> {
     const known = this.#find(segment, number);
     const window = known ?? newWindow(segment, number);
-    // Wait for loads by other readers, which report their own errors. The loop is short, because each further load
-    // caches a whole topic or all topics.
+    // Wait while other readers load this window. They report their own errors. A window is loaded only a few times,
+    // because each reload caches a whole topic or all topics.
     while (window.loading !== undefined) await window.loading.catch(() => undefined);
     if (
       window.isComplete ||
@@ -273,8 +295,8 @@ export class SharedWindows {
     ) {
       return window;
     }
-    // A second load of a window shows that its readers were not predicted. It caches the reader's whole topic, or all
-    // topics if the window has nothing of that topic yet.
+    // If a window has to be loaded again, the first load mispredicted which partitions would be read. So cache more
+    // this time: the reader's whole topic, or all topics if the first load cached nothing of that topic.
     const isSecond = known !== undefined && typeof kept === "string";
     const keepsAll = isSecond && !window.runs.hasTopic(id.topicId);
     const flow = clientFlow(id, limits.windowBytes);
@@ -336,7 +358,8 @@ export class SharedWindows {
       Math.min(segmentBytes, windowStart(offsets, n)?.position ?? Infinity);
     const position = startOf(number);
     const bytes = startOf(number + 1) - position;
-    // Do not load an oversized window. It ends with a large entry, which a read through the index can skip.
+    // A window exceeds the size limit if it ends with a large entry. Do not load it: the reader then uses the index,
+    // which can avoid reading that entry.
     if (bytes > limits.windowBytesMax || bytes === 0) {
       window.isComplete = true;
       return;
@@ -453,7 +476,7 @@ export class SharedWindows {
   }
 }
 
-/** The row at which a window begins; undefined after the last row. */
+/** Returns the row of the offset index at which window `number` begins, or undefined if the index ends before it. */
 function windowStart(offsets: Indexes["offsets"], number: number): IndexRow | undefined {
   const isLater = (at: number): boolean =>
     (offsets.row(at) as IndexRow).position >= number * limits.windowBytes;
@@ -485,9 +508,9 @@ function bytesLeftIn(rows: readonly PartRow[], { next, limitOffset }: FoundBatch
 }
 
 /**
- * The average distance between a partition's index rows, in bytes. Returns undefined unless the partition has small
- * batches interleaved with those of other partitions. Large batches, and a partition that fills the log by itself, are
- * best read through the index.
+ * Measures how scattered a partition is: returns the average distance in bytes between the file positions of its index
+ * rows. Returns undefined if the batches are large, or if the partition fills most of that range by itself. In both
+ * cases, reading through the index is best.
  */
 export function interleavingOf(
   rows: readonly PartRow[],

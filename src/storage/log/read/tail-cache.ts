@@ -77,8 +77,9 @@ export class TailCache {
   }
 
   /**
-   * Marks a cached transaction as aborted. The abort's entry must have been added. If its marker is not cached, none of
-   * the transaction's readable batches are.
+   * Marks a cached transaction as aborted. The transaction is found through its abort marker, so call `add` with the
+   * abort entry first. If the marker is not cached, there is nothing to do: none of the transaction's readable batches
+   * are cached either.
    */
   abort(range: AbortedRange): void {
     const cached = this.#partition(range)?.batches;
@@ -107,7 +108,7 @@ export class TailCache {
     let next = offset;
     for (; at < cached.length; at++) {
       const { from, to, batch, transaction } = cached.at(at) as CachedBatch;
-      // Stop at a gap, which occurs because emptied batches are not cached.
+      // The cached offsets can have gaps, because `#add` leaves out batches whose records were removed. Stop at a gap.
       if (from >= limitOffset || from > next) break;
       next = to;
       if (batches.length > 0 && bytes + batch.length > bytesMax) break;
@@ -138,11 +139,12 @@ export class TailCache {
   }
 
   #add(cached: CachedBatch): void {
-    // An emptied batch has lost its records to a removal, so it must not be read. A follower can receive it before the
-    // entry that removes them.
+    // An emptied batch is only the header of a batch whose records were removed, and must not be returned to readers. A
+    // follower can receive one before the entry that removes the records, while its offsets still look readable.
     if (isEmptiedBatch(cached.batch)) {
-      // Without the marker, `abort` could not find the transaction's cached batches, which stay readable until
-      // compaction switches to the copy. So clear the cache.
+      // `abort` finds a transaction through its cached marker, so it could not hide this transaction's batches. Their
+      // offsets stay readable until compaction switches to the compacted copy. Clear the cache, so that it cannot
+      // return aborted records.
       if (isMarkerBatch(cached.batch)) this.clear();
       return;
     }

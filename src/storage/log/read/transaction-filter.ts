@@ -25,7 +25,10 @@ export interface PlacedBatch extends OffsetRange {
   readonly batch: Uint8Array;
 }
 
-/** Returns the batch, or a gap batch in its place if the isolation level hides it. */
+/**
+ * Returns the batch, unless the isolation level hides it. In that case, returns a gap batch, which covers the same
+ * offsets but has no records.
+ */
 export function visibleBatch(
   batch: Uint8Array,
   isAborted: boolean,
@@ -37,8 +40,8 @@ export function visibleBatch(
 }
 
 /**
- * Whether a batch belongs to a transaction that the table does not track, because the entry that registered its
- * producer is damaged. The stable offset does not stop at it.
+ * Whether a batch belongs to a transaction that is missing from the topic table, because the entry that registered its
+ * producer is damaged. Such a transaction does not hold back the stable offset, so it may still be open.
  */
 export function isUntracked(batch: Uint8Array, table: TopicTable): boolean {
   if (!table.isIncomplete || !hasTransactionRecords(batch)) return false;
@@ -61,10 +64,10 @@ export interface FilterDeps {
 
 /**
  * Replaces the aborted batches in the result of one disk read with gap batches. All batches are below the stable
- * offset, so their transactions have ended, and a batch that no segment lists as aborted is committed.
+ * offset, so their transactions have ended. A batch is therefore committed unless a segment lists it as aborted.
  *
- * That does not hold for a batch that precedes a lost entry. Its transaction marker is looked up instead, and if the
- * marker cannot be found, the batch counts as lost.
+ * The exception is a batch that precedes a lost entry, because that entry may have been the abort. The filter then
+ * reads ahead to the batch's transaction marker. If it cannot find the marker, it reports the batch as lost.
  */
 export class TransactionFilter {
   readonly #id: PartitionId;
@@ -117,8 +120,8 @@ export class TransactionFilter {
     const { segments, committed } = this.#deps;
     for (const segment of await this.#segmentsWithEnds(batches)) {
       const ranges = await segment.reading(() => segment.abortedRanges());
-      // A merge may have dropped an abort because its records were removed. Fail until this replica has committed that
-      // removal.
+      // A merge drops an abort entry once the aborted records are removed. Until this replica has committed that
+      // removal, it could return those records as if their transaction had committed, so fail the read.
       if (ranges.requiredCommitIndex > committed.index) throw missingCopy(first.from, first.to);
       segments.markIndexesUsed(segment);
       this.#lastLostIndex = Math.max(this.#lastLostIndex, ranges.lastLostIndex);
@@ -128,7 +131,8 @@ export class TransactionFilter {
         else known.push(range);
       }
     }
-    // Retention or a merge may have dropped an abort since the batches were read. The first batch is then removed too.
+    // Since the batches were read, retention or a merge may have dropped an abort entry, so that aborted batches would
+    // look committed. That only happens once the first batch has been removed too, so fail the read in that case.
     const partition = committed.table.partition(this.#id);
     const isRemoved = first.to <= (partition?.ownLowestOffset ?? Infinity);
     if (isRemoved || first.index < segments.first.firstIndex) {
@@ -138,8 +142,9 @@ export class TransactionFilter {
   }
 
   /**
-   * The segments in which the batches' transactions may have ended, in order: each batch's own segment, and each
-   * following segment at whose start a transaction from before the batch was still open.
+   * Returns the segments that can contain the commit or abort of the batches' transactions, in order. For each batch,
+   * the search starts at its own segment. It includes the following segments for as long as a transaction that began at
+   * or before the batch is still open at their start.
    */
   async #segmentsWithEnds(batches: readonly PlacedBatch[]): Promise<Set<Segment>> {
     const { segments } = this.#deps;
@@ -149,7 +154,8 @@ export class TransactionFilter {
       if (last === undefined || index >= last.end.index) last = segments.forIndex(index);
       if (last === undefined) break;
       found.add(last);
-      // If the next batch is in the same segments, its search covers every segment that this batch needs.
+      // If the next batch is also in a segment found so far, let its iteration check the following segments. It will
+      // find every segment that this batch needs.
       if ((batches[at + 1]?.index ?? Infinity) < last.end.index) continue;
       for (let next = segments.after(last); next !== undefined; next = segments.after(next)) {
         if ((await next.oldestOpenIndex()) > index) break;
@@ -166,7 +172,10 @@ export class TransactionFilter {
     return (ranges.at(-1)?.from ?? Infinity) <= from ? "abort" : "commit";
   }
 
-  /** Reads the partition up to the producer's next marker. Undefined if damage comes first. */
+  /**
+   * Finds the outcome of a batch's transaction by reading the partition up to the producer's next transaction marker.
+   * Returns undefined if the read reaches damaged data or the end of the partition first.
+   */
   async #resultByMarker({ batch, to }: PlacedBatch): Promise<TransactionResult | undefined> {
     const producerId = batchProducerId(batch);
     const known = this.#markers.get(producerId);

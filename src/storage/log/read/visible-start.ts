@@ -12,14 +12,15 @@ export class VisibleStart {
   readonly #segments: SegmentList;
   #logStart: LogStart;
   /**
-   * The offset after the last appended entry of `default` whose records are gone.
+   * The end offset of the last entry of the `default` topic that was appended *emptied*, that is, without its records.
    *
-   * A replica rewrites its segments without the records below its committed log start. A follower
-   * that catches up gets these emptied entries first, and only later the entry with that log start.
-   * Until then, its own log start would promise records that it never had. But a log start removes
-   * all records below an offset, so an emptied entry proves that everything up to its end is removed.
+   * A replica empties the entries below its committed log start when it rewrites a segment. A follower that is catching
+   * up receives these emptied entries before the entry that advances the log start. In between, it would advertise
+   * offsets for which it never had the records. Records of `default` are only removed from the front, so an emptied
+   * entry shows that all offsets up to its end are removed, and `lowestOffset` can advance immediately.
    *
-   * It need not be stored: after a restart, a read that meets such an entry fails in the same way.
+   * The value is not persisted: after a restart, a read that reaches an emptied entry still fails with
+   * `OFFSET_OUT_OF_RANGE`.
    */
   #emptiedTo = 0;
 
@@ -39,8 +40,9 @@ export class VisibleStart {
   }
 
   /**
-   * The lowest offset according to the committed log start alone. Skips must use this offset and not `lowestOffset`,
-   * because a skip names the commit index that justifies it, and only this offset has such an index.
+   * The offset of the committed log start. Use this instead of `lowestOffset` when replacing entries with a skip entry.
+   * A skip entry stores a commit index by which all its records had been removed. `lowestOffset` can be ahead of the
+   * committed log start, so no such index is known for it.
    */
   get committedOffset(): number {
     return this.#logStart.offset;
@@ -52,12 +54,18 @@ export class VisibleStart {
     }
   }
 
-  /** Sets the first committed log start after opening. It can be lower than the log start as of the last entry. */
+  /**
+   * Sets the committed log start at startup. This can move the log start back, because opening the log has also applied
+   * uncommitted entries.
+   */
   set(start: LogStart): void {
     this.#logStart = start;
   }
 
-  /** Applies a committed log start. Its index can advance while its offset stays, when topics need fewer segments. */
+  /**
+   * Applies a committed log start. One with an unchanged offset is accepted too: the offset only concerns the `default`
+   * topic, and the index also advances when other topics no longer need the oldest segments.
+   */
   apply(start: LogStart): void {
     if (start.offset >= this.#logStart.offset) this.#logStart = start;
   }
@@ -77,7 +85,10 @@ export class VisibleStart {
     if (start.offset < offset || start.index < index) this.#logStart = start;
   }
 
-  /** The log was replaced by a marker. Deleted records stay deleted, unless offsets begin at 0 again. */
+  /**
+   * Call this after the whole log was replaced by a state snapshot (`PrefixMarker`). The log start does not move back,
+   * so deleted records stay deleted, unless the new log restarts at offset 0.
+   */
   reset({ logStart, nextOffset }: PrefixMarker): void {
     this.#emptiedTo = 0;
     if (nextOffset === 0) this.#logStart = logStart;

@@ -54,7 +54,10 @@ export interface WindowToScan extends FileInput {
   readonly wanted:
     | { readonly partitions: readonly WantedPartition[]; readonly wholeTopicId: number | undefined }
     | undefined;
-  /** Limits the scan to the entries at these index rows of one partition, and its result to this size. */
+  /**
+   * Set for a row scan (see `row-scan.ts`). It visits only `positions`, the file positions that the index lists for the
+   * partition `of`, and collects at most `bytesMax` bytes.
+   */
   readonly rows?: {
     readonly of: PartitionId;
     readonly positions: readonly number[];
@@ -76,14 +79,20 @@ export interface ScannedRun extends PartitionId {
  * reading the batch.
  */
 export interface ScannedWindow {
-  /** All batches with their trailers, grouped by run. This is the only view of its buffer. */
+  /**
+   * The batches as they are stored, including any trailers (see `withoutTrailer`), grouped by partition. No other view
+   * shares this buffer.
+   */
   readonly bytes: Uint8Array;
   readonly runs: readonly ScannedRun[];
   /** A row for each batch: see `BATCH_FIELD`. */
   readonly batches: Float64Array;
 }
 
-/** The position is in `ScannedWindow.bytes`. `index`, `baseOffset` and `appendedAt` are from the batch's entry. */
+/**
+ * The layout of one batch's metadata in `ScannedWindow.batches`. `position` is where the batch starts in
+ * `ScannedWindow.bytes`. `index`, `baseOffset` and `appendedAt` describe the entry that contains the batch.
+ */
 export const BATCH_FIELD = {
   position: 0,
   length: 1,
@@ -97,9 +106,11 @@ export const BATCH_FIELD = {
 export const BATCH_FIELDS = 8;
 
 /**
- * Returns a run for each wanted partition. Only entries with a wanted batch are verified, so damage in any other entry
- * can hide a batch, which ends its run. The scan stops at the first damage without reporting it, because a reader that
- * misses its batch falls back to the slower search.
+ * Scans a byte range of a segment, and returns the consecutive batches (a *run*) of each wanted partition.
+ *
+ * Checksums are verified only for entries that appear to contain a wanted batch. The scan can therefore miss a batch in
+ * a damaged entry, and that partition's run then ends before the missing batch. If the scan does detect damage, it
+ * stops without an error: a reader that does not get its batch falls back to the slower search in `BatchFinder`.
  */
 export const scanWindow: Job<WindowToScan, ScannedWindow> = {
   name: "log.scan-window",
@@ -132,14 +143,15 @@ export function runScan(
 }
 
 /**
- * The buffers of this thread's last scan, kept for reuse. A scan removes them, so concurrent scans never share them.
+ * The buffers of this thread's last scan, kept for reuse. A scan takes them out of this array while it runs, so
+ * concurrent scans never share them.
  */
 const spareMemory: ScanMemory[] = [];
 type ScanMemory = Record<"file" | "staged", Allocate>;
 
 const ROWS_INITIAL = 256;
 
-/** A run during the scan. */
+/** The consecutive batches of one partition that the scan has collected so far. */
 interface OpenRun extends PartitionId {
   /** The positions of its batches in `#rows`. */
   readonly rows: number[];
@@ -158,12 +170,13 @@ class WindowScan {
   /** Reused for each lookup. */
   readonly #id = { topicId: 0, partition: 0 };
   /**
-   * A window is read into this buffer, so its batches are copied only by `finish`. A scan of rows covers far too many
-   * bytes for that, and copies its few batches here.
+   * Holds the collected batches until `finish` copies them to the result. A window scan reads its whole byte range
+   * directly into this buffer, which saves a copy. The range of a row scan is far too large for that, so a row scan
+   * reads into another buffer and copies only its batches here.
    */
   readonly #staged: Buffer;
   #stagedBytes = 0;
-  /** The rows of the batches in the order of the log. */
+  /** The metadata of the collected batches, in log order: `BATCH_FIELDS` numbers per batch. */
   #rows = new Float64Array(ROWS_INITIAL * BATCH_FIELDS);
   #rowCount = 0;
   #usualFrameBytes = 0;
@@ -225,7 +238,10 @@ class WindowScan {
     return true;
   }
 
-  /** Sorts the batches by run, so that the event loop needs only one copy for each read. */
+  /**
+   * Builds the result, with each partition's batches next to each other. The event loop can then serve a read by
+   * copying one contiguous byte range.
+   */
   finish(): ScannedWindow {
     const bytes = Buffer.allocUnsafeSlow(this.#stagedBytes);
     let position = 0;
@@ -256,7 +272,7 @@ class WindowScan {
     return { bytes, runs, batches };
   }
 
-  /** Returns false if the frame is damaged. */
+  /** Collects the batches of the wanted partitions from one entry's frame. Returns false if the frame is damaged. */
   #takeParts(bytes: Buffer, frameAt: number, total: number): boolean {
     const frameEnd = frameAt + total;
     const start = unverifiedPartsStart(bytes, frameAt, total);
@@ -341,7 +357,10 @@ class WindowScan {
   }
 }
 
-/** `partsStart` for an unverified frame. Returns undefined if a transaction entry's head is damaged. */
+/**
+ * Returns where the batches begin in an entry's payload, for a frame whose checksum has not been verified yet. Returns
+ * undefined if the header of a transaction entry is damaged.
+ */
 function unverifiedPartsStart(bytes: Uint8Array, at: number, total: number): number | undefined {
   try {
     return partsStart(readFrame(bytes, at, total));

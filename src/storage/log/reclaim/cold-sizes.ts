@@ -11,16 +11,21 @@ import type { RemovedSegment } from "./removed-segments.ts";
 type ColdSizesDeps = Pick<LogParts, "committed" | "segments" | "start">;
 
 /**
- * Checks from the indexes whether the merge of a cold segment frees as much as the topic tables before and after it
- * suggest.
+ * Estimates from a cold segment's indexes how large it would be after a merge, to avoid downloads that free little.
  *
- * The tables count neither the frames of a sparse segment nor the bytes of `default`. After a restart or a join, a
- * segment whose records are all live can therefore seem mostly removed, and would be downloaded each time. The blocks
- * with live records give an upper bound on the merged size, and in an already merged segment they cover the whole file.
+ * The usual estimate compares the topic tables before and after the segment. These count neither the framing overhead
+ * of a sparse segment nor the bytes of the `default` topic. A segment whose records are all live can therefore look
+ * mostly removed, and a server would download it after every restart, or after joining the cluster.
+ *
+ * This class instead adds up the indexed byte ranges (blocks) that contain live records, which gives an upper bound on
+ * the merged size. In an already merged segment, these ranges cover the whole file, so it is not downloaded again.
  */
 export class ColdSizes {
   readonly #deps: ColdSizesDeps;
-  /** Cached measurements. Each is valid until more of the segment's records are removed. */
+  /**
+   * The cached results of `measure`. `key` changes when more of the segment's records are removed, which invalidates
+   * the result.
+   */
   readonly #measured = new WeakMap<Segment, { readonly key: string; readonly bytes: number }>();
 
   constructor(deps: ColdSizesDeps) {
@@ -28,7 +33,8 @@ export class ColdSizes {
   }
 
   /**
-   * The minimum size to expect after a merge, or 0 if the estimate from the topic tables is reliable. Reads no entries.
+   * Estimates the segment's size after a merge, without reading entries. The caller uses the larger of this and the
+   * estimate from the topic tables. Returns 0 if that other estimate is reliable.
    */
   async measure({ segment, bytes, keptBytes }: RemovedSegment): Promise<number> {
     const key = `${bytes} ${keptBytes}`;
@@ -52,7 +58,8 @@ export class ColdSizes {
     const { requiredCommitIndex } = await segment.reading(() => segment.abortedRanges());
     const isSparse = requiredCommitIndex > 0 || next.head.followsSparse === true;
     if (!isSparse && ranges[0]?.topicId !== DEFAULT_TOPIC_ID) return 0;
-    // A wrong guess about a dense segment costs only one download, because the result is sparse.
+    // For a segment that is not sparse yet, assume that a large entry at the end of a block belongs to another
+    // partition. If that underestimates the size, it costs only one download, because the merged segment is sparse.
     const { bytes, stretches } = await liveBlockBytes(segment, ranges, isSparse ? Infinity : 0);
     const skips = stretches + (cold?.termRuns.length ?? 0);
     return Math.min(sizeBytes, EMPTY_BYTES + bytes + skips * frameBytes(SKIP_PAYLOAD_BYTES));

@@ -1,6 +1,6 @@
 import type { LogParts } from "../parts.ts";
 
-/** Tells background work whether it may write the files of a feature level. */
+/** Tracks whether a feature level is committed. Only then may background tasks write file formats that require it. */
 export class CommittedLevel {
   readonly #deps: Pick<LogParts, "appender" | "committed">;
   readonly #level: number;
@@ -13,8 +13,9 @@ export class CommittedLevel {
   }
 
   /**
-   * Whether the level is committed. Also false while an embedded log exposes entries that no server has committed: they
-   * can still be truncated, and a merge would make them permanent.
+   * Whether the feature level is committed. Also false while the topic state for readers is ahead of the commit index,
+   * which happens when an embedded log exposes entries that no server has committed. These entries can still be
+   * truncated, but a merge would make their effects permanent.
    */
   get isReached(): boolean {
     const { appender, committed } = this.#deps;
@@ -24,8 +25,9 @@ export class CommittedLevel {
   }
 
   /**
-   * Records the last index when the feature level is first seen. `isReached` waits until that index is committed, so an
-   * early call makes it true sooner.
+   * Checks whether the appended entries have reached the feature level. The first time they have, it saves the log's
+   * last index, and `isReached` waits for that index to be committed. An earlier call saves a lower index, so
+   * `isReached` becomes true sooner.
    */
   look(): void {
     const { appender } = this.#deps;

@@ -24,7 +24,11 @@ import { isRemovedIn } from "../topics/removed.ts";
 /** Reads begin with one batch, and grow to this size while the erased records are close together. */
 const READ_BYTES_MAX = 256 * 1024;
 
-/** Pending erased ranges, and spans of forgotten ranges (see `topics/forgetting.ts`). Both lists are sorted. */
+/**
+ * The erasures whose record data may still be on the disk. `ranges` have the exact erased offsets. Each of the `spans`
+ * is one wider range that encloses older erasure ranges, which the topic table no longer lists individually (see
+ * `topics/forgetting.ts`). Both lists are sorted.
+ */
 export interface Pending {
   readonly ranges: readonly KnownErasure[];
   readonly spans: readonly KnownErasure[];
@@ -33,22 +37,24 @@ export interface Pending {
 export interface FoundErased {
   /** The segments to rewrite, oldest first. */
   readonly segments: readonly Segment[];
-  /** Whether the content of all ranges has left the disk. */
+  /** Whether the search has confirmed for all requested erasures that their data is no longer on the disk. */
   readonly isComplete: boolean;
 }
 
 /**
- * Finds the segments that still have the content of erased records. It reads the records, because a
- * repair can bring them back, and nothing else shows whether a segment was rewritten after an erasure.
- * In a span of forgotten ranges, each batch that is still there counts as content.
+ * Finds the local segments that still contain data of erased records. It has to read the records: no metadata says
+ * whether a segment was rewritten after an erasure, and a repair can restore erased data.
  *
- * Cold segments are skipped, because the archive rewrites their packs itself.
+ * Within a span (see `Pending`), the exact erased offsets are no longer known. Every batch that is still stored there
+ * is therefore treated as containing erased data.
+ *
+ * Cold segments are not searched, because the archive applies erasures to their packs itself.
  */
 export class ErasedSegments {
   readonly #deps: LogParts;
   #clean = new WeakSet<KnownErasure>();
   readonly #withoutCopies = new WeakMap<Segment, number>();
-  /** The entry of the oldest erasure that the last search has left pending. */
+  /** The entry index and append time of the oldest erasure that was still pending after the last search. */
   #oldest: { readonly index: number; readonly appendedAt: number } | undefined;
 
   constructor(deps: LogParts) {
@@ -60,17 +66,17 @@ export class ErasedSegments {
     this.#clean = new WeakSet();
   }
 
-  /** The ranges whose content may still be on the disk. */
+  /** The committed erasures whose record data may still be on the local disk. */
   get pending(): Pending {
     const { all, forgotten } = this.#deps.committed.table.erasures;
     const isPending = (each: KnownErasure): boolean => !this.#clean.has(each);
     return { ranges: all.filter(isPending), spans: forgotten.all.filter(isPending) };
   }
 
-  /** The age of the oldest erasure that the last search has left pending; 0 without one. */
+  /** The age of the oldest erasure that was still pending after the last search, or 0 if there is none. */
   get oldestPendingMs(): number {
     const oldest = this.#oldest;
-    // Retention can have dropped that erasure since the search.
+    // That erasure may no longer be pending, if retention has dropped it from the topic table since the last search.
     if (oldest === undefined || oldest.index < this.#oldestPendingIndex) return 0;
     return Math.max(0, this.#deps.options.clock.now() - oldest.appendedAt);
   }
@@ -93,7 +99,7 @@ export class ErasedSegments {
     const entries = await reader
       .entries(index, { maxBytes: 1 })
       .catch((error: unknown) => void problemOf(error));
-    // If the entry is cold or damaged, the end of its segment gives a lower bound of the age.
+    // If the entry is cold or damaged, use the time of its segment's last entry, which can only underestimate the age.
     this.#oldest = { index, appendedAt: (entries?.[0] ?? end).appendedAt };
   }
 
@@ -103,7 +109,8 @@ export class ErasedSegments {
     const { segments, appender } = deps;
     // Capture the set: a concurrent repair replaces `#clean`, which discards the results of this search.
     const clean = this.#clean;
-    // Skip unwritten erasures: a leader can commit entries before it has written them.
+    // A leader can commit an erasure entry before writing it to its own disk. Such an erasure stays pending until a
+    // later search.
     const isSought = (each: KnownErasure): boolean =>
       !clean.has(each) && each.index < segments.active.end.index;
     const ranges = pending.ranges.filter(isSought);
@@ -147,8 +154,9 @@ interface Looked {
 }
 
 /**
- * One search for erased records in their own partitions. It looks at each batch once, with all its ranges. After the
- * first batch with content, it skips the rest of the segment, because one rewrite applies all erasures.
+ * One search for erased records in the partitions to which they were appended, as opposed to compacted copies. Each
+ * batch is checked once, against all erasure ranges that overlap it. As soon as a batch still contains erased data, the
+ * search skips the rest of that segment, because one rewrite of the segment applies all erasures.
  */
 class ErasedOriginals {
   readonly found = new Set<Segment>();
@@ -192,10 +200,12 @@ class ErasedOriginals {
       for (const { batch, segment } of await this.#read(erasure, from, options)) {
         const offsets = offsetsOf(batch);
         const { to } = offsets;
-        // Ignore batches of an evicted segment, which the tail cache can still return.
+        // The tail cache can still return batches of a cold segment. Ignore them, because there is no local segment
+        // file to rewrite.
         const ranges = segment?.isCold ? [] : this.#ranges.within(erasure, offsets);
         if (ranges.length > 0 && (await this.#hasContent(batch, ranges))) {
-          // Leave this batch to the next call, so that the ranges before it are reported as clean.
+          // One result covers all offsets that it has checked. Leave this batch to the next call, so that the offsets
+          // before it can be reported as having nothing left to erase.
           if (end > from) break;
           if (segment === undefined) return { end: to, isClean: false, readBytes: 0 };
           this.found.add(segment);
@@ -232,8 +242,8 @@ class ErasedOriginals {
   }
 
   /**
-   * The offset at which a partition ends in a segment; 0 if it is unknown. The value need not be verified, because
-   * skipped ranges stay pending.
+   * Returns the offset after the partition's last record in a segment, or 0 if it is unknown. The value is not
+   * verified. If it is too high, the search skips some erasure ranges, but they stay pending and are checked again.
    */
   async #endIn(segment: Segment, id: PartitionId): Promise<number> {
     if (id.topicId === DEFAULT_TOPIC_ID) return segment.end.offset;
@@ -242,10 +252,14 @@ class ErasedOriginals {
   }
 }
 
-/** Where a search continues after it has failed at the start of a range. */
+/**
+ * Interprets the error of a read at the offset `from`. Returns the offset at which the search continues, and whether
+ * the skipped offsets count as having nothing left to erase.
+ */
 function afterError(error: ProglogError, { from, to }: OffsetRange, isDamaged: boolean): Looked {
   const { code, details } = error;
-  // Damaged or unreadable records can still have their content, so they stay pending until their repair.
+  // The data of damaged or unreadable records may still be on the disk, so their erasure stays pending until they are
+  // repaired.
   const isGone = code === "OFFSET_OUT_OF_RANGE" || (code === "DATA_LOSS" && !isDamaged);
   const isSkipped = isGone || ("cold" in details && "to_offset" in details);
   const next = Number(details["to_offset"] ?? details["lowest"]);
@@ -253,18 +267,27 @@ function afterError(error: ProglogError, { from, to }: OffsetRange, isDamaged: b
 }
 
 /**
- * Searches once for erased records in the copies that compaction has made. Previous copies are in no topic table, but
- * their batches stay on the disk like other removed batches, and name their origin. So the search checks each id in a
- * segment's index that is not the id of a current topic. For the span of deleted topics, ids that do not belong to a
- * copy count too.
+ * One search for erased records in compacted copies.
+ *
+ * Each copy has its own topic id. A superseded copy is no longer in the topic table, but its batches stay on the disk
+ * like other removed batches, and each stores the partition that it came from. So the search checks every topic id in a
+ * segment's index that does not belong to a current topic.
+ *
+ * While the `DELETED_TOPICS` span is pending, the search also reports segments with batches of deleted topics.
  */
 class ErasedCopies {
   readonly #deps: LogParts;
   readonly #ranges: Erasures;
   readonly #spans: Erasures;
-  /** Sealed segments in which earlier searches have found no copy, with their `generation` at that time. */
+  /**
+   * Sealed segments in which an earlier search found no batch of a compacted copy. That result is valid for as long as
+   * the segment has the `generation` stored here.
+   */
   readonly #withoutCopies: WeakMap<Segment, number>;
-  /** The origin of each topic id seen so far; undefined if the id does not belong to a copy. */
+  /**
+   * Maps the topic id of each compacted copy seen so far to the partition that it was made from. An id that turned out
+   * not to be a copy maps to undefined.
+   */
   readonly #origins = new Map<number, PartitionId | undefined>();
 
   constructor(deps: LogParts, sought: Pending, withoutCopies: WeakMap<Segment, number>) {
@@ -282,10 +305,12 @@ class ErasedCopies {
       this.#deletedIndex > 0
         ? 0
         : all.reduce((first, { topicId }) => Math.min(first, topicId), Infinity);
-    // Stop at the last erasure, because a copy that begins after an erasure never contains the erased content.
+    // Stop at the newest erasure entry. A compacted copy that is started after an erasure never contains the erased
+    // data.
     const endIndex = all.reduce((last, { index }) => Math.max(last, index), 0);
     const found: Segment[] = [];
-    // Iterate by entry index, so that after a merge only the merged segments are searched again.
+    // Track progress by entry index, which stays valid when segments are replaced. If a merge interrupts the search,
+    // only the merged segments have to be searched again.
     for (let index = firstIndex; index < endIndex && !signal.aborted;) {
       const from = index;
       index = await retryAfterEdits(async () => {
@@ -299,7 +324,10 @@ class ErasedCopies {
     return found;
   }
 
-  /** All batches of deleted topics before this entry index must be removed from the disk. */
+  /**
+   * The entry index before which all batches of deleted topics must be removed from the disk, because they may contain
+   * erased records.
+   */
   get #deletedIndex(): number {
     return this.#spans.lastIndexIn(DELETED_TOPICS);
   }
@@ -321,7 +349,10 @@ class ErasedCopies {
     return false;
   }
 
-  /** Whether a copy or a deleted topic has a batch in the segment that falls within a span of forgotten erasures. */
+  /**
+   * Whether the segment still stores a batch of `topicId` that must be dropped because it lies in an erasure span (see
+   * `Pending`). `topicId` identifies a compacted copy or a deleted topic.
+   */
   async #hasForgotten(segment: Segment, topicId: number): Promise<boolean> {
     const { table } = this.#deps.committed;
     const id = { topicId, partition: 0 };
@@ -355,7 +386,8 @@ class ErasedCopies {
         const range = { from: row.offset, to: rows[at + 1]?.offset ?? Infinity };
         if (this.#ranges.within(origin, range).length === 0) continue;
       }
-      // Damaged batches are skipped here, and checked after their repair.
+      // `readGroup` does not return damaged batches. They are checked later, because a repair makes all erasures
+      // pending again.
       for (const found of (await readGroup(segment, [row], id)).batches) {
         const { origin, batch } = found;
         if (isEmptiedBatch(batch)) continue;
@@ -368,7 +400,10 @@ class ErasedCopies {
   }
 }
 
-/** An undecodable batch counts as having content, so that the rewrite runs, fails on it and reports the error. */
+/**
+ * Whether the batch may still contain data of the records in `ranges`. Returns true if the batch cannot be decoded, so
+ * that the segment rewrite runs, fails on that batch and reports the error.
+ */
 async function mayHaveErased(batch: Uint8Array, ranges: readonly OffsetRange[]): Promise<boolean> {
   try {
     return ranges.length > 0 && (await hasErased(batch, ranges));

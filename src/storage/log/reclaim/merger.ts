@@ -29,22 +29,26 @@ type MergeJob = Pick<RewriteJob, "loop" | "rate" | "mayStart"> & { readonly isRe
 
 export interface MergerDeps extends MergeDeps {
   readonly rewriter: Rewriter;
-  /** Called after a merge of cold segments. Records that were erased during it can be on the disk now. */
+  /**
+   * Called after a merge of cold segments. If records were erased while the merge was running, it may have written
+   * their data to the local disk.
+   */
   readonly onFetched: () => void;
 }
 
 /**
- * Chooses the merges of a log, and runs them. `sparse/merge.ts` explains a merge.
+ * Decides which segments to merge, and runs the merges. `sparse/merge.ts` explains what a merge is.
  *
- * A cold segment without live records is merged like a local one, from its indexes. Merges that download live
- * entries have a pass of their own, so that the others continue while the archive is down or hangs.
+ * Merges that must download live entries run separately, in `coldPass`, so that a slow or unavailable archive does not
+ * block the others. A cold segment without live records needs only its indexes, so `pass` merges it along with the
+ * local segments.
  */
 export class Merger {
   /** The number of merges that passes have completed. */
   merges: number = 0;
   readonly #deps: MergerDeps;
   readonly #coldSizes: ColdSizes;
-  /** Whether the last pass of each kind has found merges. */
+  /** Whether the last `pass` (`local`) and the last `coldPass` (`cold`) found anything to merge. */
   readonly #hasWork = { local: false, cold: false };
   #ready: readonly RemovedSegment[] = [];
   readonly #level: CommittedLevel;
@@ -68,14 +72,20 @@ export class Merger {
     return this.#level.isReached;
   }
 
-  /** Whether the segment can be merged once the feature level allows it. Otherwise only a rewrite frees its space. */
+  /**
+   * Whether the segment is eligible for merging, not considering the feature level. If it is not, its space can only be
+   * freed by a rewrite.
+   */
   takes({ segment, isComplete }: RemovedSegment): boolean {
     const { segments, committed } = this.#deps;
     const isLastSealed = segment.end.index >= segments.active.firstIndex;
     return !isLastSealed && isComplete && !committed.table.isIncomplete && !committed.awaitsEntries;
   }
 
-  /** The effect of merging a local segment on its own. */
+  /**
+   * Estimates how many bytes a merge of only this local segment would free and write, and reports whether that merge
+   * has to wait.
+   */
   savingOf(found: RemovedSegment, loop: CleanupLoop): Saving {
     const { freedBytes, liveBytes } = this.#candidateOf(found);
     const isBlocked = freedBytes > 0 && !this.#mayMerge(found, loop);
@@ -122,7 +132,8 @@ export class Merger {
   }
 
   /**
-   * Merges segments for `SelfRepair`, even if that frees nothing. The caller checks the hold. Returns whether it has merged them.
+   * Merges segments for `SelfRepair`, even if that frees no space, and returns whether it succeeded. The caller must
+   * check whether `Hold` still needs their deleted records to stay on the disk.
    */
   async repair(inputs: readonly Segment[], loop: CleanupLoop): Promise<boolean> {
     const candidates: Candidate<Input>[] = [];
@@ -148,7 +159,10 @@ export class Merger {
     return { segment, generation, bytes: removedBytes, keptBytes, hasKept: keptBytes > 0 };
   }
 
-  /** Adds a cold segment that seems worth downloading to `candidates`, with a size estimate from its indexes. */
+  /**
+   * Estimates a cold segment's merged size from its indexes, and adds the segment to `candidates`. Returns false
+   * instead if its download is postponed.
+   */
   async #addMeasured(
     found: RemovedSegment,
     loop: CleanupLoop,
@@ -159,8 +173,8 @@ export class Merger {
       ? 0
       : await this.#coldSizes.measure(found).catch(ifUnavailable(Infinity));
     const candidate = this.#candidateOf(found, bytesMin);
-    // Postpone a large download if the records expire soon. Segment boundaries differ between servers, so retention
-    // often stops inside a cold segment until its next step.
+    // Postpone a large download if the records expire soon, which would make it unnecessary. This is common: segment
+    // boundaries differ between servers, so one retention pass often removes only a part of a cold segment.
     const waits = expiresSoon && candidate.liveBytes >= limits.mergeSmallBytes && !loop.isHurried;
     if (waits && !this.#deps.owners.hasWaited(segment, "cold-expiry", limits.mergeColdWaitMs)) {
       return false;
@@ -201,8 +215,9 @@ export class Merger {
   }
 
   /**
-   * Whether another merge owns the segment or a neighbour. A merge changes the head of the segment after it, so one of
-   * the two would fail after all its work.
+   * Whether another merge is working on this segment or an adjacent one. A merge also updates the side file of the
+   * segment after its inputs. Two adjacent merges would therefore conflict, and one would fail after doing all its
+   * work.
    */
   #isBesideMerge({ firstIndex, end }: Segment): boolean {
     const { owners, segments } = this.#deps;
@@ -240,8 +255,9 @@ export class Merger {
   }
 
   /**
-   * A segment from before the first topic has no `.parts` file. No topic needs that segment, so it is deleted when the
-   * log start passes it.
+   * Whether a cold segment has the indexes that a merge needs. A segment written before the first topic was created has
+   * no partition index (`.parts`). It needs no merge either: it has no topic records that could keep it alive, so it is
+   * deleted when the log start passes it.
    */
   #hasAllIndexes({ needsFile, end }: Segment): boolean {
     const next = this.#deps.segments.forIndex(end.index) as Segment;
@@ -264,7 +280,7 @@ export class Merger {
       freedBytes: sizeBytes - resultBytes,
       isWorthAlone: sizeBytes - resultBytes >= sizeBytes * fractionMin,
       isCold,
-      // The first segment of a log has no start time, because no entry precedes it.
+      // `start.appendedAt` is the time of the entry before the segment, so it is 0 for the first segment of a log.
       fromMs: start.appendedAt || end.appendedAt,
       toMs: end.appendedAt,
     };
@@ -281,8 +297,9 @@ export class Merger {
       job,
       async (owner, pace, sortedChunkBytes) => {
         const merge = new Merge(this.#deps, owner, job);
-        // Exclude an input that is unreadable or lacks records, so that the next pass merges around it. The problem can
-        // be permanent: a cluster that was recovered from a lagging server never receives the entry that removed them.
+        // If an input segment is unreadable or lacks records, exclude it for a while, so that the next pass can merge
+        // the others. Waiting for it could block them forever: a cluster that was recovered from a lagging server never
+        // receives the entry that removed the missing records.
         const leaveOutInput = (): void =>
           this.#leaveOut(merge.reading ? [merge.reading] : [], limits.mergeRetryMs);
         try {
@@ -329,7 +346,8 @@ export class Merger {
     const cold = candidates
       .filter(({ found }) => needsDownload(found))
       .map(({ found }) => found.segment);
-    // `Replacement` has already raised the alert for records that the merge has read.
+    // If verification failed for records that the merge had read, `Replacement` has already raised the alert. Only
+    // records that the merge never found may need an alert here.
     const isUnexplained = result.kind === "unproven" && !result.failure.wasRead;
     if (result.kind === "behind" || (isUnexplained && this.#mayBeBehind(cold))) {
       this.#leaveOut(cold, limits.mergeRetryMs);
@@ -343,9 +361,9 @@ export class Merger {
   }
 
   /**
-   * The indexes of a cold segment can lack batches that were emptied by a removal which this replica has not received
-   * yet, and no scan can show that. So a failed proof is reported only if it persists after the replica has had time to
-   * catch up.
+   * Whether replication lag may explain why a merge of these cold segments did not find all live records. Their indexes
+   * can omit batches that were removed by an entry which this replica has not received yet, and no scan can confirm
+   * that. So the failed verification is reported only if it persists after the replica has had time to catch up.
    */
   #mayBeBehind(cold: readonly Segment[]): boolean {
     const hasWaited = (segment: Segment): boolean =>
