@@ -36,14 +36,15 @@ export class SpaceGuard {
     return this.#freeBytes < this.reserveBytes;
   }
 
-  /** Whether one more segment can make the disk full. */
+  /** Whether free space is so low that writing one more segment could cause appends to be rejected. */
   get isShort(): boolean {
     return this.#freeBytes < 2 * this.reserveBytes;
   }
 
   /**
-   * Counts the space of a temporary file as free until the returned function is called. A rewrite needs its new file
-   * before it can delete the old one. It may use the reserve for that, and appends continue meanwhile.
+   * Counts `bytes` of a temporary file as free space until the returned function is called. A segment rewrite must
+   * write its new file before it can delete the old one. This lets it use the free-space reserve for that file without
+   * causing appends to be rejected.
    */
   lend(bytes: number): () => void {
     this.#lentBytes += bytes;
@@ -88,8 +89,8 @@ export class SpaceGuard {
       const lentBytesMax = Math.floor(this.reserveBytes * limits.reserveLentFractionMax);
       const lentBytes = Math.min(this.#lentBytes, lentBytesMax);
       const foundBytes = await this.#options.disk.free(this.#options.directory);
-      // The temporary files may not be written yet, so lent bytes can offset a decrease of the free space, but never
-      // increase it.
+      // Count the bytes from `lend` as free, but do not let them raise the result above the previous value. The
+      // temporary files may not be written yet, in which case their space would be counted twice.
       this.#freeBytes = Math.max(foundBytes, Math.min(this.#freeBytes, foundBytes + lentBytes));
       this.#logFullnessChange();
     } catch (error) {
@@ -112,8 +113,8 @@ export class SpaceGuard {
 }
 
 /**
- * The files that may grow into the spare space. A follower can fill its disk while the archive is down, and must write
- * these files before it can evict segments.
+ * Matches the files that an eviction writes. Unlike other files, they may use the spare file's space to grow. Otherwise
+ * a follower whose disk filled up during an archive outage could not evict segments to free space.
  */
 const EVICTION_FILE = /(cold\.list|\.kept)\.tmp$/;
 
@@ -228,7 +229,11 @@ class SpareFile {
 }
 
 function overwritableFile(file: DiskFile, spare: SpareFile, mayGrow: boolean): DiskFile {
-  /** Retries a call on a full disk for as long as spare space can be freed. The call changes no byte after `end`. */
+  /**
+   * Runs `call`. While it fails because the disk is full, frees a chunk of the spare file and retries. `end` is the
+   * file position at which the write or truncation ends: a call that extends the file is retried only if `mayGrow` is
+   * set.
+   */
   const withSpare = (end: number, call: () => Promise<void>): Promise<void> =>
     call().catch(async (first: unknown) => {
       if (!isDiskFull(first) || (!mayGrow && end > (await file.size()))) throw first;

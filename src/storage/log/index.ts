@@ -21,7 +21,7 @@
  * | `directory` | the data directory and its lock                                               |
  * | `cold`      | the list of cold segments, and downloads for their readers                    |
  * | `read`      | reading records                                                               |
- * | `replace`   | how a file is copied without removed records, proved and installed            |
+ * | `replace`   | how a file is copied without removed records, verified and installed          |
  * | `sparse`    | how merges and sparse snapshots build sparse segments                         |
  * | `copy`      | reading entries for followers and the archive                                 |
  * | `reclaim`   | when segments are rewritten, merged or sorted                                 |
@@ -42,8 +42,8 @@
  * after a failed fsync the log accepts no more entries, because a later fsync could succeed without
  * the lost data.
  *
- * Compaction never thins out a segment. The surviving records are appended again to a hidden
- * partition, the *copy*, and reads below a partition's own lowest offset go there.
+ * Compaction does not edit segments in place. It appends the surviving records again to a hidden
+ * partition, the *copy*, which then serves all reads of the compacted offsets.
  *
  * Sealed segments with interleaved small batches are *sorted* by partition (`sorted/`). Readers of records then load
  * only their own batches. Everything else gets the entries in their original order.

@@ -8,7 +8,10 @@ import { indexChunk } from "./replace/replacement.ts";
 import { sortChunk } from "./sorted/sort-chunk.ts";
 import { mergeChunk } from "./sparse/segment-copy.ts";
 
-/** The steps of the scrub, of rewrites, of merges and of shared reads that `LogOptions.jobs` must be able to run. */
+/**
+ * The jobs that the log submits to `LogOptions.jobs`, for scrubbing, rewriting and merging segments, and for reads. The
+ * job runner must support all of them.
+ */
 export const LOG_JOBS: readonly Job<never, unknown>[] = [
   verifyChunk,
   surveyChunk,

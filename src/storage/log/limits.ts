@@ -5,20 +5,24 @@ const MiB = 1024 * KiB;
 const DAY_MS = 24 * 60 * 60 * 1000;
 
 /**
- * The maximum number of erased record ranges that a log tracks. A range can be forgotten once its records are removed.
+ * The maximum number of offset ranges in a log's erasure table. A range can be dropped from the table ("forgotten")
+ * once its records have been removed from the log and the archive.
  */
 export const erasedRangesMax = 50_000;
-/** The pause between searches for erased ranges to forget, and the shorter pause while the archive is erasing them. */
+/**
+ * The pause between the leader's attempts to drop obsolete ranges from the erasure table. The shorter pause applies
+ * while the leader is waiting for the archive to erase the records in those ranges.
+ */
 export const forgettingPauseMs = 5_000;
 export const forgettingBusyPauseMs = 500;
 /**
- * A leader waits until it can forget this fraction of `Forgetter.crowdedRanges` in one pass, unless a new erasure would
- * exceed `erasedRangesMax`.
+ * The leader drops ranges from the erasure table in bulk: it waits until the number that can be dropped reaches this
+ * fraction of `Forgetter.crowdedRanges`. It does not wait if a new erasure would exceed `erasedRangesMax`.
  */
 export const forgottenFractionMin = 0.1;
 /**
- * How long an erasure that would exceed `erasedRangesMax` waits for the archive to finish earlier erasures. Clients of
- * 0.3.0 wait 30 s.
+ * If the erasure table is full, a new erasure waits up to this long for the archive to finish earlier ones, so that
+ * their ranges can be dropped. This is below the 30 s timeout of version 0.3.0 clients.
  */
 export const forgettingWaitMsMax = 20_000;
 /**
@@ -33,14 +37,17 @@ export const lostBytesSearchedMax: number = 32 * MiB;
  * partition skips this many offsets per lost entry, so that no offset is reused.
  */
 export const lostOffsetsPerEntry: number = 2 ** 24;
-/** Topics or partitions that retention and rewriting look at in one turn of the event loop. */
+/** How many topics or partitions a retention pass or a segment rewrite examines before yielding to the event loop. */
 export const looksPerTurn = 5_000;
 /**
- * The partitions or index rows that a merge or a rewrite handles in one turn of the event loop. A slice takes less than
- * 1 ms, even before V8 has optimized the code.
+ * How many partitions or index rows a merge or a rewrite processes before yielding to the event loop. That many take
+ * less than 1 ms, even before V8 has optimized the code.
  */
 export const rowsPerSlice = 512;
-/** The blocks of live entries that a merge finds in the indexes in one turn. Each needs a binary search. */
+/**
+ * How many blocks of live entries a merge looks up in a segment's indexes before yielding to the event loop. Each
+ * lookup is a binary search.
+ */
 export const blocksPerTurn = 256;
 /** The maximum number of empty topics that one retention pass deletes. Only topics configured for this are deleted. */
 export const topicsEmptiedMax = 100;
@@ -49,12 +56,13 @@ export const topicsEmptiedMax = 100;
 export const writeBufferBytesInitial: number = 256 * KiB;
 
 /**
- * The appender starts to write zeros ahead after `zerosAfterGroups` consecutive group commits of at most
- * `zerosGroupBytesMax` each. An idle fence resets the count.
+ * The appender starts to preallocate the active segment with zeros (`zeros-ahead.ts`) after `zerosAfterGroups`
+ * consecutive group commits of at most `zerosGroupBytesMax` each. The count restarts when the log is idle for
+ * `idleFenceMs`.
  */
 export const zerosAfterGroups = 8;
 export const zerosGroupBytesMax: number = 64 * KiB;
-/** The size of one write of zeros. That write adds latency to the append that triggers it. */
+/** Bounds on the zeros that are preallocated in one write. That write delays the append that triggers it. */
 export const zerosBytesMin: number = 64 * KiB;
 export const zerosBytesMax: number = 1 * MiB;
 
@@ -68,16 +76,17 @@ export const partitionReadMs = 250;
  */
 export const windowBytes: number = 4 * MiB;
 export const windowBytesMax: number = windowBytes + 1 * MiB;
-/** A window is read and verified in steps of this size, which fit into the CPU cache. */
+/** A shared window is read and verified in steps of this size, so that each step's data fits into the CPU cache. */
 export const windowStepBytes: number = 256 * KiB;
-/** A smaller window is scanned on the event loop, because a worker thread would not pay off. */
+/** Windows below this size are scanned on the event loop, because they do not justify a worker thread's overhead. */
 export const windowThreadBytesMin: number = 1 * MiB;
-/** The maximum number of windows that a log loads concurrently, and that a single read may load. */
+/** The maximum number of windows that a log loads concurrently, and the maximum that one read loads in total. */
 export const windowLoadsMax = 2;
 export const windowsPerReadMax = 16;
 /**
- * A read that caches its whole topic stops after scanning this fraction of the window cache's size. Otherwise the
- * topic's first reader could get so far ahead that batches are evicted before the other readers reach them.
+ * A read that caches batches for all partitions of its topic stops once it has scanned this fraction of the window
+ * cache's capacity. Otherwise the first reader could get so far ahead that batches are evicted before the readers of
+ * the other partitions reach them.
  */
 export const windowFirstReadFraction: number = 1 / 4;
 /** The number of cached windows, and the idle time after which a window is dropped. */
@@ -85,55 +94,69 @@ export const windowsMax = 1_024;
 export const windowIdleMs = 2_000;
 /** The break-even point for windows: loading this many bytes costs as much as reading one batch through the index. */
 export const windowBytesPerBatchMax: number = 128 * KiB;
-/** Batches above this size bypass the shared windows and are read through the index, which avoids a copy. */
+/** Batches above this size are not cached in shared windows. Reading them through the index avoids a memory copy. */
 export const windowBatchBytesMax: number = 16 * KiB;
-/** A read below this size counts as a point lookup, and does not load a window. */
+/** A read below this size is treated as a point lookup, and does not load a shared window (see `windowBytes`). */
 export const windowReadBytesMin: number = 1 * KiB;
-/** The number of partitions with which a first read expects to share its window, unless its topic has more. */
+/**
+ * A window is worth loading only if enough readers share it, and a partition's first read cannot tell how many will. It
+ * assumes this many readers, or one per partition of the topic if that is more.
+ */
 export const windowReadersExpected = 16;
 /**
- * The first reads of a partition that load windows, up to this number, cache the batches of the whole topic. Later
- * loads cache only the partitions that are being read.
+ * For a partition's first reads, up to this many, a loaded window caches the batches of the whole topic, because
+ * readers of the other partitions often start slightly later. After that, it caches only partitions that are being
+ * read.
  */
 export const windowWholeTopicReadsMax = 4;
 /**
- * A window also caches a partition of another topic if that partition's reader has at most about this many bytes to
- * read before it reaches the window.
+ * A window also caches batches for readers of other topics if they will reach it soon, which means that they have at
+ * most about this many bytes left to read before it.
  */
 export const windowNearBytes: number = 2 * MiB;
 /**
- * The index rows that one row scan (`read/row-scan.ts`) follows for a reader that shares no window. Fewer rows than the
- * minimum do not justify a job.
+ * A row scan (`read/row-scan.ts`) reads only the entries that a partition's index rows point to. It serves readers that
+ * share no window with others. These bound the index rows per scan; fewer than the minimum do not justify a worker job.
  */
 export const rowScanRowsMin = 64;
 export const rowScanRowsMax = 1_024;
 /**
- * The time budget of a row scan: a base allowance, plus an amount per read and per byte. A row scan reads one entry at
- * a time, which is fast only from the page cache, so it stops when it exceeds the budget.
+ * The time budget of a row scan: a base allowance, plus an amount per read and per byte. A row scan issues a separate
+ * read for each entry, which is fast only if the data is in the page cache. The budget stops the scan if it is not.
  */
 export const rowScanAllowanceMs = 5;
 export const rowScanMsPerRead = 0.05;
 export const rowScanBytesPerMs: number = 512 * KiB;
-/** `BatchPlaces` uses a worker thread only to load at least this many batches. */
+/** `BatchPlaces` loads batches in a worker thread if there are at least this many, and otherwise on the event loop. */
 export const placesThreadRowsMin = 16;
-/** The target size of a run in a sorted chunk. Reads verify whole runs, so this bounds the overhead of a short read. */
+/**
+ * The target size of a run (consecutive batches of one partition) in a sorted chunk. A run is checksummed as a whole,
+ * so this bounds the extra bytes that a small read must load.
+ */
 export const sortedRunBytes: number = 32 * KiB;
 /** Batches above this size are cheap to read wherever they are, so they do not justify sorting a segment. */
 export const sortedBatchBytesMax: number = 8 * KiB;
-/** Entries are sorted only if that saves readers at least one disk call or archive request per 128 KiB. */
+/** Entries are sorted only if that saves readers at least one disk read or archive request per this many bytes. */
 export const sortedBytesPerGatheredBatchMax: number = 128 * KiB;
 /**
- * A partition justifies sorting only if the distance between its batches is at least `sortedSpacingRatioMin` times
- * their size, and it has at least `sortedBatchesPerChunkMin` batches per chunk.
+ * The decision to sort a segment considers only partitions that would benefit. The distance between their batches must
+ * be at least `sortedSpacingRatioMin` times the batch size, and they must have at least `sortedBatchesPerChunkMin`
+ * batches per chunk.
  */
 export const sortedSpacingRatioMin = 3;
 export const sortedBatchesPerChunkMin = 3;
 /** A segment that is smaller than this fraction of the chunk size is not sorted. */
 export const sortedSegmentFractionMin: number = 1 / 8;
-/** Records do not justify sorting if retention removes them within this time, or within this many segments. */
+/**
+ * The decision to sort a segment ignores records that retention will soon delete: within `sortedLifetimeMsMin`, or
+ * before `sortedLifetimeSegmentsMin` segments have been filled.
+ */
 export const sortedLifetimeMsMin: number = 5 * 60 * 1000;
 export const sortedLifetimeSegmentsMin = 3;
-/** Added to the backlog from which the sorter's write rate is computed, so the rate is at least about 50 MB/s. */
+/**
+ * The sorter paces its writes to finish its backlog within `rewriteBacklogMs`. This amount is always added to the
+ * backlog, which gives a minimum rate of about 50 MB/s.
+ */
 export const sortBacklogBytesMin: number = 256 * MiB;
 /** The pause before a pass of the sorter, so that one pass serves a burst of commits. */
 export const sortPauseMs = 10;
@@ -145,18 +168,23 @@ export const sortRetryMs = 10_000;
  * A sorted chunk is written and fsynced in steps of this size, because an append may have to wait for such an fsync.
  */
 export const sortedWriteBytes: number = 1 * MiB;
-/** Extra capacity in a chunk's buffer, because a chunk ends only at the first fence after its target size. */
+/**
+ * Extra capacity in the buffer for a sorted chunk. A chunk can end only at a fence, so it can exceed its target size.
+ */
 export const sortedChunkSlackBytes: number = 256 * KiB;
-/** If restoring a range of frames needs more slices of a sorted chunk than this, the whole chunk is loaded. */
+/**
+ * Sorting scatters an entry's bytes across a chunk, so reconstructing entries takes several reads (slices). If it would
+ * take more than this many, the whole chunk is loaded into the cache instead.
+ */
 export const sortedSlicesMax = 48;
 /**
- * If the whole chunk does not fit into the cache, a read loads up to this multiple of the slice limit. That is still
- * cheaper than loading the whole chunk for a single read.
+ * If the cache has no room for the whole chunk, a read may load up to this many times `sortedSlicesMax` slices. That is
+ * still cheaper than loading the whole chunk and discarding it after one read.
  */
 export const sortedSliceRoundsMax = 4;
 /** The idle time after which a sorted chunk is dropped from the cache. */
 export const sortedChunkIdleMs = 1_000;
-/** The maximum number of chunks from which one partition read loads runs concurrently. */
+/** The maximum number of sorted chunks from which one read loads a partition's batches concurrently. */
 export const sortedReadsMax = 16;
 /** A read may fall short of the requested size by this fraction, in order to stop at a chunk boundary. */
 export const sortedPostponedFraction: number = 1 / 8;
@@ -173,24 +201,28 @@ export const openSegmentsMax = 64;
  * for its batches.
  */
 export const segmentsAheadMax = 12;
-/** A read up to this size does not queue behind the replays of its topic. */
+/** Reads up to this size use a separate I/O queue, so that they do not wait behind bulk reads of the same topic. */
 export const lookupBytesMax: number = 128 * KiB;
 /**
- * The maximum number of large entries that a process loads concurrently. They need a limit of their own because their
- * size is unknown when a read begins.
+ * The maximum number of large entries that a process loads concurrently, to bound their memory. This needs a separate
+ * limit, because the size of the entries is not known yet when a read begins.
  */
 export const largeEntryReadsMax = 2;
 /** Bytes per read when a whole segment is scanned. */
 export const scanChunkBytes: number = 1 * MiB;
-/** The total size of the entries that a copy of the log reads or decodes in one turn of the event loop. */
+/** When entries are copied out of a log, how many bytes are read or decoded before yielding to the event loop. */
 export const copyStepBytes: number = 512 * KiB;
 /**
- * A copy of the log reuses an entry's stored frame, without encoding it again, if the payload has at least this size.
+ * When entries are copied out of a log, an entry whose payload has at least this size is not encoded again. The frame
+ * that was read from disk is reused instead.
  */
 export const reusedFrameBytesMin: number = 32 * KiB;
 /** The maximum size of a segment's side or index file. Larger files are treated as invalid. */
 export const sideFileBytesMax: number = 64 * MiB;
-/** After this time without an append, an idle fence is written and the synced mark is updated. */
+/**
+ * After this long without an append, the log records that its last write is durable: it writes a fence without entries
+ * (an *idle fence*), and updates the synced mark in `raft.state`.
+ */
 export const idleFenceMs = 20;
 /** The maximum age of the synced mark during appends. */
 export const syncedMarkIntervalMs = 1_000;
@@ -206,13 +238,13 @@ export const scrubSideStartMs = 15_000;
 /** How long a sole voter waits for its archive to repair the active segment, before it seals that segment. */
 export const archiveRepairWaitMs = 60_000;
 /**
- * The interval between scrub steps while worker threads verify the data. A step then takes the same time on the event
- * loop regardless of its size.
+ * The interval between scrub steps while worker threads verify the data. Each step then costs the event loop the same
+ * time regardless of its size, so fewer, larger steps are cheaper.
  */
 export const scrubThreadStepMs = 500;
 /**
- * After appends at this rate, the next `scrubBusySteps` scrub steps use worker threads, because one burst of appends is
- * usually followed by another.
+ * When the append rate reaches `scrubBusyEntriesPerSecond`, the scrub moves its work to worker threads. It stays there
+ * for `scrubBusySteps` steps, because one burst of appends is usually followed by another.
  */
 export const scrubBusyEntriesPerSecond = 20;
 export const scrubBusySteps = 20;
@@ -246,8 +278,8 @@ export const freeBytesCheckBytes: number = 4 * MiB;
 /** The fraction of segments that one retention pass may delete; at least one segment. */
 export const retentionFractionMax = 0.1;
 /**
- * A retention pass may also delete as many segments as were filled in this time. The time spans several passes, so
- * retention catches up with appends.
+ * A retention pass may exceed `retentionFractionMax` and delete as many segments as appends filled within this period.
+ * The period is several times the interval between passes, so retention can delete faster than the log grows.
  */
 export const retentionCatchUpMs = 30_000;
 /** The uncompressed size of a run of emptied entries, which a segment stores as a single frame. */
@@ -262,7 +294,10 @@ export const reclaimFractionMin = 0.25;
  */
 export const reclaimShortFractionMin = 0.05;
 export const reclaimFullFractionMin = 0.001;
-/** The part of the reserve that rewrites can use without causing rejected appends. The rest is for appends in flight. */
+/**
+ * The fraction of the free-space reserve (see `freeBytesMin`) that segment rewrites can use for temporary files before
+ * appends are rejected. The rest is left for appends in flight.
+ */
 export const reserveLentFractionMax: number = 7 / 8;
 /** Added to the space that an operator is asked to free for a rewrite, because its size is an estimate. */
 export const rewriteMarginBytes: number = 1 * MiB;
@@ -276,7 +311,10 @@ export const earlySealBytesMin: number = 1 * MiB;
  * an estimate.
  */
 export const mergeFreeSpaceFractionMax = 0.5;
-/** The pause between searches for segments to reclaim, and the shorter pause after recent work or on a filling disk. */
+/**
+ * The pause between searches for segments whose disk space can be reclaimed. The shorter pause applies if there was
+ * recent work, or if the disk is filling up.
+ */
 export const reclaimPauseMs = 10_000;
 export const reclaimBusyPauseMs = 1_000;
 /** The time for which a rewrite waits if the next pass of retention may make it unnecessary. */
@@ -297,36 +335,46 @@ export const mergeInputsMax = 64;
  */
 export const mergeSmallBytes: number = 1 * MiB;
 export const mergeGrowthMin = 4;
-/** Replaces `mergeGrowthMin` if the next segment would not fit into the result. */
+/** The lower growth factor that suffices if the merged segment is full, so that no further input would fit into it. */
 export const mergeFullGrowthMin = 1.5;
 /**
- * With tiering, the records of a merged segment may span at most this fraction of the segment's age, or
- * `mergeSpanMsMin` if that is longer. Cold records expire only with their whole segment.
+ * With tiered storage, limits the time between the oldest and the newest record of a merged segment to this fraction of
+ * the segment's age, or to `mergeSpanMsMin` if that is longer. Cold segments expire only as a whole, so a longer span
+ * would keep the oldest records well past their retention period.
  */
 export const mergeSpanFractionMax = 0.1;
 export const mergeSpanMsMin: number = 10 * 60 * 1000;
 /**
- * The highest ratio of a sparse segment's size to the size of its batches. In the worst case, each batch has the
- * minimum size and needs two headers and a skip.
+ * An upper bound on a sparse segment's file size divided by the size of its batches, used to estimate a merge's result.
+ * In the worst case, every batch has the minimum size and needs an entry header, a part header and a skip entry.
  */
 export const mergeFramedRatioMax = 3.5;
 /** The maximum number of merge rounds per pass. Each round can merge the results of the previous one. */
 export const mergeRoundsMax = 4;
 /**
- * The backoff before merges retry a segment that could not be read, and the backoff for the inputs of a merge whose
- * result was rejected.
+ * How long segments are excluded from merges after a failure: `mergeRetryMs` if a segment could not be read, and
+ * `mergeRejectedRetryMs` if the merged file failed verification.
  */
 export const mergeRetryMs = 30_000;
 export const mergeRejectedRetryMs: number = 10 * 60 * 1000;
-/** How long a merge postpones a large download if retention is partway through the cold segment. */
+/**
+ * If retention has removed part of a cold segment, the rest is likely to expire soon. A merge that would need a large
+ * download from that segment is therefore postponed for up to this long.
+ */
 export const mergeColdWaitMs: number = 60 * 60 * 1000;
 /** The time for which a running merge keeps its segments from being evicted or fetched back. */
 export const mergeHoldMsMax = 30_000;
-/** Sparse segments below `mergeSmallBytes` are not evicted, up to this fraction of `localBytes`. */
+/**
+ * Sparse segments smaller than `mergeSmallBytes` stay on the local disk, because they will be merged again. Together
+ * they may use at most this fraction of `localBytes`.
+ */
 export const sparseLocalFractionMax = 0.25;
-/** Sparse segments of at most one disk page are never evicted, unless they exceed this fraction of the segment size. */
+/**
+ * A tiny sparse segment is never evicted. Tiny means no larger than one disk page, and no larger than this fraction of
+ * the maximum segment size.
+ */
 export const sparseTinyFractionMax: number = 1 / 16;
-/** How many times a read or task is retried after a concurrent edit has changed its segments. */
+/** How many times a read or background task is retried because a segment was replaced or deleted while in use. */
 export const editRetriesMax = 16;
 /** How many times, and at what interval, an erasure checks whether the segment that it has sealed is committed. */
 export const erasureCommitChecksMax = 50;
@@ -340,22 +388,28 @@ export const rewritesMax = 4;
 export const rewriteStepAtRest: StepLimit = { entries: 128, bytes: 256 * KiB };
 export const rewriteStepMax: StepLimit = { entries: 4_096, bytes: 8 * MiB };
 /**
- * The corresponding limits for a step in a worker thread. Each step costs the event loop several calls, and delays the
- * thread's other jobs.
+ * The equivalents of `rewriteStepAtRest` and `rewriteStepMax` for a worker thread. The size is a trade-off: every step
+ * costs the event loop several calls, but a long step delays the thread's other jobs.
  */
 export const threadStepAtRest: StepLimit = { entries: 8_192, bytes: 4 * MiB };
 export const threadStepMax: StepLimit = { entries: 16_384, bytes: 8 * MiB };
-/** A smaller chunk is processed on the event loop, so that a small task does not start a worker thread. */
+/** Chunks below this size are processed on the event loop, because they do not justify starting a worker thread. */
 export const threadChunkBytesMin: number = 64 * KiB;
 /** A merge reads through a gap of removed entries up to this size, which is cheaper than starting another chunk. */
 export const chunkGapBytesMax: number = 256 * KiB;
-/** The maximum number of contiguous ranges of live entries per chunk. Each needs a binary search on the event loop. */
+/**
+ * A merge loads nearby ranges of live entries with a single disk read. This limits the ranges per read, because each
+ * one needs a binary search on the event loop.
+ */
 export const chunkStretchesMax = 512;
 export interface StepLimit {
   readonly entries: number;
   readonly bytes: number;
 }
-/** The rate limit for erasure rounds: the mean interval between rounds, and the burst size. */
+/**
+ * Rate-limits the background passes (rounds) that rewrite segments to remove erased records. On average, one round runs
+ * per `erasingPauseMs`, with bursts of up to `erasingBurstRounds`.
+ */
 export const erasingPauseMs = 600_000;
 export const erasingBurstRounds = 30;
 /** For the file that replaces a segment: the size of one read or write, and the bytes written between fsyncs. */
@@ -413,13 +467,14 @@ export const configurationBytesMax: number = 8 * KiB - 56;
 /** The page size of disks and of the page cache, which is the unit of read errors. */
 export const diskPageBytes = 4_096;
 
-/** The large batches that are cached after their records were erased, so that the next read need not erase again. */
+/** How many large batches are cached with their erasures applied, so that the next read need not apply them again. */
 export const erasedBatchesKeptMax = 8;
 
 /**
- * Retention removes batches from within a segment only once a partition exceeds its limit by some slack: a fraction of
- * the time limit, capped at `retentionSlackMsMax`, or a fraction of the size limit. Busy partitions drop whole segments
- * before that, which needs no reads.
+ * Removing only part of a segment requires reading it, so retention does that only once a partition exceeds its limit
+ * by some slack. For a time limit, the slack is `retentionSlackFraction` of it, capped at `retentionSlackMsMax`. For a
+ * size limit, it is `retentionSlackBytesFraction` of it. Busy partitions drop whole segments before they use up the
+ * slack.
  */
 export const retentionSlackFraction = 0.01;
 export const retentionSlackMsMax: number = 10 * 60 * 1000;
@@ -432,7 +487,10 @@ export const retentionReadBytesMin: number = 16 * 1024;
  */
 export const retentionCountBytesMax: number = 1024 * MiB;
 export const retentionCountStepBytes: number = 256 * 1024;
-/** How many retention passes skip a partition after a failed read, because each attempt can scan a whole segment. */
+/**
+ * After retention fails to read a partition, it ignores that partition for this many passes. Retrying in every pass
+ * would be expensive, because each attempt can scan a whole segment.
+ */
 export const retentionFailedPasses = 60;
 
 /**
@@ -441,12 +499,15 @@ export const retentionFailedPasses = 60;
  */
 export const topicsReserved = 2_000;
 /**
- * Once the topic table exceeds this size, compaction creates no copies for further partitions, because a full table
- * rejects every topic change.
+ * A compacted copy takes space in the topic table. Once the encoded table exceeds this size, partitions that have no
+ * copy yet are not compacted. Otherwise compaction could fill the table, and every topic change would be rejected.
  */
 export const copyingStateBytesMax: number = topicStateBytesMax - 1 * MiB;
 
-/** The points (16 bytes each) with which `RecordCounts` tracks hidden offsets: per partition, and in total. */
+/**
+ * `RecordCounts` tracks where a partition has offsets without a visible record, such as transaction markers, as a
+ * piecewise linear function. These limit the function's points (16 bytes each), per partition and in total.
+ */
 export const hiddenPointsMax = 1_024;
 export const hiddenPointsTotalMax = 1_000_000;
 
@@ -458,7 +519,8 @@ export const tieringReportMs = 60_000;
 /** The interval at which a log asks whether the archive has applied its pending erasures. */
 export const coldErasuresPollMs = 5_000;
 /**
- * Above this multiple of `localBytes`, an eviction saves time by not decompressing batches to find their timestamps.
+ * An eviction normally decompresses batches to record their exact timestamps. Once the log's local size reaches this
+ * multiple of `localBytes`, evictions omit that step to free disk space sooner.
  */
 export const hurriedEvictionRatio = 1.5;
 /**
@@ -479,8 +541,8 @@ export const aheadFraction: number = 3 / 4;
 export const subjectAheadFraction: number = 5 / 12;
 export const readerAheadFraction: number = 1 / 3;
 /**
- * After a reader has been idle this long, its prefetched entries no longer count against its subject's share, because
- * the reader may have finished.
+ * A reader that has been idle this long may have finished, so its prefetched entries stop counting against the client's
+ * prefetch quota (`subjectAheadFraction`).
  */
 export const aheadClaimMs = 500;
 /** After a reader has been idle this long, its prefetched entries can be freed like entries that were already read. */
@@ -488,11 +550,20 @@ export const coldReaderIdleMs = 5_000;
 /** The size of a request for consecutive entries, unless one entry is larger. */
 export const fetchBytesMin: number = 256 * KiB;
 export const fetchBytesMax: number = 4 * MiB;
-/** A download includes a gap of other partitions' entries up to this size, which is cheaper than another request. */
+/**
+ * Two wanted entries share one archive request if at most this many bytes lie between them. Downloading those unwanted
+ * bytes is cheaper than a second request.
+ */
 export const fetchGapBytesMax: number = 32 * KiB;
-/** A shorter run is charged this size against the read-ahead budget, because it may need a request of its own. */
+/**
+ * Each prefetched run (consecutive batches of one partition) counts as at least this many bytes of the read-ahead
+ * budget, because even a tiny run may need its own archive request.
+ */
 export const coldRunBytesMin: number = 16 * KiB;
-/** The request for a run also downloads the queued runs that begin within this distance of it. */
+/**
+ * When a run (consecutive batches of one partition) is downloaded, other queued runs can share its archive request if
+ * they begin within this many bytes of it.
+ */
 export const coldRunSpanBytes: number = 1 * MiB;
 /** Archive requests for cold entries: running in total, running per subject, and queued. */
 export const fetchesMax = 24;
@@ -502,11 +573,11 @@ export const waitingFetchesMax = 2_048;
 export const fetchMsMax = 30_000;
 /** The interval at which the archive is asked again for entries that it has lost. */
 export const lostRetryMs = 10_000;
-/** The interval at which a log asks the archive which entries it has lost, and the other replicas for them. */
+/** How often a log checks which entries the archive has lost, and tries to copy them from other replicas. */
 export const lostPollMs = 30_000;
 /**
- * The pause between searches for segments to salvage, and the delay before a segment that has lost live records is
- * surveyed again.
+ * The pause between searches for cold segments to salvage, and the backoff for a segment that cannot be salvaged
+ * because live records are missing. The backoff is long because each attempt downloads all that remains of the segment.
  */
 export const salvagePauseMs = 2_000;
 export const salvageRetryMs = 600_000;
@@ -520,7 +591,10 @@ export const lossFinalMs = 300_000;
  * not checked their packs yet.
  */
 export const suspectedEntriesMax = 1_024;
-/** The time for which a segment with entries from another replica is not evicted. */
+/**
+ * After entries that the archive has lost are recovered to the local disk, their segment is not evicted for this long.
+ * The archive may still appear to contain them, until the leader has recorded the loss.
+ */
 export const copyKeptMs = 30_000;
 /** Copying lost entries from another replica must leave disk space for this many segments, so that appends continue. */
 export const spareSegmentsMin = 2;

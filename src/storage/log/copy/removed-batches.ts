@@ -12,7 +12,9 @@ import type { Segment } from "../segment/segment.ts";
 import { readGroup } from "../read/indexed-reads.ts";
 import type { FoundBatch } from "../read/found-batches.ts";
 
-/** Rows of a segment's index that are read in one step. Each can lead to a batch of the largest size. */
+/**
+ * How many index rows are processed per step. Kept small, because each row can point to a batch of the maximum size.
+ */
 const ROWS_PER_STEP = 8;
 
 /** A batch and its partition. A batch in a compaction copy is reported under the original partition. */
@@ -35,7 +37,8 @@ export async function* removedBatches(
 ): AsyncGenerator<StoredBatch, void> {
   const { segments } = deps;
   if (topicIds.includes(DEFAULT_TOPIC_ID)) yield* removedOfDefault(deps);
-  // Iterate by entry index, so that after a merge only the merged segments are searched again.
+  // Track progress by entry index, which stays valid if segments are merged during the search. Only the merged segment
+  // then has to be searched again.
   for (let index = 0, attempts = 1; ;) {
     const segment = segments.forIndex(index) ?? segments.first;
     const isLast = segment === segments.active;
@@ -46,7 +49,7 @@ export async function* removedBatches(
         await error.swap?.ended;
         continue;
       }
-      // The search passes over a segment that was evicted meanwhile.
+      // Ignore a read error if the segment was evicted meanwhile, because its batches are no longer on this disk.
       if (error instanceof SegmentChanged || !segment.isCold) {
         throw isDiskError(error) ? unreadable(error) : error;
       }

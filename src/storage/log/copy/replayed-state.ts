@@ -9,13 +9,15 @@ import type { Cursor } from "../segment/scan.ts";
 import { LogState } from "../topics/log-state.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 
-/** The state of a log, computed from a prefix marker and the entries after it. */
+/** Rebuilds a log's state by starting from a prefix marker (a Raft snapshot) and replaying the entries after it. */
 export class ReplayedState {
   readonly #state: LogState;
   #control: Control;
   #cursor: Cursor;
 
-  /** Without `above`, the state of the component above the log is left out. */
+  /**
+   * `above` is state that a higher layer derives from entries, such as the producer table. By default none is rebuilt.
+   */
   constructor(start: PrefixMarker, above: SideState = noSideState) {
     this.#state = new LogState(above);
     this.#state.restore(start.state);

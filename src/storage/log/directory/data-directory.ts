@@ -30,9 +30,9 @@ const META_FILE = "meta.json";
 const UNFINISHED_META_FILE = "meta.json.tmp";
 /** Suffix of a new version of a small file, before it is renamed over the old one. */
 const NEXT = ".next";
-/** A file that is deleted to free space on a full disk (`spareSpaceDisk`). */
+/** A file that reserves disk space, and is shrunk when the disk is full (see `spareSpaceDisk`). */
 const SPARE_FILE = "spare-space";
-/** Exists from a restore until the first start of a server, which chooses the names. */
+/** Marks a restored directory until a server first starts in it and sets the server name and the cluster name. */
 const UNNAMED_FILE = "restored";
 /** A directory that contains only these files still counts as empty. */
 const IGNORED_FILE = /^(?:lost\+found|LOCK\..*\.sock|spare-space|meta\.json\.next)$/;
@@ -52,8 +52,8 @@ export interface DataDirectoryOptions {
   /** Whether a new directory belongs to no cluster until `joinCluster`. */
   readonly waitsIfNew?: boolean | undefined;
   /**
-   * Whether a restore creates the log. The directory must be empty, or have an incomplete restore,
-   * which is deleted. Until `finishFirstStart`, no version opens it for another purpose.
+   * Set this to open the directory as the target of a restore. It must be empty or contain an incomplete restore, whose
+   * files are then deleted. Until `finishFirstStart`, every proglog version rejects the directory for any other use.
    */
   readonly restores?: boolean | undefined;
   readonly random?: Random | undefined;
@@ -93,11 +93,14 @@ export interface DataDirectory extends AsyncDisposable {
   /** Stores the cluster of this directory, which must not belong to one yet. */
   joinCluster(clusterId: string): Promise<void>;
   /**
-   * Assigns a new cluster id to the directory and returns it. From then on, the servers of the old
-   * cluster and this one reject each other.
+   * Assigns a new cluster id to the directory and returns it. Because the ids then differ, this server and the servers
+   * of its former cluster reject each other.
    */
   leaveCluster(): Promise<string>;
-  /** Gives a restored directory its final names, with the replica id that they have in the log. */
+  /**
+   * Sets the server name, cluster name and replica id of a restored directory. The replica id must be the one that the
+   * restored log uses for this server.
+   */
   name(names: Names): Promise<void>;
   /** Stores the archive on which cold segments depend. Earlier releases reject the directory while this is set. */
   setColdArchive(id: string | undefined): Promise<void>;
@@ -112,9 +115,9 @@ export interface DataDirectory extends AsyncDisposable {
 }
 
 /**
- * Opens a data directory or creates it, with an identity and `logs/default`. Both are durable when
- * this resolves. The identity has a temporary name until `finishFirstStart`; so an empty
- * `logs/default` next to `meta.json` shows that a log was lost.
+ * Opens a data directory, or creates one with an identity file and `logs/default`. Both are durable when this resolves.
+ * The identity file is renamed to `meta.json` only by `finishFirstStart`, once the log exists. An empty `logs/default`
+ * next to `meta.json` therefore means that the log was lost. Rejects with:
  *
  * - `LOCKED`: another process uses the directory.
  * - `UNSUPPORTED_FORMAT`: it is not a data directory, or has another version.
@@ -298,8 +301,9 @@ async function createIdentity(
 }
 
 /**
- * Every release starts up in a directory without `meta.json`, even if it has `meta.json.tmp` and a partial log. A
- * restore therefore first writes an invalid `meta.json`, which `finishFirstStart` replaces.
+ * Marks the directory as an incomplete restore by writing an invalid `meta.json`, which `finishFirstStart` replaces.
+ * Omitting the file would not be enough: every release starts in a directory without `meta.json`, even if it contains
+ * `meta.json.tmp` and a partially restored log.
  */
 async function beginRestore(
   disk: Disk,
@@ -511,7 +515,8 @@ class HeldDirectory implements DataDirectory {
     this.fresh = true;
     const logs = join(this.path, LOGS);
     const directories = await emptyLogs(this.disk, this.path);
-    // Removed last, because a log without its identity is rejected.
+    // Delete the identity file after the logs. In the opposite order, a crash could leave a log without an identity,
+    // and the directory could not be opened again.
     await this.disk.unlink(join(this.path, UNFINISHED_META_FILE));
     if (this.#lock !== undefined) await unlinkIfThere(this.disk, join(this.path, SPARE_FILE));
     await this.disk.syncDirectory(this.path);

@@ -40,7 +40,7 @@ interface Rival {
   readonly host: string | undefined;
   /**
    * - `holds`: the process has the lock, or did not respond in time.
-   * - `asks`: it is also a candidate.
+   * - `asks`: the process is also trying to acquire the lock.
    * - `hung up`: it closed the connection without a response, because it is giving up or has too many connections.
    */
   readonly state: "holds" | "asks" | "hung up";
@@ -82,7 +82,7 @@ async function lockBySocketFile(directory: string): Promise<DirectoryLock> {
     claim.holds = true;
     await folder.releaseLink();
     return lockOf(claim, async () => {
-      // Closing the socket has removed its file, unless it was bound through a link.
+      // Closing a socket normally deletes its file, but not if it was bound through a temporary symbolic link.
       await folder.remove(claim.name);
       await folder.close();
     });
@@ -130,7 +130,8 @@ async function settle(claim: Claim, folder: LockFolder): Promise<void> {
     );
     if (stronger !== undefined) throw locked(folder.directory, stronger);
     if (rivals.length === 0 && names.includes(claim.name)) return;
-    // If this claim is missing, another candidate has removed it as dead before it started listening.
+    // If this process's own socket file is missing, a competing process tried to connect before the socket was
+    // listening, took it for stale, and deleted it.
     if (!names.includes(claim.name)) throw locked(folder.directory, rivals[0]);
     if (round === limits.lockRoundsMax) throw locked(folder.directory, rivals[0]);
     await delay(limits.lockRoundMs);
@@ -172,7 +173,7 @@ async function mayBeStopped(folder: LockFolder, name: string): Promise<boolean> 
   }
 }
 
-/** The pid is taken from the response, or from the name of the claim. */
+/** Parses another process's response. If it contains no pid, uses the pid in the socket's file name. */
 function rivalFrom(name: string, response: ClaimResponse): Rival {
   const fields = /^proglog (\d+) (holds|asks) (.*)\n$/.exec(response.text);
   const pid = Number(fields?.[1] ?? CLAIM_FILE.exec(name)?.[1] ?? NaN);
@@ -297,8 +298,8 @@ async function openFolder(directory: string): Promise<LockFolder> {
 
 /** The names of the symbolic links in a directory. Unlike `open`, this rejects with `ENOTDIR` if the path is a file. */
 async function linksIn(directory: string): Promise<ReadonlySet<string>> {
-  // Some file systems need a second call for the type, which fails if the file was removed
-  // meanwhile.
+  // On some file systems, Node needs an extra system call per file to get its type, which fails if the file has just
+  // been deleted. Retry without types, so that only an error about the directory itself is thrown.
   const entries = await readdir(directory, { withFileTypes: true }).catch(async () => {
     await readdir(directory);
     return [];
@@ -330,7 +331,7 @@ async function nameOutside(directory: string): Promise<string> {
   return process.platform === "win32" ? `\\\\.\\pipe\\${name}` : `\0${name}`;
 }
 
-/** The process that holds the lock by this name. */
+/** Returns the process that has locked the directory with `lockByName`, if any. Only checked on Linux. */
 async function holderByName(directory: string): Promise<Rival | undefined> {
   if (process.platform !== "linux") return undefined;
   const path = await nameOutside(directory);

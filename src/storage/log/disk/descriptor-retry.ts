@@ -105,8 +105,8 @@ export class SpareDescriptors implements Disposable {
   }
 
   /**
-   * Closes a spare descriptor; returns false if none is left. It is replaced when the process has
-   * one available.
+   * Closes one spare descriptor, so that the caller can open a file. Returns false if none is left. The spare is
+   * reopened later, when the process has a descriptor available.
    */
   free(): boolean {
     const descriptor = this.#descriptors.pop();

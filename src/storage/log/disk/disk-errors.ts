@@ -127,7 +127,7 @@ export function recordsLost(from: number, to: number, what: string, more?: objec
   return new ProglogError("DATA_LOSS", message, { details });
 }
 
-/** `recordsLost` for cold records, which the other replicas lack too. */
+/** The error for records that are missing from the archive and from all other replicas. */
 export function lostInArchive(from: number, to: number): ProglogError {
   const what =
     "were only in the archive, where their pack is missing or damaged: restore the pack if you have a copy, " +
@@ -135,7 +135,7 @@ export function lostInArchive(from: number, to: number): ProglogError {
   return recordsLost(from, to, what, { cold: "true" });
 }
 
-/** `recordsLost` for cold records that an operator has given up. */
+/** The error for records that are missing from the archive, after an operator has accepted their loss. */
 export function givenUp(from: number, to: number, more?: object): ProglogError {
   const what = `were lost from the archive, and an operator has accepted the loss: continue at offset ${to}`;
   return recordsLost(from, to, what, { cold: "true", ...more });

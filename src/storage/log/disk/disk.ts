@@ -59,8 +59,9 @@ export interface DiskFile {
    */
   hasName?(): Promise<boolean>;
   /**
-   * Opens a second handle, whose writes need no `sync`. The method is absent, or resolves with undefined, unless such a
-   * write is as durable as `sync` and the file system overwrites in place.
+   * Opens a second handle to the file, whose writes are durable without a separate `sync`. This requires that such
+   * writes are as durable as `sync`, and that the file system overwrites in place. Otherwise the method is absent, or
+   * resolves with undefined.
    */
   openDurable?(): Promise<DurableWriter | undefined>;
   close(): Promise<void>;

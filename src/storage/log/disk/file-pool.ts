@@ -82,7 +82,9 @@ export class FilePool {
     }
   }
 
-  /** Drops a file that was removed or replaced. Current readers finish on the old file. */
+  /**
+   * Removes a deleted or replaced file from the pool. Reads in progress finish on the old file, which is then closed.
+   */
   async forget(path: string): Promise<void> {
     const slot = this.#slots.get(path);
     if (slot === undefined) return;
@@ -91,9 +93,9 @@ export class FilePool {
   }
 
   /**
-   * Runs `remove`, which durably deletes or replaces a large file and forgets it here. Its space is then freed in small
-   * steps, in the background. Freeing it in one step would stall the fsyncs of all other files, on ext4 by 100 ms for
-   * 128 MiB.
+   * Removes a large file and frees its disk space gradually. `remove` must durably delete or replace the file, and call
+   * `forget`. This method keeps the old file open meanwhile, and then truncates it in small steps in the background.
+   * Freeing all the space at once would stall the fsyncs of all other files, on ext4 by 100 ms for 128 MiB.
    */
   async removing(path: string, remove: () => Promise<void>): Promise<void> {
     const file = await this.#disk.open(path, "write").catch(() => undefined);
@@ -131,7 +133,8 @@ export class FilePool {
       await new Promise<void>((resolve) => this.#onLeft.push(resolve));
     }
     if ((await file.hasName?.()) !== false) return;
-    // Each step takes a turn of the event loop, and a busy loop has few turns. So the step size grows with the queue.
+    // Each truncation takes one event loop iteration, and iterations are slow under load. To keep up, truncate more per
+    // step when more files are waiting to be freed.
     const stepBytes = (): number => this.#unfreed * limits.freedStepBytes;
     let bytes = (await file.size()) - stepBytes();
     for (; bytes > 0 && !this.#isClosed; bytes -= stepBytes()) await file.truncate(bytes);

@@ -34,7 +34,7 @@ export class FileWindow {
   #start = 0;
   #lastHole: Hole | undefined;
 
-  /** Covers the first `sizeBytes` of the file, independent of its length. */
+  /** The window reads only the first `sizeBytes` of the file, even if the file is longer. */
   constructor(
     file: Pick<DiskFile, "read">,
     sizeBytes: number,

@@ -1,8 +1,9 @@
 /**
- * Merges adjacent reads of a file while they wait for a thread, as the kernel's elevator does for a disk.
+ * Merges adjacent reads of a file into one system call while they wait for a thread, like the kernel's I/O scheduler.
  *
- * The runs of a topic's partitions are neighbours in a sorted chunk. Handing a call to libuv's pool costs more CPU time
- * than copying a run from the page cache, and a disk serves one large request faster than many small ones.
+ * Such reads are common, because a sorted chunk stores the partitions of a topic next to each other. Merging pays off
+ * because dispatching a call to libuv's thread pool costs more CPU time than copying a partition's batches from the
+ * page cache. A disk also serves one large request faster than many small ones.
  */
 import type { IoFlow } from "#threads";
 import * as limits from "../limits.ts";
@@ -27,7 +28,9 @@ interface WaitingCall extends ReadVector {
 
 export class ReadMerger {
   readonly #schedule: ScheduleRead;
-  /** The calls that wait for a thread, by their end position. */
+  /**
+   * Reads that are waiting for a thread, keyed by the file position at which they end and an adjacent read could join.
+   */
   readonly #waiting = new Map<number, WaitingCall>();
   #isClosed = false;
 

@@ -49,7 +49,8 @@ const DIRECTORY_MODE = 0o750;
 const systemDisk: Disk = {
   expedite: lendWriteThread,
   async open(path, mode, flow = mode === "read" ? METADATA_FLOW : WRITE_FLOW) {
-    // Never open with a low priority: on Windows, all path operations are serialized, so others would wait too.
+    // Do not schedule the open in `flow`, which may have a low priority. On Windows, path operations run one at a time,
+    // so a delayed open would block all the others.
     const openFlow = mode === "read" ? METADATA_FLOW : WRITE_FLOW;
     const descriptor = await scheduled(openFlow, () => openFile(path, mode));
     return new RealFile(path, descriptor, mode !== "read", flow);
@@ -124,7 +125,7 @@ async function giveFolderToOwner(folder: string): Promise<void> {
   }
 }
 
-/** Creates parents step by step, because Node's `recursive` option never returns below `/proc`. */
+/** Creates missing parent directories one at a time, because Node's `recursive` option hangs for paths in `/proc`. */
 async function makeDirectory(
   directory: string,
   onMade?: (folder: string) => Promise<void>,
@@ -153,7 +154,7 @@ export function hasDurableOverwrites(platform: string, fileSystemType: number): 
   return platform === "linux" && IN_PLACE_TYPES.includes(fileSystemType);
 }
 
-/** Repeats short reads until the end of the file. */
+/** After a short read, continues until the buffers are full or the file ends. */
 function readFully(
   descriptor: number,
   { position, buffers }: ReadVector,
@@ -210,7 +211,10 @@ class RealFile implements DiskFile {
     return this.#reads.read(into, position, flow);
   }
 
-  /** Repeats short writes. On a full disk or at a size limit, the next write returns the error. */
+  /**
+   * After a short write, continues with the remaining bytes. If the cause was a full disk or a file size limit, that
+   * next system call reports the error.
+   */
   write(bytes: Uint8Array, position: number): Promise<void> {
     return this.#call((end) => {
       const writeFrom = (at: number): void => {
@@ -320,7 +324,10 @@ const CANNOT_SYNC: readonly unknown[] = ["EINVAL", "ENOTSUP", "EOPNOTSUPP", "ENO
  * libuv's name for `ERROR_INVALID_FUNCTION`.
  */
 const CANNOT_SYNC_ON_WINDOWS: readonly unknown[] = ["EPERM", "EACCES", "EBUSY", "EISDIR"];
-/** Windows flushes only what is open for writing, and other systems open a directory only for reading. */
+/**
+ * The mode in which to open a directory for an fsync. Windows requires write access to flush it, whereas other systems
+ * can open a directory only read-only.
+ */
 const DIRECTORY_FLAGS = process.platform === "win32" ? "r+" : "r";
 
 /**

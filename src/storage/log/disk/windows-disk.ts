@@ -83,7 +83,7 @@ class Names {
   /** The name suffix of files that this disk has deleted. Such a file disappears when it is closed. */
   readonly #deleted = `-${randomBytes(8).toString("hex")}${DELETED}`;
   #deletions = 0;
-  /** The paths whose previous file still exists with the suffix `ASIDE`. */
+  /** The paths for which a rename has moved the old file to `path + ASIDE`, and has not cleaned it up yet. */
   readonly #unsettled = new Set<string>();
   #lastCall: Promise<unknown> = Promise.resolve();
 

@@ -1,11 +1,11 @@
 /**
- * `cold.list` names the segments whose entries are only in the archive. It has everything that recovery needs to know
- * about them, so startup opens none of their files. Rebuilding the list means reading all their indexes, so the file
- * holds two copies of this content:
+ * `cold.list` has one row for each cold segment: a segment whose entries are only in the archive. A row contains all
+ * that recovery needs, so startup does not open that segment's files. Rebuilding a damaged list requires reading the
+ * indexes of all cold segments, so the file stores the following content twice:
  *
  *     CRC-32 u32 of the rest · install index u64 · rows
- *     row: head of the `.side` file · size u64 · index bytes u64 · kept bytes u64 · term runs u32 ·
- *          for each run: first index u64 · term u64
+ *     row: header of the `.side` file · size u64 · index bytes u64 · `.kept` bytes u64 · number of terms u32 ·
+ *          for each term: first index u64 · term u64
  */
 import { crc32 } from "node:zlib";
 import { concatBytes, getU32, getU64, NO_MEMBERS, putU32, putU64 } from "#base";
@@ -17,15 +17,24 @@ export interface ColdRow {
   readonly head: SideHead;
   /** The size of the deleted `.log` file. The positions in the indexes refer to it. */
   readonly sizeBytes: number;
-  /** The size of the `.side` and index files; 0 if the indexes were lost before this server joined. */
+  /**
+   * The size of the `.side` and index files. It is 0 if the archive had already lost the segment's indexes when this
+   * server joined the cluster.
+   */
   readonly indexBytes: number;
-  /** The approximate size of the `.kept` file; 0 only if the segment needs none. */
+  /**
+   * The approximate size of the `.kept` file, which keeps the segment's batches of internal topics on the local disk.
+   * It is 0 only if the segment needs no such file.
+   */
   readonly keptBytes: number;
   readonly termRuns: readonly TermRun[];
 }
 
 export interface ColdList {
-  /** The first index of the prefix marker whose installation keeps these segments; 0 if there is none. */
+  /**
+   * Installing a prefix marker (a Raft snapshot) normally deletes all cold segments. If the marker's first index equals
+   * this value, they are kept, because a joining server has listed them as the history before that marker. 0 if unused.
+   */
   readonly installIndex: number;
   readonly rows: readonly ColdRow[];
 }
@@ -35,7 +44,10 @@ const RUNS_AT = SIDE_HEAD_BYTES + 28;
 const RUN_BYTES = 16;
 const NO_BODY = { configuration: NO_MEMBERS, configurationIndex: 0, state: new Uint8Array(0) };
 
-/** Caches encoded rows. Each eviction writes all rows, and encoding them again would delay appends. */
+/**
+ * Caches the encoding of each cold segment's row. Every eviction rewrites the whole list, and encoding all rows again
+ * would delay appends.
+ */
 const encoded = new WeakMap<ColdRow, Uint8Array>();
 
 export function encodeColdList({ installIndex, rows }: ColdList): Uint8Array {

@@ -1,6 +1,7 @@
 /**
- * The payload of an entry of type `compaction`. A round of compaction appends the surviving records
- * of a partition to a hidden partition, the copy. One entry then switches all replicas to it.
+ * The payload of an entry of type `compaction`. Each time a partition is compacted (a *round*), its surviving records
+ * are appended to a new hidden partition, the *compacted copy*. A single `switch` entry then makes all replicas serve
+ * those records from that copy.
  */
 import { FieldReader, FieldWriter, type ProglogError, unsupportedFormat } from "#base";
 import type { PartitionId } from "./topic-entry.ts";
@@ -11,20 +12,26 @@ export interface Tombstones {
   readonly sinceMs: number;
 }
 
-/** Creates a copy, whose id is the index of the entry. Deletes any other unfinished copy. */
+/**
+ * Starts a compaction round by creating an empty compacted copy, whose id is the index of this entry. Deletes any other
+ * copy that is still unfinished.
+ */
 export interface CompactionBegin extends PartitionId {
   readonly kind: "begin";
   /** The lowest offset of the partition, at which the copy begins. */
   readonly offset: number;
 }
 
-/** Makes the copy current. Removes the previous copy, and the partition's own records below `offset`. */
+/**
+ * Completes a compaction round: reads switch to the new compacted copy. The previous copy is removed, as are the
+ * original records below `offset`.
+ */
 export interface CompactionSwitch extends PartitionId {
   readonly kind: "switch";
   readonly copyId: number;
-  /** The end of the copy. */
+  /** The end offset of the compacted copy. Reads below this offset are served from the copy. */
   readonly offset: number;
-  /** The approximate size of all batches ever appended to the partition itself below `offset`. */
+  /** The approximate size of all batches ever appended below `offset`, not counting those in compacted copies. */
   readonly removedBytes: number;
   /** The number of records that this compaction round has removed. */
   readonly removedRecords: number;
@@ -37,7 +44,7 @@ export interface CompactionCancel extends PartitionId {
   readonly copyId: number;
 }
 
-/** Each step names the partition that is compacted. */
+/** In every step, `topicId` and `partition` identify the partition being compacted, not its compacted copy. */
 export type CompactionStep = CompactionBegin | CompactionSwitch | CompactionCancel;
 
 const KINDS = ["begin", "switch", "cancel"] as const;

@@ -11,8 +11,8 @@ export interface Control {
   readonly featureLevel: number;
   readonly logStart: LogStart;
   /**
-   * The total size of all entries with topic batches; undefined means 0. Subtracting these entries from a segment's
-   * size gives the size of the topic `default`.
+   * The total payload size of all entries with batches of topics other than `default`; undefined means 0. The size of
+   * the `default` topic in a segment is computed by subtracting such entries from the segment's size.
    */
   readonly topicBytes?: number | undefined;
 }

@@ -17,9 +17,9 @@ import { DEFAULT_PARTITION, offsetsOf, partsIn, payloadWithParts } from "./topic
 import type { PartitionId } from "./topic-entry.ts";
 
 /**
- * Whether all records of a partition below an offset are permanently removed. `compacted` means that they are removed,
- * but a copy has the surviving records, so a replica that receives the emptied batch must not treat its offsets as
- * deleted.
+ * Tests whether all records of a partition below `endOffset` are permanently removed. Returns "compacted" if compaction
+ * removed them. Some may then survive in the compacted copy, so a replica that receives the emptied batch must not
+ * treat its offsets as deleted.
  */
 export type IsRemoved = (
   id: PartitionId & { readonly origin?: PartitionId | undefined },
@@ -50,8 +50,9 @@ export function withoutRemoved(entry: Entry, isRemoved: IsRemoved): Entry {
 }
 
 /**
- * Whether an entry belongs in a run of emptied entries: it had records, and all of them are removed. A transaction
- * entry without batches can continue a run, because it often lies between emptied entries, but cannot start a run.
+ * Whether `packRun` can store an entry as part of a run of emptied entries. That is the case if the entry had records
+ * and all of them are removed. Transaction entries without batches often lie between emptied entries, so they also
+ * qualify, but only if a run has already begun (`isInRun`).
  */
 export function isForRun(entry: Entry, isInRun: boolean): boolean {
   if (entry.type === ENTRY_TYPE.records) return isEmptiedBatch(entry.payload);

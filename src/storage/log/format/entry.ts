@@ -45,7 +45,8 @@ const COUNT_AT = 40;
 const TYPE_AT = 44;
 const FLAGS_AT = 45;
 /**
- * Marks a fence that begins a range in a sorted file. Such a fence stores the range's length instead of a commit index.
+ * Marks a *range fence*. A sorted segment file is divided into byte ranges, each preceded by such a fence. Its commit
+ * index field holds the length of the range instead.
  */
 const RANGE_FLAG = 1;
 
@@ -135,14 +136,14 @@ export function writeFence(into: Uint8Array, at: number, fence: Fence, salt: Uin
   return at + FENCE_BYTES;
 }
 
-/** Turns the fence at `at` into a range fence. `rangeBytes` is the length of the range that follows it. */
+/** Turns the fence at `at` into a range fence (see `RANGE_FLAG`) for the `rangeBytes` bytes that follow it. */
 export function markRangeFence(bytes: Uint8Array, at: number, rangeBytes: number): void {
   bytes[at + FLAGS_AT] = RANGE_FLAG;
   putU64(bytes, at + FENCE_COMMIT_AT, rangeBytes);
   putU32(bytes, at + AT.checksum, frameChecksum(bytes, at, at + FENCE_BYTES));
 }
 
-/** The length of the range after a verified fence; undefined if it is a plain fence. */
+/** The range length stored in the verified fence at `at`, or undefined if it is not a range fence (`RANGE_FLAG`). */
 export function rangeBytesOf(bytes: Uint8Array, at: number): number | undefined {
   return bytes[at + FLAGS_AT] === RANGE_FLAG ? getU64(bytes, at + FENCE_COMMIT_AT) : undefined;
 }
@@ -238,7 +239,10 @@ export function readEntry(bytes: Uint8Array, at: number, total: number): Entry {
   return supportedEntry(readFrame(bytes, at, total), bytes, at);
 }
 
-/** `readEntry` for a frame that `readFrame` has read from `at`. */
+/**
+ * Checks that this version supports `entry`, which `readFrame` decoded from the frame at `at`, and returns it. Throws
+ * `UNSUPPORTED_FORMAT` otherwise.
+ */
 export function supportedEntry(entry: Entry, bytes: Uint8Array, at: number): Entry {
   const { type, index, baseOffset } = entry;
   const flags = getU32(bytes, at + TYPE_AT) >>> 8;

@@ -35,7 +35,7 @@ export interface OffsetRange {
 
 /** Records are read and copied in steps of this size, so that other work is not delayed. */
 const STEP_BYTES = 256 * 1024;
-/** The fields after offset and time in a record without content: null, null, and no headers. */
+/** The encoded end of an erased record: a null key, a null value, and a header count of 0. */
 const NO_CONTENT = new Uint8Array([1, 1, 0]);
 /** Chunks below this size are joined for gzip, because each write goes through the thread pool. */
 const WRITE_BYTES_MIN = 64 * 1024;
@@ -82,9 +82,12 @@ export function isErasable(batch: Uint8Array): boolean {
 }
 
 /**
- * Removes the records in `ranges` (sorted and non-adjacent) from a batch, for a reader at `offset`. The result is never
- * stored. The other records keep their offsets, and a gap batch covers the offsets after the last of them, because some
- * Kafka clients continue after the last record, whatever the header says.
+ * Removes the records in `ranges` (sorted and non-adjacent) from a batch that is served to a reader at `offset`. The
+ * result is never stored. The remaining records keep their offsets.
+ *
+ * If the batch's last records are removed, a gap batch (a header without records) is added to cover their offsets. It
+ * is needed because some Kafka clients resume after the last record they received, and ignore the end offset in its
+ * batch's header.
  */
 export async function dropRecords(
   batch: Uint8Array,
@@ -113,7 +116,10 @@ export async function dropRecords(
   return largeSlot.run(async () => dropIn((await inflateBatch(batch)).records));
 }
 
-/** The records from the offset `from` on that are in no range, their number, and the offset after the last one. */
+/**
+ * Selects the records at or after the offset `from` that lie outside all `ranges`. Returns their bytes, their count,
+ * and the offset after the last of them.
+ */
 async function recordsOutside(
   batch: Uint8Array,
   records: Uint8Array,
@@ -170,7 +176,10 @@ async function eraseCompressed(
   );
 }
 
-/** Evicts the least recently used results, but never the latest. A result above `batchBytesMax` counts as several. */
+/**
+ * Trims `largeResults` to its limit by evicting the least recently used results. The newest is always kept. Each result
+ * counts once per `batchBytesMax` of its size, rounded up.
+ */
 function dropOldResults(): void {
   let count = 0;
   for (const [key, result] of [...largeResults].reverse()) {
@@ -180,8 +189,8 @@ function dropOldResults(): void {
 }
 
 /**
- * The size limit of a re-encoded batch. It may be large only if the original was, because nothing else here shows that
- * the log's feature level allows large batches.
+ * The size limit of a re-encoded batch. Batches above `batchBytesMax` require a feature level that this code cannot
+ * check. The result may therefore exceed that size only if the original did, which shows that the log allows it.
  */
 function storedBytesMax(batch: Uint8Array): number {
   const { batchBytesMax, largeBatchBytesMax } = baseLimits;
@@ -231,7 +240,7 @@ function* joinShort(chunks: readonly Uint8Array[]): Generator<Uint8Array, void, 
   yield concatBytes(short);
 }
 
-/** Records without content, with consecutive offsets and without a time of their own. */
+/** Encodes `count` records with consecutive offsets, a timestamp delta of 0, and no key, value or headers. */
 function emptyRecords(count: number): Uint8Array {
   // The length, the attributes and the time have one byte each.
   const sizeOf = (delta: number): number => 3 + varintSize(delta) + NO_CONTENT.length;
@@ -246,7 +255,10 @@ function emptyRecords(count: number): Uint8Array {
   return records.subarray(0, at);
 }
 
-/** The records with the erased ones replaced; undefined if there is nothing to erase. */
+/**
+ * Strips the key, value and headers from the records in `ranges`. Returns all records of the batch as byte chunks to
+ * concatenate, or undefined if there is nothing to erase.
+ */
 async function chunksWithout(
   batch: Uint8Array,
   records: Uint8Array,
@@ -264,7 +276,7 @@ async function chunksWithout(
   return chunks;
 }
 
-/** `visit` gets each record with its start and end in `records`. */
+/** Calls `visit` for each record, with whether its offset is in `ranges`, and its byte range in `records`. */
 async function visitRecords(
   batch: Uint8Array,
   records: Uint8Array,
@@ -291,7 +303,9 @@ function hasContent({ keyStart, valueStart, headerCount }: RecordCursor): boolea
   return keyStart >= 0 || valueStart >= 0 || headerCount > 0;
 }
 
-/** The record between two positions, with its attributes, time and offset only. */
+/**
+ * Re-encodes the record in `[at, end)` without its key, value and headers. Its attributes, time and offset are kept.
+ */
 function withoutContent(records: Uint8Array, at: number, end: number): Uint8Array {
   const reader = new VarintReader(records, at, end);
   reader.read();

@@ -46,12 +46,18 @@ export interface SideHead {
   /** First index and size of the previous segment, to detect a missing one; 0 if there was none. */
   readonly previousFirstIndex: number;
   readonly previousBytes: number;
-  /** Whether the previous segment is sparse. `previousBytes` is then the size of all its entries when they were appended. */
+  /**
+   * Whether the previous segment is sparse. If so, `previousBytes` is not its file size, but the original size of all
+   * the entries that it covers.
+   */
   readonly followsSparse?: boolean | undefined;
-  /** The `defaultBytes` of the previous segment, if they were known. Not stored after a sparse segment. */
+  /**
+   * The size of the `default` topic's batches in the previous segment. Undefined if it had not been counted, or if that
+   * segment is sparse.
+   */
   readonly previousDefaultBytes?: number | undefined;
   readonly commitIndex: number;
-  /** The size of all earlier entries of topic records; undefined means 0. */
+  /** The payload size of all earlier entries with batches of topics other than `default`; undefined means 0. */
   readonly topicBytes?: number | undefined;
 }
 
@@ -62,7 +68,7 @@ export interface Side extends SideHead {
   readonly state: Uint8Array;
 }
 
-/** The state that replaces the start of a log. */
+/** A snapshot in Raft's terms: the log's state before `firstIndex`, which replaces all earlier entries. */
 export type PrefixMarker = Omit<
   Side,
   "salt" | "previousFirstIndex" | "previousBytes" | "previousDefaultBytes" | "followsSparse"
@@ -81,7 +87,7 @@ export function markerOf(side: Side): PrefixMarker {
   return markerAt(cursorOfMarker(side), side, side.commitIndex, side.state);
 }
 
-/** The marker that replaces all entries before a position. */
+/** Builds the prefix marker (a Raft snapshot) that replaces all entries before `cursor`. */
 export function markerAt(
   cursor: Cursor,
   control: Control,
@@ -135,8 +141,8 @@ function headChecksum(bytes: Uint8Array): number {
 }
 
 /**
- * Decodes only the head. Returns undefined if it is damaged; throws `UNSUPPORTED_FORMAT` for
- * another version or a higher feature level.
+ * Decodes only the fixed-size header of a `.side` file. Returns undefined if the header is damaged. Throws
+ * `UNSUPPORTED_FORMAT` for an unsupported format version or feature level.
  */
 export function decodeSideHead(bytes: Uint8Array): SideHead | undefined {
   if (bytes.length < SIDE_HEAD_BYTES || getU32(bytes, 0) !== MAGIC) return undefined;
@@ -183,7 +189,7 @@ export function decodeSide(bytes: Uint8Array): Side | undefined {
   };
 }
 
-/** The position before the first entry after a marker. */
+/** The log position just before the first entry that follows a prefix marker or a `.side` file. */
 export function cursorOfMarker(marker: PrefixMarker | SideHead): Cursor {
   const { firstIndex, nextOffset, previousTerm, appendedAt } = marker;
   return { index: firstIndex, offset: nextOffset, term: previousTerm, appendedAt };

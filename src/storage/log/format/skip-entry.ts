@@ -1,21 +1,24 @@
 /**
- * A *skip* stands for consecutive entries of one term that a sparse segment no longer has. Its header has
- * the index and the base offset of the first of them. Its payload says where the log continues, so that a
- * scan still notices a missing frame:
+ * A *skip entry* is a placeholder for consecutive entries of one term that were dropped from a sparse segment. Its
+ * header has the index and base offset of the first dropped entry. Its payload says where the log continues, so that a
+ * scan can still tell dropped entries from a missing frame:
  *
  *     next index u64 · next offset u64 · required commit index u64 · flags u32 (1: lost)
  *
- * Reads by index return a skip like an entry, and copies of a log pass it on. But it is never appended or replayed: the
- * effect of its entries on the state is recorded only in the `.side` file of the next segment.
+ * Reads by index return a skip entry like any other, and it is included when a log is copied. But it is never appended
+ * or replayed. The state changes made by the dropped entries are recorded only in the next segment's `.side` file.
  */
 import { assert, ENTRY_TYPE, getU32, getU64, putU32, putU64, unsupportedFormat } from "#base";
 import type { Entry } from "#base";
 import type { Cursor } from "./cursor.ts";
 
 export interface SkipCause {
-  /** The commit index of the server that dropped the entries. All their records were removed by then. */
+  /**
+   * The commit index of the server that dropped the entries, at the time it did so. A replica that has committed this
+   * index has also applied the removal of all their records.
+   */
   readonly requiredCommitIndex: number;
-  /** Whether an operator has given up the entries as lost, in which case they may have contained live records. */
+  /** True if the entries were lost and an operator has accepted the loss. They may then have contained live records. */
   readonly isLost: boolean;
 }
 
@@ -33,8 +36,9 @@ export function isSkip({ type }: Pick<Entry, "type">): boolean {
 }
 
 /**
- * The skip for the entries between two positions, which all have the term of `to`. A merge does not read
- * the entries that it drops, so `to.appendedAt` need only be a lower bound on the time of the last entry.
+ * Builds the skip entry that replaces the entries between `from` and `to`, all of which must have the term `to.term`.
+ * `to.appendedAt` may be earlier than the last entry's real timestamp, because a merge does not read the entries that
+ * it drops.
  */
 export function skipBetween(
   from: Pick<Cursor, "index" | "offset">,
@@ -75,7 +79,10 @@ export function indexAfter(entry: Entry): number {
   return isSkip(entry) ? decodeSkip(entry).nextIndex : entry.index + 1;
 }
 
-/** Like `clipped`, for the end of a segment. A skip that ends there gets the exact time of that end. */
+/**
+ * Clips a skip entry so that it does not extend past `end`, the end of a segment (see `clipped`). If the result ends
+ * exactly there, its timestamp is set to `end.appendedAt`.
+ */
 export function clippedToSegment(entry: Entry, from: Cursor, end: Cursor): Entry {
   const part = clipped(entry, from, end);
   const isLast = isSkip(part) && indexAfter(part) === end.index;
@@ -83,10 +90,12 @@ export function clippedToSegment(entry: Entry, from: Cursor, end: Cursor): Entry
 }
 
 /**
- * Clips a skip to the range between two positions. Any other entry is returned unchanged. Servers merge at different
- * times, so a skip from another server can begin before the entries that were asked for, and end after them. Only the
- * caller knows the offsets at these positions. If they contradict the skip, it is returned unchanged, and the caller's
- * check that it continues the log fails.
+ * Shortens a skip entry so that it covers only entries between `from` and `to`. Other entry types are returned
+ * unchanged. Servers merge segments at different times, so a skip entry from another server can extend beyond the
+ * requested range.
+ *
+ * A skip entry stores offsets only for its two ends, so the caller must supply those at `from` and `to`. If they are
+ * inconsistent with the entry, it is returned unchanged, and then fails the caller's check that the log is contiguous.
  */
 export function clipped(entry: Entry, from: Pick<Cursor, "index" | "offset">, to?: Cursor): Entry {
   if (!isSkip(entry)) return entry;

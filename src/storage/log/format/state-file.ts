@@ -26,13 +26,14 @@ export interface HardState {
   readonly configurationIndex: number;
   readonly configuration: Configuration;
   /**
-   * The first index after a prefix marker that is being installed; otherwise 0. The next start
-   * completes an interrupted installation.
+   * While a prefix marker (a Raft snapshot) is being installed, the index of the first entry after it; otherwise 0. If
+   * the server crashes meanwhile, recovery uses this to complete the installation.
    */
   readonly installing: number;
   /**
-   * This replica may have lost acknowledged data. It does not vote or count toward a quorum until it is repaired.
-   * Stored here, because the repair removes the other signs of the loss.
+   * True if this replica may have lost acknowledged data. It then neither votes nor counts toward a quorum until it is
+   * repaired. The flag is persisted because the repair removes the other evidence of the loss, so a restart could not
+   * detect it again.
    */
   readonly damaged: boolean;
 }
@@ -172,7 +173,7 @@ export class StateFile {
     });
   }
 
-  /** Resolves when the mark is durable, or with relaxed fsync when it is written. */
+  /** Stores the synced mark, and resolves when it is durable. In relaxed fsync mode, resolves once it is written. */
   saveMark(mark: SyncedMark): Promise<void> {
     return this.#inOrder(async () => {
       if (this.#mark !== undefined && equalBytes(encodeMark(mark), encodeMark(this.#mark))) return;
@@ -183,8 +184,9 @@ export class StateFile {
   }
 
   /**
-   * Resolves when the mark is durable, even with relaxed fsync, because a mark that is too high
-   * would mean damage, and a stale `clean` flag could hide a loss.
+   * Moves the synced mark back or changes its flags, and fsyncs even in relaxed mode. If this write were lost,
+   * recovery could find the log shorter than the old mark and report damage, or trust a stale `clean` flag and miss
+   * lost data.
    */
   lowerMark(mark: SyncedMark): Promise<void> {
     return this.#inOrder(async () => {

@@ -26,7 +26,7 @@ import type { Entry, TopicSettings } from "#base";
 import { ENTRY_HEADER_BYTES, frameType } from "./entry.ts";
 import type { OffsetRange } from "./erased-batch.ts";
 
-/** The partition of a topic, as entries name it. */
+/** Identifies a partition within log entries, which refer to topics by id instead of by name. */
 export interface PartitionId {
   /** The index of the entry that created the topic. */
   readonly topicId: number;
@@ -58,8 +58,9 @@ export interface TopicPart extends PartitionId {
 }
 
 /**
- * The partition from which compaction copied a batch's records. It lets an erasure find the records even in previous
- * copies, which are no longer in any topic table.
+ * The partition from which compaction copied a batch's records. A superseded compacted copy can still be on disk
+ * although the topic table no longer lists it. Storing the origin with each batch lets an erasure find those records
+ * too.
  */
 export interface PartOrigin extends PartitionId {
   /** When the newest of its source batches was appended. */
@@ -67,9 +68,12 @@ export interface PartOrigin extends PartitionId {
 }
 
 /**
- * The bytes before each batch: topic id u64 · partition u32 · bytes of the batch u32. A batch with erased records is
- * followed by its original size u32. In a copy, the highest bit of that size is set, and the origin precedes it: topic
- * id u64 · partition u32 · time of the append u64. The field "bytes of the batch" includes this trailer.
+ * The size of the header before each batch: topic id u64 · partition u32 · length u32. The length covers the batch and
+ * its trailer, if it has one:
+ *
+ * - A batch with erased records is followed by: original size u32.
+ * - A batch in a compacted copy is followed by: source topic id u64 · source partition u32 · append time u64 ·
+ *   original size u32. The highest bit of that size is set to distinguish the two forms.
  */
 export const PART_HEAD_BYTES = 16;
 
@@ -86,7 +90,7 @@ export function writePartHead(
   return at + PART_HEAD_BYTES;
 }
 
-/** The head of the part at `at`, without any check. */
+/** Decodes the part header (see `PART_HEAD_BYTES`) at `at`, without validating it. */
 export function readPartHead(
   bytes: Uint8Array,
   at: number,
@@ -102,8 +106,9 @@ export function readPartHead(
 export const FRAME_HEAD_BYTES: number = ENTRY_HEADER_BYTES + PART_HEAD_BYTES;
 
 /**
- * Whether a frame's unverified head says that it has no batch of this partition. Readers then skip the frame, which can
- * be a thousand times as large as the frame that they want. If the head is wrong, the reader misses a batch.
+ * Returns true if the first bytes of a frame show that it contains no batch of the partition `id`. A reader can then
+ * skip the frame without loading it, which matters because it can be a thousand times as large as the wanted frames.
+ * The checksum is not verified, so corruption in those bytes can make the reader miss a batch.
  */
 export function isForOthers(
   bytes: Uint8Array,
@@ -174,12 +179,15 @@ type Content = Pick<Entry, "type" | "payload">;
 
 const NO_PARTS: readonly TopicPart[] = [];
 
-/** The batches of topics in an entry of any type, as views. Throws `UNSUPPORTED_FORMAT`. */
+/**
+ * Returns the batches of a `topicRecords` or `transaction` entry, and none for other types. They share memory with the
+ * payload. Throws `UNSUPPORTED_FORMAT` if it is malformed.
+ */
 export function partsIn(entry: Content): readonly TopicPart[] {
   return hasParts(entry.type) ? partsOf(entry.payload, partsStart(entry)) : NO_PARTS;
 }
 
-/** The batches of an entry, including one of `default` and those that are emptied. */
+/** Returns all batches in an entry, even emptied ones. Unlike `partsIn`, this includes the `default` topic. */
 export function batchesOf(entry: Content): readonly TopicPart[] {
   if (entry.type !== ENTRY_TYPE.records) return partsIn(entry);
   return [{ topicId: DEFAULT_TOPIC_ID, partition: 0, batch: entry.payload }];
@@ -204,7 +212,10 @@ export function transactionHeadBytes(payload: Uint8Array): number {
   throw unsupportedFormat("a transaction entry is truncated");
 }
 
-/** The parts from `start` on; batches are views. Throws `UNSUPPORTED_FORMAT` if they are malformed. */
+/**
+ * Decodes the parts in `payload`, beginning at byte `start`. Their batches share memory with the payload. Throws
+ * `UNSUPPORTED_FORMAT` if a part is malformed.
+ */
 export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
   const parts: TopicPart[] = [];
   let at = start;
@@ -225,7 +236,10 @@ export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
   return parts;
 }
 
-/** Splits a batch from its trailer, which has its original size and, in a copy, its origin. */
+/**
+ * Decodes and strips the trailer that follows a stored batch (see `PART_HEAD_BYTES`). The trailer holds the batch's
+ * original size and, for a batch in a compacted copy, the partition that it came from.
+ */
 export function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart): TopicPart {
   const originalSizeAt = bytes.length - ORIGINAL_SIZE_BYTES;
   const originalSize = getU32(bytes, originalSizeAt);
@@ -368,9 +382,11 @@ const REMOVAL_BYTES = 32;
 const REMOVAL_KIND = { before: 0, erasure: 1, forgotten: 2 } as const;
 
 /**
- * Each item is encoded as: topic id u64 · partition u32 · kind u32 · two numbers u64. Kind 0 removes the oldest
- * records: the first offset to keep · the removed bytes. Kind 1 erases records: the first offset · the one after the
- * last. Kind 2, from `SPARSE_LEVEL` on, forgets the erased range with these two offsets.
+ * Each item is encoded as: topic id u64 · partition u32 · kind u32 · two numbers u64. The numbers depend on the kind:
+ *
+ * - 0 removes a partition's oldest records: the first offset to keep · the removed bytes.
+ * - 1 erases a range of records: its first offset · its end offset (exclusive).
+ * - 2 drops a range from the erasure table: the same offsets as for kind 1. Requires `SPARSE_LEVEL`.
  */
 export function encodeRemovals(
   removals: readonly Removal[],

@@ -1,10 +1,11 @@
 /**
- * The payload of an entry of type `transaction`, little-endian: a head, then parts as in an entry of
- * topic records. Removing records never changes the head.
+ * The payload of an entry of type `transaction`, little-endian. It consists of a header (the *head*), followed by
+ * batches in the same encoding as in a `topicRecords` entry (the *parts*). Removing records never changes the head:
  *
  *     length of the head u32 (with this field) · kind u8 · flags u8 · epoch u16 · producer id u64 · body
  *
- * An entry states the results of the leader's decision, so that the decision logic is not part of the format.
+ * The entry stores the outcome that the leader computed, such as the new producer epoch. Replicas only apply it, so the
+ * leader's logic can change without changing the format.
  */
 import {
   batchBaseOffset,
@@ -19,10 +20,16 @@ import type { Entry, ProducerIdentity, TransactionResult } from "#base";
 import { encodeParts, partsIn, transactionHeadBytes } from "./topic-entry.ts";
 import type { PartitionId, TopicPart } from "./topic-entry.ts";
 
-/** A placeholder in `init` and in `next`: the producer's id is the index of this entry. */
+/**
+ * A placeholder that requests a new producer id, in `TransactionInit.producer` or `TransactionEnd.next`. When the entry
+ * is applied, its index becomes the producer id.
+ */
 export const NEW_PRODUCER_ID = 0;
 
-/** Assigns a producer to a transactional id that has no open transaction, and clears the id's last result. */
+/**
+ * Assigns a producer to a transactional id, which must have no open transaction. Also clears the stored outcome of that
+ * id's last transaction.
+ */
 export interface TransactionInit {
   readonly kind: "init";
   /** The producer after this entry. Its id may be `NEW_PRODUCER_ID`. */
@@ -31,9 +38,9 @@ export interface TransactionInit {
   /** The subject (client identity) that owns the transactional id, or "". */
   readonly owner: string;
   readonly timeoutMs: number;
-  /** The new value of `TransactionRow.previous`. */
+  /** The producer id and epoch before this change, kept in `TransactionRow.previous` to recognize a retried request. */
   readonly previous?: ProducerIdentity | undefined;
-  /** The producer ids of idle rows that are deleted to free capacity in the transaction table. */
+  /** The producer ids of idle transactional ids, which this entry deletes to make room in the transaction table. */
   readonly dropped?: readonly number[] | undefined;
 }
 
@@ -56,7 +63,10 @@ export interface FirstOffset extends PartitionId {
   readonly firstOffset: number;
 }
 
-/** Ends the transaction, if one is open. The parts are its markers, and, for a commit, the consumer group offsets. */
+/**
+ * Ends the transaction, if one is open. The entry's batches are the commit or abort markers and, for a commit, the
+ * consumer group offsets.
+ */
 export interface TransactionEnd {
   readonly kind: "end";
   /** The producer whose transaction ends. */
@@ -64,9 +74,12 @@ export interface TransactionEnd {
   readonly result: TransactionResult;
   /** The producer after this entry. Its id may be `NEW_PRODUCER_ID`. */
   readonly next: ProducerIdentity;
-  /** The new value of `TransactionRow.previous`. */
+  /** The producer id and epoch before this change, kept in `TransactionRow.previous` to recognize a retried request. */
   readonly previous?: ProducerIdentity | undefined;
-  /** For an abort: the partitions with records. Their markers are among the parts, in this order. */
+  /**
+   * For an abort: the partitions to which the transaction wrote records. The entry's parts include an abort marker for
+   * each of them, in the same order.
+   */
   readonly aborted: readonly FirstOffset[];
 }
 
@@ -155,7 +168,9 @@ export function decodeTransaction(payload: Uint8Array): TransactionChange {
   }
 }
 
-/** The batches of a producer from the offset `from` up to its marker at `to` are aborted. */
+/**
+ * An aborted transaction in one partition: the producer's batches from the offset `from` to the abort marker at `to`.
+ */
 export interface AbortedRange extends PartitionId {
   readonly producerId: number;
   readonly from: number;
@@ -165,7 +180,10 @@ export interface AbortedRange extends PartitionId {
 const KIND_AT = 4;
 const FLAGS_AT = 5;
 
-/** The offset ranges that a `transaction` entry aborts. This works even after its marker batches were emptied. */
+/**
+ * Returns the offset ranges that a `transaction` entry aborts. This works even after the batches that held its abort
+ * markers have been emptied.
+ */
 export function abortedIn(entry: Pick<Entry, "type" | "payload">): AbortedRange[] {
   const { payload } = entry;
   const isEnd = KINDS[payload[KIND_AT] ?? 0] === "end";
