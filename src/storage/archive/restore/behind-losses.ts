@@ -1,6 +1,7 @@
 /**
- * Restores an archive that has lost packs. Lost entries cannot be replaced by placeholder entries, so the log gets cold
- * segments, as in a join. It therefore needs this archive from then on, and must own it.
+ * Restores a log from an archive that has lost packs. The lost entries cannot be replaced by placeholders. Instead, the
+ * log is built like that of a server that joins a tiered cluster: from cold segments, whose entries stay in the
+ * archive. The restored cluster therefore depends on this archive from then on, and must be its owner.
  */
 import { ENTRY_TYPE, systemClock } from "#base";
 import { encodeTopicChange, ReplayedState } from "#storage/log";
@@ -30,18 +31,24 @@ import type { Losses } from "./survey.ts";
 
 export interface BehindLossesOptions extends RestoreOptions {
   readonly losses: Losses;
-  /** The restored log as the source of its archive, which its cluster has taken over. */
+  /** Builds packs from the restored log, for upload to the archive that the restored cluster has taken over. */
   readonly source: PackSource;
-  /** Called after the last entry. It gives the log a term of its own, and ends its open transactions. */
+  /**
+   * Called after the last entry is restored. It starts a new Raft term with this server as the only voter, and aborts
+   * open transactions.
+   */
   readonly makeOnlyVoter: () => Promise<void>;
-  /** Called after `makeOnlyVoter`, if the state after the last pack is a guess. */
+  /**
+   * Prevents the reuse of schema ids that the lost entries may have assigned. Called after `makeOnlyVoter`, and only if
+   * the log state after the last pack had to be guessed.
+   */
   readonly reserveSchemaIds: () => Promise<unknown>;
 }
 
 export interface LossReport {
   /**
-   * The keys of the missing or damaged packs, and of the frozen ones. A pack that a rebuild has left out has no known
-   * key.
+   * `lostPacks` has the keys of the missing or damaged packs, and `frozenPacks` those of the packs in an offline
+   * storage class. If a pack was left out when `head` was rebuilt, its key is unknown.
    */
   readonly lostPacks: readonly string[];
   readonly frozenPacks: readonly string[];
@@ -76,7 +83,8 @@ export async function restoreBehindLosses(options: BehindLossesOptions): Promise
       const intactCount = rows
         .filter((row) => faults.get(row)?.hasEntries === true)
         .reduce((count, { before, after }) => count + after.index - before.index, 0);
-      // Nothing is lost if all entries are intact, because the log can fetch the whole segment without its indexes.
+      // If only the packs' other sections are damaged, no records are lost: the log can download all of the segment's
+      // entries without using the packs' indexes.
       if (intactCount === next.firstIndex - start.index) return;
       const kind = stretches.some(({ why }) => why === "lost") ? "lost" : "frozen";
       unread.push({ kind, start, side, next });
@@ -138,9 +146,10 @@ async function stateAfterPacks(
 }
 
 /**
- * Prepares the archive for new servers, which cannot get lost entries from their leader. To join from the archive, they
- * need it to be marked as the only copy, and to have a pack after the last lost one. That pack also stores a guessed
- * state, for later restores.
+ * Records the lost packs in `head`, and prepares the archive for servers that join later. The leader cannot replicate
+ * the lost entries to them, so they must initialise their logs from the archive. That requires the archive to be marked
+ * `isOnlyCopy` and to have a pack after the last lost one, so this uploads such a pack. If the log state had to be
+ * guessed, the new pack also preserves the guess for later restores.
  */
 async function listLosses(
   options: BehindLossesOptions,

@@ -1,14 +1,14 @@
 /**
- * Determines which indexes of an archive can be restored exactly. The entries up to an index do not always reproduce
- * the log at that time: a later removal may have emptied their batches, and retention or a gap may have taken entries
- * that its log start still needs.
+ * Determines which indexes of an archive are *exact*, meaning that a restore reproduces the log as it was at that
+ * index. An index is not exact if records that were live at that time are missing from the archive. Their batches may
+ * have been emptied after a later removal, or their entries may have expired or fallen into a gap between packs.
  *
- * For example, entry 150 removes the records of entry 40, and the log empties that batch before it is packed. The pack
- * then *needs* 150. A restore to index 100 would lack records that the log had at that time, so it is rejected. From
- * 150 on they are removed anyway, and a restore is exact.
+ * For example, entry 150 removes the records of entry 40, and the log empties that batch before it is archived. The
+ * pack's `requiredCommitIndex` is then 150. A restore to index 100 would lack records that the log had at that time, so
+ * it is rejected. From 150 on, those records are removed anyway, so a restore is exact.
  *
- * A sparse pack has no state between its ends. It needs at least its last index, so none of its earlier indexes is
- * exact.
+ * A sparse pack omits entries, so the log state is known only before and after the whole pack. Its
+ * `requiredCommitIndex` is at least its last index, so none of its earlier indexes is exact.
  */
 import { ENTRY_TYPE, firstIndexWhere, ProglogError } from "#base";
 import { decodeLogStart } from "#storage/log";
@@ -22,7 +22,10 @@ export interface ArchiveRows {
   readonly tail: readonly Row[];
 }
 
-/** An object, with the indexes for which it is used. A tail object can begin earlier. */
+/**
+ * A pack or tail object, and the range of entries that a restore reads from it. A tail object may overlap the previous
+ * object, in which case `firstIndex` is the first entry after the overlap.
+ */
 export interface Link {
   readonly row: Row;
   readonly firstIndex: number;
@@ -33,8 +36,9 @@ export interface Link {
   readonly logStartBefore: number;
   readonly logStartAfter: number;
   /**
-   * The objects up to this link whose `requiredCommitIndex` has not been reached yet. An object with a higher
-   * `requiredCommitIndex` supersedes earlier objects.
+   * The objects up to and including this one that lack records whose removal comes after `firstIndex`. A restore that
+   * needs such an object is exact only from its `requiredCommitIndex` on. An object is omitted if a later one has an
+   * equal or higher `requiredCommitIndex`, because the later one is then at least as restrictive.
    */
   readonly waiting: readonly Row[];
 }
@@ -49,7 +53,7 @@ export class Chain {
   readonly links: readonly Link[];
   readonly #access: ReadAccess;
 
-  /** Throws `DATA_LOSS` if the rows contradict each other. */
+  /** Throws `DATA_LOSS` if an object's start position is inconsistent with the end of the object before it. */
   constructor(access: ReadAccess, { packs, tail }: ArchiveRows) {
     this.#access = access;
     const links: Link[] = [];
@@ -90,14 +94,17 @@ export class Chain {
   }
 
   /**
-   * The last link whose end is exact. Within a link, the index and the log start only grow, so a
-   * link with any exact entry is exact at its end.
+   * The last link with an entry that can be restored exactly. It is enough to test each link's last entry: the index
+   * and the log start only grow, so if one entry of a link is exact, its later entries are too.
    */
   get lastExact(): Link | undefined {
     return this.links.findLast((link) => this.isExact(link, link.lastIndex, link.logStartAfter));
   }
 
-  /** All exact indexes. Reads an object only if a log start entry inside it determines where the exact range begins. */
+  /**
+   * Returns the index ranges that can be restored exactly. The objects' metadata is usually enough. An object is
+   * downloaded only if a range's beginning depends on which of its entries advanced the log start.
+   */
   async exactRanges(): Promise<IndexRange[]> {
     const ranges: IndexRange[] = [];
     for (const link of this.links) {
@@ -170,7 +177,10 @@ export class Chain {
   }
 }
 
-/** Only a pack can follow a gap, and only a tail object can overlap. */
+/**
+ * Whether an object may come directly after `previous`. Normally it starts exactly where `previous` ends. A pack may
+ * also start later, leaving a gap, and a tail object may also start earlier, overlapping `previous`.
+ */
 function canFollow(previous: Row | undefined, { kind, before }: Row): boolean {
   if (before.index === previous?.after.index) return isSameCursor(previous.after, before);
   return (kind === "pack") === before.index > (previous?.after.index ?? 0);
@@ -198,9 +208,9 @@ function linkAfter(previousLink: Link | undefined, row: Row): Link {
 }
 
 /**
- * The index from which a restore with this log start is exact; infinite if a gap has entries that
- * it needs. Objects that end before the log start do not count, because their records are deleted
- * at the target.
+ * Returns the lowest index to which a restore is exact, given the log start at the target. Returns `Infinity` if the
+ * archive has a gap at or after that log start. Objects that end before the log start are ignored, because the restored
+ * log does not contain their records.
  */
 function exactFrom({ runStart, waiting }: Link, logStart: number): number {
   if (logStart < runStart) return Number.POSITIVE_INFINITY;

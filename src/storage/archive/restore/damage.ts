@@ -54,7 +54,8 @@ export function lastPointBefore(reading: Reading, error: unknown): ArchivePoint 
 /** Advice with the restore command that skips unreadable packs; empty if this archive does not allow that. */
 export function skipPacksAdvice({ view, store }: Reading): string {
   const { kind, owner, isOnlyCopy } = view.head;
-  // Exclude backups, unless `head` was rebuilt, in which case its kind is only a guess.
+  // Skipping packs requires a continuous archive, not a backup. A rebuilt `head` (which has no owner) still gets the
+  // advice, because the rebuild could only guess its `kind`.
   if (kind === "backup" && owner !== NO_OWNER) return "";
   if (view.damage !== undefined && !lacksLastPack(view)) return "";
   const risk = view.damage === undefined ? "" : ` ${FLAG}`;
@@ -63,8 +64,8 @@ export function skipPacksAdvice({ view, store }: Reading): string {
 }
 
 /**
- * `skipPacksAdvice` for the object that an error names. Empty for a frozen last pack, because nothing can replace its
- * state.
+ * Returns `skipPacksAdvice` if skipping the object in the error would help, and otherwise an empty string. The last
+ * pack cannot be skipped while it is in an offline storage class, because the restore needs the log state in it.
  */
 function adviceToSkip(reading: Reading, error: unknown): string {
   if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) return "";
@@ -104,7 +105,9 @@ export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): P
   }
 }
 
-/** Whether the log start has passed the object, so that a restore of the end begins after it. */
+/**
+ * Whether the pack `key` lies entirely below the latest log start, so that restoring the latest state does not read it.
+ */
 function isEndSpared({ view, chain }: Reading, key: string | undefined): boolean {
   const next = view.packs[view.packs.findIndex((row) => keyOf(row) === key) + 1];
   if (view.damage !== undefined || next === undefined || next === view.packs[0]) return false;

@@ -21,9 +21,10 @@ interface Kept {
 }
 
 /**
- * A caching store for one restore or verification, which reads a tail object several times: for its row, for the state
- * at the target, and for its entries. Packs and tail objects never change, so they are downloaded once and kept in
- * memory, up to `restoreKeptBytes`. Objects that do not fit are read from the store each time.
+ * A caching store for one restore or verification. A restore reads each tail object several times: to get its metadata,
+ * to compute the log state at the target, and to copy its entries. Packs and tail objects never change, so they are
+ * downloaded once and kept in memory, up to `restoreKeptBytes`. Objects that do not fit are read from the store each
+ * time.
  */
 export class Downloads extends ForwardingStore {
   readonly #kept = new Map<string, Kept>();

@@ -1,6 +1,9 @@
 /**
- * The state after a lost last pack. No object has it, so it is derived from the state before the loss and from the
- * tail. It must fit the tail's entries, because followers check that, and must not use an offset a second time.
+ * Guesses the log state after the last pack when that pack is lost. No object stores this state, so it is derived from
+ * the last known state and from the entries in the tail objects that follow.
+ *
+ * The guess must be consistent with those entries, because followers validate them against it. It must also prevent new
+ * records from reusing the offsets of lost ones.
  */
 import {
   ENTRY_TYPE,
@@ -30,8 +33,9 @@ import type { Reading } from "./reading.ts";
 import { entriesOf } from "./survey.ts";
 
 /**
- * A sparse pack can stand for billions of entries, and offsets end at 2^53. This limit equals nine years at a million
- * records per second.
+ * The maximum number of offsets that a partition skips to avoid reusing those of lost records. A lost sparse pack can
+ * span billions of entries, so an uncapped estimate could exceed the largest offset, 2^53. The cap still covers nine
+ * years at a million records per second.
  */
 const SKIPPED_OFFSETS_MAX = 2 ** 48;
 
@@ -39,15 +43,18 @@ export interface Guess {
   readonly marker: PrefixMarker;
   /** The lost entries that the guess replaces. */
   readonly withdrawn: Withdrawn;
-  /** The topics whose creation is lost, and of which the tail has records. */
+  /** The substitute names of topics that have records in the tail, but were created in the lost entries. */
   readonly renamed: readonly string[];
-  /** The ids of copies whose round of compaction began in the lost entries. The marker has them as topics. */
+  /**
+   * The ids of the compacted copies (the hidden partitions that compaction writes) that were created in the lost
+   * entries. `marker` represents them as ordinary topics, which the restore deletes after appending the tail.
+   */
   readonly copies: readonly number[];
 }
 
 /** The constraints that the tail's entries place on the state before them. */
 interface Traces {
-  /** By topic id, then by partition. */
+  /** The offset of each partition's first batch in the tail, by topic id and then by partition. */
   readonly firstOffsets: Map<number, Map<number, number>>;
   readonly copies: Set<number>;
   /** The producers that have transactional batches in the tail, by id. */
@@ -70,8 +77,9 @@ export async function guessState(
   }
   const renamed = addTopics(topics, traces);
   const lost = packs.filter(({ after }) => after.index > start.index);
-  // Emptied batches are missing from `batchBytes`, so comparing the sizes is conclusive only if `requiredCommitIndex`
-  // is 0.
+  // If the lost packs held only batches of the `default` topic, the other topics need not skip any offsets. Equal
+  // `batchBytes` and `defaultBytes` prove that only if no batch was emptied (`requiredCommitIndex` is 0), because
+  // `batchBytes` does not count emptied batches.
   const hasOnlyDefault = lost.every(
     (row, at) =>
       row.requiredCommitIndex === 0 &&
@@ -87,8 +95,8 @@ export async function guessState(
   }
   await removeBefore(reading, topics, packs[0] as Row);
   const marker = state.marker();
-  // A row stores the log start's index but not its offset, so use the start of the first pack. The log has no earlier
-  // entries.
+  // The lost entries may have advanced the log start. The catalog records the new start's index but not its offset, so
+  // use the beginning of the first pack instead. The restored log has no entries before that point anyway.
   const { index, offset } = (packs[0] as Row).before;
   const isRaised = index > marker.logStart.index && index <= logStartAfter;
   const raised = { index, offset: Math.max(offset, marker.logStart.offset) };
@@ -125,7 +133,10 @@ async function tracesIn(reading: Reading, firstIndex: number): Promise<Traces> {
   return traces;
 }
 
-/** Creates the topics and partitions that the tail uses. Returns the names of the new topics. */
+/**
+ * Creates any missing topics and partitions that the tail's batches belong to. The real topic names are lost, so this
+ * generates substitute names and returns them.
+ */
 function addTopics(topics: TopicTable, { firstOffsets, copies }: Traces): string[] {
   const renamed: string[] = [];
   // Sort first, because the table must keep its topics in id order.
@@ -148,10 +159,12 @@ function addTopics(topics: TopicTable, { firstOffsets, copies }: Traces): string
 }
 
 /**
- * Sets each partition's next offset to that of its first batch in the tail. A partition without such a batch skips as
- * many offsets as the lost entries could have used. Internal topics skip none, because a gap would make their whole
- * state unusable even if nothing is missing. That is safe: no client holds their offsets, and the withdrawn entries
- * never return.
+ * Advances each partition's next offset past the lost records. If the partition has a batch in the tail, that batch
+ * gives the exact offset. Otherwise the partition skips `count` offsets, as many as the lost entries could have used.
+ *
+ * Internal topics are exempt from that estimate, because an offset gap would make all of their stored state unusable
+ * even if no record was lost. Reusing their offsets is safe: no client stores them, and the lost entries stay excluded
+ * from the archive even if their pack reappears (`catalog/withdrawn.ts`).
  */
 function skipOffsets(topics: TopicTable, { firstOffsets }: Traces, count: number): void {
   const guessed = [...topics.all]
@@ -168,8 +181,8 @@ function skipOffsets(topics: TopicTable, { firstOffsets }: Traces, count: number
 }
 
 /**
- * Registers the tail's transactional producers. Without its producer's row, a transaction that never ends would count
- * as committed.
+ * Adds the tail's transactional producers to the transaction table, if they were registered in the lost entries.
+ * Otherwise the records of their unfinished transactions would be treated as committed.
  */
 function addProducers(topics: TopicTable, { producers }: Traces, firstIndex: number): void {
   for (const producer of producers.values()) {
@@ -182,8 +195,8 @@ function addProducers(topics: TopicTable, { producers }: Traces, firstIndex: num
 }
 
 /**
- * Removes the records before the first pack. The log start advances only past removed records, so the lost entries must
- * have removed them.
+ * Marks all records before the first pack as removed in the guessed state. The log start has advanced past these
+ * records, which happens only after their removal. Any removal that the state lacks must have been in the lost entries.
  */
 async function removeBefore(reading: Reading, topics: TopicTable, first: Row): Promise<void> {
   const side = await sideBefore(reading, first).catch(
@@ -192,7 +205,8 @@ async function removeBefore(reading: Reading, topics: TopicTable, first: Row): P
   const rows = new TopicRows(topicsIn(side?.state ?? new Uint8Array(0)));
   for (let at = 0; at < rows.count; at++) {
     const { nextOffset: offset, appendedBytes: removedBytes, ...id } = rows.at(at);
-    // Skip removals at or below `ownLowestOffset`, which would truncate the copy of a compacted partition.
+    // Offsets below `ownLowestOffset` are already removed or compacted. Applying a removal there would delete records
+    // that survived compaction from the partition's compacted copy.
     if (offset <= (topics.partition(id)?.ownLowestOffset ?? Infinity)) continue;
     topics.apply(entryOf(0, ENTRY_TYPE.removal, encodeRemovals([{ ...id, offset, removedBytes }])));
   }

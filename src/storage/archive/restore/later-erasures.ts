@@ -22,17 +22,17 @@ import type { ReadOptions } from "./reading.ts";
 
 export interface LaterErasuresOptions extends ReadOptions {
   readonly plan: RestorePlan;
-  /** The restored log, with a term of its own and no other voter. */
+  /** The restored log. It must already be in a new Raft term, with this server as the only voter. */
   readonly log: Log;
   readonly nowMs: number;
   readonly observer?: Observer | undefined;
 }
 
 /**
- * Appends the erasures that the archive has after the target. They are durable when this resolves.
+ * Appends to the restored log the erasures that happened after the restore target. They are durable when this resolves.
  *
- * A restore to an earlier time lacks the content of records that were erased after it. Only an erasure in the log
- * distinguishes such a record from one that was appended empty, so that consumers skip it.
+ * The content of an erased record is gone even if the target precedes the erasure. Without an erasure entry in the log,
+ * the record would look as if it had been appended empty, and consumers would receive it instead of skipping it.
  */
 export async function appendLaterErasures(options: LaterErasuresOptions): Promise<void> {
   const { log, nowMs, observer } = options;
@@ -74,7 +74,10 @@ export async function appendLaterErasures(options: LaterErasuresOptions): Promis
   await log.sync();
 }
 
-/** `head` forgets an erasure when the packs are rewritten, so the packs after the target are searched too. */
+/**
+ * Returns the erasures that were appended after the restore target. `head` lists an erasure only until the affected
+ * packs have been rewritten, so this also searches the packs after the target.
+ */
 async function erasuresAfter(
   options: LaterErasuresOptions,
   warn: (error: ProglogError) => void,
@@ -105,26 +108,31 @@ async function erasuresAfter(
 }
 
 /**
- * Whether erasures may be missing. A sparse pack records the erasures of its skipped entries only in its final state,
- * which omits any that the log had already forgotten.
+ * Whether this pack may have lost track of erasures appended at or after `fromIndex`. If a merge has dropped an
+ * erasure's entry, the erasure is recorded only in the log state at the end of the sparse pack. That state omits
+ * finished erasure ranges that the log had already discarded.
  */
 async function lacksErasures(reading: Reading, { row }: Link, fromIndex: number): Promise<boolean> {
   return isSparse(row) && forgottenIndexIn((await readSideAfter(reading, row)).state) >= fromIndex;
 }
 
-/** The erasures in a pack, and those of a gap between `fromIndex` and the pack. */
+/**
+ * Returns the erasures that a pack's entries contain. If the archive has a gap between `fromIndex` and the pack, it
+ * adds the erasures from the pack's stored log state, to cover those that were appended in the gap.
+ */
 async function erasuresUpTo(
   reading: Reading,
   { row, firstIndex, logStartAfter }: Link,
   fromIndex: number,
 ): Promise<readonly KnownErasure[]> {
   const { chain } = reading;
-  // The view already has the erasures of the tail.
+  // Erasures in tail objects are already included in `view.erasures`.
   if (row.kind !== "pack") return [];
   const inGap = firstIndex > fromIndex ? erasuresIn((await readSide(reading, row)).state) : [];
   if (row.erasureCount === 0) return inGap;
-  // Prefer the state before the next pack, which is much smaller than this pack. It has all erasures from the log start
-  // on, unless the log has forgotten some.
+  // Avoid downloading this whole pack if possible. The log state stored at the start of the next pack is much smaller,
+  // and lists all erasures from the log start on. That list may be incomplete if the log has dropped finished erasure
+  // ranges from its state, which `forgottenIndexIn` detects.
   const next = chain.with(row.after.index)?.row;
   const isUsable = next?.kind === "pack" && logStartAfter <= firstIndex;
   const state = isUsable ? (await readSide(reading, next)).state : undefined;
@@ -136,10 +144,11 @@ async function erasuresUpTo(
 }
 
 /**
- * Aborts the transactions that are open at the end of a restored log, as their timeouts would. Their producers belong
- * to the original cluster, and may have written more than the archive has.
+ * Aborts the transactions that are open at the end of a restored log, as their timeouts would. They must not commit:
+ * their producers belong to the original cluster, and may have written records that never reached the archive.
  *
- * The log must have a term of its own, and no other voter. The entries are durable when this resolves.
+ * The log must already be in a new Raft term, with this server as the only voter. The abort entries are durable when
+ * this resolves.
  */
 export async function abortOpenTransactions(log: Log, nowMs: number): Promise<void> {
   const { topics } = log;

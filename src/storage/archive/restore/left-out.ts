@@ -1,4 +1,7 @@
-/** A rebuild without the last pack leaves a gap before the tail, and nothing can continue such an archive. */
+/**
+ * Handles an archive whose `head` was rebuilt without the last pack. That leaves a gap between the packs and the tail
+ * objects, and no server can continue the archive while the gap is unaccounted for.
+ */
 import { commandPorts } from "../catalog/catalog.ts";
 import { claim } from "../catalog/claim.ts";
 import { NO_OWNER } from "../catalog/head.ts";
@@ -10,15 +13,18 @@ import { checkConditions } from "../stores/conditions.ts";
 import type { ReadOptions } from "./reading.ts";
 
 /**
- * Whether a rebuild has left out the last pack. False for an archive with an owner, which gets the missing entries from
- * the owner's log instead.
+ * Whether `head` was rebuilt without the last pack, leaving a gap before the tail objects. Always false if a cluster
+ * owns the archive, because that cluster uploads the missing entries from its log.
  */
 export function lacksLastPack({ head, tail, damage }: ArchiveView): boolean {
   const isGap = damage !== undefined && damage.details["key"] === undefined;
   return head.owner === NO_OWNER && tail.length === 0 && isGap;
 }
 
-/** Fills the gap with a placeholder row in `head`, so that it is treated like any other missing pack. */
+/**
+ * Adds a placeholder pack to the catalog for the gap before the tail objects. No such object exists, so a restore
+ * treats the gap like any other missing pack.
+ */
 export async function listLastPack(options: ReadOptions): Promise<void> {
   const ports = commandPorts(options);
   await checkConditions(ports.store, ports);
@@ -39,7 +45,8 @@ export async function listLastPack(options: ReadOptions): Promise<void> {
     requiredCommitIndex: 0,
     hasLost: false,
     erasureCount: 0,
-    // The real sizes are unknown. These values indicate that the pack may have had batches of topics.
+    // The real sizes are unknown. Unequal values make `guessState` assume that the pack held batches of topics other
+    // than `default`, so that their offsets are not reused.
     batchBytes: 1,
     defaultBytes: 0,
     sectionBytes: { side: 1, log: 1, index: 1, time: 1, parts: 0, copies: 0, after: 0, runs: 0 },

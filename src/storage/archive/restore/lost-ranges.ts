@@ -11,11 +11,11 @@ export interface LostRange {
   readonly to: number;
   /**
    * - `lost`: reads fail with `DATA_LOSS`.
-   * - `undecided`: the same, but only for the records of transactions whose end may be lost.
-   * - `frozen`: reads fail with `UNAVAILABLE` until the store has the pack online again.
+   * - `undecided`: reads fail with `DATA_LOSS` only for records of transactions whose commit or abort may be lost.
+   * - `frozen`: the pack is in an offline storage class, and reads fail with `UNAVAILABLE` until it is back online.
    */
   readonly kind: "lost" | "undecided" | "frozen";
-  /** Whether the topic has the state of groups, schemas or delayed records. */
+  /** Whether this is an internal topic, which stores consumer groups, schemas or delayed records. */
   readonly isInternal: boolean;
 }
 
@@ -28,7 +28,10 @@ export interface Unread {
   readonly next: PrefixMarker;
 }
 
-/** The offset ranges in unreadable entries, without the records that the restored log has removed since. */
+/**
+ * Returns the offset ranges of the records in unreadable entries. Records that the restored log has removed anyway are
+ * excluded.
+ */
 export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): LostRange[] {
   const before = side && new ReplayedState(side).topics;
   const after = new ReplayedState(next).topics;
@@ -44,7 +47,8 @@ export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): Los
     for (const own of topic.partitions) {
       const { partition } = own;
       const where = { topic: topic.name, partition, isInternal: isInternalTopic(topic) };
-      // Check the compaction copy too: it holds the already compacted offsets, in the entries that its round wrote.
+      // Check the partition's compacted copy too. Compaction rewrites the surviving records into new entries, so the
+      // unreadable entries may also hold records with much older offsets.
       for (const source of own.copy === undefined ? [own] : [own.copy, own]) {
         const lowest = source.ownLowestOffset;
         const from = Math.max(before?.partition(source)?.nextOffset ?? 0, lowest);

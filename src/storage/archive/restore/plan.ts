@@ -35,10 +35,10 @@ export interface RestorableRange {
   readonly last: ArchivePoint;
 }
 
-/** An exact target. */
+/** A target entry at which the archive can reproduce the log exactly, and what to read in order to restore it. */
 export interface RestorePlan extends ArchivePoint {
   readonly view: ArchiveView;
-  /** Whether the archive lacks entries that were committed when its last run or writer began. */
+  /** Whether the archive lacks entries that were already committed when the latest backup or upload session began. */
   readonly isUnfinished: boolean;
   /** The index of the log start after the entry. */
   readonly logStart: number;
@@ -50,15 +50,21 @@ export interface RestorePlan extends ArchivePoint {
 
 export interface PlanOptions extends ReadOptions {
   readonly target: RestoreTarget;
-  /** Accepts a target before a lost part of the tail, whose erasures the restore cannot apply. */
+  /**
+   * Allows the restore although tail objects after the target are lost. They may have contained erasures, so the
+   * restore could bring back erased records.
+   */
   readonly allowLostErasures?: boolean | undefined;
   /** Accepts a gap before the target. Only `restoreBehindLosses` can use such a plan. */
   readonly allowLostPacks?: boolean | undefined;
 }
 
 /**
- * Throws `INVALID_ARGUMENT`, with the nearest exact targets, unless the target is exact. Throws
- * `DATA_LOSS`, with the last target before the damage, if the target needs a lost part of the tail.
+ * Resolves the target to an entry, and selects the objects to read.
+ *
+ * Throws `INVALID_ARGUMENT` if the archive cannot reproduce the log exactly as it was at the target; the message
+ * suggests the nearest targets that work. Throws `DATA_LOSS` if the target needs a lost tail object; the message
+ * suggests the last target before the damage.
  */
 export async function planRestore(options: PlanOptions): Promise<RestorePlan> {
   const { target, allowLostErasures = false } = options;
@@ -67,8 +73,8 @@ export async function planRestore(options: PlanOptions): Promise<RestorePlan> {
     reading.run(() => planIn(reading, target, options.allowLostPacks));
   const plan = await withAdvice(reading, () =>
     planFor(target).catch((error: unknown) => {
-      // Looking up the time of an object's last entry also reads the next object. If that one is damaged, plan by index
-      // instead.
+      // The target time may be exactly that of the last entry before a damaged object. The lookup by time then fails,
+      // because it also searches the damaged object. That entry is still restorable, so select it by index.
       const last = lastPointBefore(reading, error);
       if (target.kind !== "time" || target.timeMs !== last?.appendedAt) throw error;
       return planFor({ kind: "index", index: last.index });
@@ -140,12 +146,16 @@ async function planIn(
   };
 }
 
-/** The entries of a plan that an operator has given up. The restored log marks them as lost too. */
+/**
+ * Returns the entry ranges within the plan whose loss an operator has accepted with `proglog archive give-up`. The
+ * restored log marks them as lost too.
+ */
 export async function givenUpIn(options: ReadOptions, plan: RestorePlan): Promise<Gap[]> {
   const reading = new Reading(options, plan.view);
   const rangesOf = ({ row }: Link): Promise<Gap[]> =>
     new IndexedPack(reading, row).givenUp().catch((error: unknown) => {
-      // A restore can skip an unreadable pack, so report its whole range instead of failing.
+      // The pack is unreadable, which need not fail the restore. Report all of its entries as lost. `whyUnreadable`
+      // rethrows any other kind of error.
       whyUnreadable(error);
       return [{ fromIndex: row.before.index, toIndex: row.after.index - 1 }];
     });
@@ -211,7 +221,7 @@ export interface ArchiveDescription {
   readonly pendingErasures: number;
   /** The last entry; undefined if there is none. */
   readonly end: ArchivePoint | undefined;
-  /** Whether the archive lacks entries that were committed when its last run or writer began. */
+  /** Whether the archive lacks entries that were already committed when the latest backup or upload session began. */
   readonly isUnfinished: boolean;
   /** Oldest first. */
   readonly restorable: readonly RestorableRange[];
@@ -254,7 +264,10 @@ export async function configurationAtEnd(options: ReadOptions): Promise<Configur
   return (await stateAtEnd(options))?.control.configuration;
 }
 
-/** The state after the last entry before any damage of the tail; undefined if there is no archive or no entry. */
+/**
+ * Returns the log state after the archive's last entry. If a tail object is damaged, only the entries before it count.
+ * Undefined if the archive does not exist or is empty.
+ */
 export async function stateAtEnd(options: ReadOptions): Promise<ReplayedState | undefined> {
   const view = options.view ?? (await readView(options));
   if (view === undefined) return undefined;

@@ -15,7 +15,7 @@ import type { IndexRange, Link } from "./chain.ts";
 import { Downloads } from "./downloads.ts";
 
 export interface ReadOptions extends CommandOptions {
-  /** The archive, if the caller has just read it. */
+  /** A view of the archive that the caller has just read. Passing it avoids reading the catalog again. */
   readonly view?: ArchiveView | undefined;
 }
 
@@ -26,7 +26,7 @@ export interface Progress {
   readonly index: number;
 }
 
-/** An archive that is read while its writer may replace objects, and its store may fail. */
+/** Reads a live archive. It retries failed requests, and reloads the catalog if the writer has replaced an object. */
 export class Reading {
   readonly store: Downloads;
   readonly signal: AbortSignal | undefined;
@@ -55,7 +55,10 @@ export class Reading {
     return this.#chain;
   }
 
-  /** The state of the log after an entry. Its objects stay in memory for the restore, if they fit. */
+  /**
+   * Computes the log state after the entry `index`. The objects downloaded for this are cached if they fit, because the
+   * restore reads them again.
+   */
   stateAfter(index: number): Promise<ReplayedState> {
     const rows = this.#chain.links.filter((link) => link.firstIndex <= index).map(({ row }) => row);
     const link = this.#chain.with(index);
@@ -121,9 +124,12 @@ export class Reading {
 }
 
 /**
- * The view with which to resume a read of `previous`; undefined if `current` has a different history. A tail that has
- * lost an object merely looks shorter, so the old view's rows and erasures are kept. The loss then fails only a read
- * that needs the object, and the error names it.
+ * Returns the view with which to resume a read that began with `previous`. Undefined if `current` has a different
+ * history.
+ *
+ * If a tail object was lost in between, `current` simply ends earlier. The missing tail objects and erasures are then
+ * carried over from `previous`. That way, a read fails only if it needs the lost object, and the error names that
+ * object.
  */
 function continuing(previous: ArchiveView, current: ArchiveView): ArchiveView | undefined {
   const { head, nextIndex } = current;
@@ -140,7 +146,10 @@ function continuing(previous: ArchiveView, current: ArchiveView): ArchiveView | 
   };
 }
 
-/** Undefined if there is no archive. The caller must look at `damage`. */
+/**
+ * Reads the archive's current view; undefined if there is no archive. A damaged tail does not throw. The view then ends
+ * before the damage, so the caller must check its `damage` field.
+ */
 export async function readView(options: ReadOptions): Promise<ArchiveView | undefined> {
   const { store, signal, retry } = commandPorts(options);
   for (;;) {

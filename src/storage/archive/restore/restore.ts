@@ -38,12 +38,17 @@ import { checkState } from "./verify.ts";
 
 export interface RestoreOptions extends ReadOptions {
   readonly plan: RestorePlan;
-  /** A new log, opened with the state of a server. After an error, the log is incomplete: delete it. */
+  /**
+   * An empty log, opened with the same `SideState` that a server uses. If the restore fails, the log is incomplete and
+   * the caller must delete it.
+   */
   readonly log: Log;
   /**
-   * Whether the log may continue the archive; default: true. It then keeps the removed records of
-   * the tail, as its server did. Its next pack replaces that tail, and without those records the
-   * targets before their removal would no longer be exact.
+   * Whether the restored server may continue writing to this archive. Default: true.
+   *
+   * If so, entries from tail objects are restored with their removed records, as the original server kept them. The
+   * restored server's next pack will replace those tail objects. If that pack lacked the records, the archive could no
+   * longer be restored to a point before their removal.
    */
   readonly continuesArchive?: boolean | undefined;
   /** Makes cold segments of all packs but the last. Only for the owner of a tiered archive (`isOnlyCopy`). */
@@ -54,9 +59,9 @@ export interface RestoreOptions extends ReadOptions {
 }
 
 export interface ColdRestore {
-  /** Creates an empty state of the component above the log. */
+  /** Creates an empty instance of the state that the server derives from log entries, such as the producer table. */
   readonly newState: () => SideState;
-  /** Called for each frozen pack. Its records can be read once the store has it online again. */
+  /** Called for each pack in an offline storage class. Its records are unreadable until the pack is back online. */
   readonly onFrozen: (error: ProglogError) => void;
 }
 
@@ -70,17 +75,19 @@ export interface RestoreSizes {
   readonly reserveBytes: number;
 }
 
-/** The records that a restore leaves out: the removed ones in the entries before an index. */
+/** Which records a restore omits: those in `removed`, unless their entry is at or after `keepRemovedFromIndex`. */
 interface LeftOut {
   readonly removed?: Removed;
   readonly keepRemovedFromIndex: number;
 }
 
 /**
- * Fills a log as a leader fills a follower: with the state before a pack, and then the entries. Sparse packs are
- * installed as sparse snapshots. When this resolves, all entries are durable, and the log has the configuration of the
- * archived cluster. Records that were erased later are erased too, and records that are removed at the target are left
- * out.
+ * Fills an empty log the way a leader catches up a follower: it installs the state stored at the start of a pack, and
+ * then appends the entries. Sparse packs are installed as sparse snapshots. When this resolves, all entries are
+ * durable, and the log has the configuration of the archived cluster.
+ *
+ * Erased content is never restored, even if it was erased after the target. Records that had already been removed at
+ * the target are left out.
  */
 export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint> {
   const { log, plan, leavesCold, continuesArchive = true } = options;
@@ -131,16 +138,22 @@ export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint>
   return { index: plan.index, appendedAt: plan.appendedAt };
 }
 
-/** Appends the entries from the end of a log up to the target, with their removed records. */
+/**
+ * Appends the archived entries that follow the log's last entry, up to the target. Unlike `restoreLog`, it does not
+ * leave out any removed records.
+ */
 export function appendRest(options: RestoreOptions, reading: Reading): Promise<void> {
   const plan = { ...options.plan, firstIndex: options.log.lastIndex + 1 };
   return new Restore({ ...options, plan }, reading, { keepRemovedFromIndex: 0 }).run();
 }
 
-/** A sparse snapshot costs several fsyncs and a segment, so consecutive sparse packs share one. */
+/**
+ * A sparse snapshot that is still being written. Installing a snapshot takes several fsyncs and creates a segment, so
+ * consecutive sparse packs are written to the same snapshot.
+ */
 interface OpenSparseSnapshot {
   readonly snapshot: SparseSnapshot;
-  /** The time at which it begins, in ms since 1970. */
+  /** The start of the time span that the snapshot covers, in ms since 1970. */
   readonly fromMs: number;
   sizeBytes: number;
   /** The state after the last pack that was completely written to the sparse snapshot. */
@@ -149,7 +162,8 @@ interface OpenSparseSnapshot {
 
 function endsBefore({ snapshot, fromMs, sizeBytes, end }: OpenSparseSnapshot, row: Row): boolean {
   if (!isSparse(row)) return true;
-  // After a failed download, the sparse snapshot already contains part of this pack, so it cannot end here.
+  // A snapshot can only end at a pack boundary. When a failed download is retried, the snapshot may already contain
+  // part of this pack, so it must stay open.
   if (end?.firstIndex !== snapshot.cursor.index) return false;
   // Limit the time span, because retention treats a longer span within one segment as a clock error and ignores it.
   const isLong = row.after.appendedAt - fromMs > logLimits.clockErrorMsMin;
@@ -161,10 +175,10 @@ class Restore {
   readonly #reading: Reading;
   readonly #leftOut: LeftOut;
   readonly #erasures = new Erasures();
-  /** The erasures after the target, which the restored log does not know. */
+  /** The erasures that were appended after the target. Their entries are not among those being restored. */
   readonly #laterErasures = new Erasures();
   #erasuresFrom: ArchiveView | undefined;
-  /** The index of the next entry to append; undefined until the log has its prefix. */
+  /** The index of the next entry to append. Undefined until the log is initialised with the first pack's state. */
   #next: number | undefined;
   /** The sparse snapshot that is being written. It continues the log at `#next`. */
   #open: OpenSparseSnapshot | undefined;
@@ -253,7 +267,8 @@ class Restore {
     if (this.#open === undefined) return;
     const { log, store } = this.#options;
     const { snapshot, end } = this.#open;
-    // The sparse snapshot can end inside a sparse pack if a repair has replaced that pack.
+    // If a repair replaced a sparse pack while it was being read, the snapshot may contain only part of that pack. The
+    // log state at that position is unknown, so the snapshot cannot be installed.
     if (end?.firstIndex !== snapshot.cursor.index) throw overtaken(store);
     await snapshot.finish(end);
     await log.truncation.installSparseSnapshot(snapshot);
@@ -262,7 +277,10 @@ class Restore {
     await snapshot.drop();
   }
 
-  /** Collapses emptied entries into runs, as the original server did. They can make up most of a log's entries. */
+  /**
+   * Frees disk space by rewriting segments so that consecutive emptied entries are stored as one, as on the original
+   * server. Such entries, whose records were removed, can make up most of a log.
+   */
   async #reclaim(): Promise<void> {
     const { log } = this.#options;
     const bytesMin = Math.max(
@@ -279,8 +297,9 @@ class Restore {
   }
 
   /**
-   * The object with this entry. The writer may have replaced the planned one by a pack without
-   * records that were removed after the target. The restore would then not be exact, so it fails.
+   * Returns the object that contains the entry `index`. Since the restore was planned, the archive writer may have
+   * rewritten that object and dropped records that were still live at the target. This throws in that case, because the
+   * restored log would lack those records.
    */
   #chooseObject(index: number): Link {
     const { plan, store } = this.#options;
@@ -334,7 +353,8 @@ class Restore {
   #wantedOf(entries: readonly Entry[], fromIndex: number): Promise<Proven<Entry[]>> {
     const { index } = this.#options.plan;
     const wanted = entries.filter((entry) => indexAfter(entry) > fromIndex && entry.index <= index);
-    // The restored log hides the records of earlier erasures, but it does not know those after the target.
+    // Erasures after the target must be applied to the batches here, or the restore fails. For earlier erasures that is
+    // optional: their entries are restored too, so the log filters those records out of reads.
     const erasing = { erasures: this.#erasures, requiredErasures: this.#laterErasures };
     return copyEntries(wanted, { ...erasing, ...this.#leftOut });
   }
@@ -357,8 +377,8 @@ class Restore {
     if (this.#isTruncated) await this.#throwDiskFull();
     const { lastIndex } = log;
     this.#unsyncedBytes = 0;
-    // The log keeps entries of topics in memory until they are committed, so each sync commits
-    // them.
+    // Advance the commit index after each sync to bound memory use: the log keeps topic entries in memory until they
+    // are committed.
     this.#syncing = log.sync().then(() => log.setCommitIndex(lastIndex));
     this.#syncing.catch(() => undefined);
   }
@@ -377,7 +397,7 @@ function bytesWithout({ topics, lowestOffset }: Removed, rows: readonly Row[]): 
   const batchBytes = sum((row) => row.batchBytes);
   const totalBytes = sizeOf(rows);
   const keptFraction = keptBytes >= batchBytes ? 1 : keptBytes / batchBytes;
-  // An entry without its records has about the size of a header until its segment is rewritten.
+  // An entry whose records are left out still takes up about one header on disk, until its segment is rewritten.
   const emptied =
     sum((row) => (isSparse(row) ? 0 : row.after.index - row.before.index)) * (1 - keptFraction);
   const emptiedBytes = Math.min(

@@ -21,7 +21,10 @@ export interface Fault {
 }
 
 export interface Losses {
-  /** The packs from the log start on, plus earlier packs if none of these has a readable state. */
+  /**
+   * The packs from the log start on. If the stored log state is unreadable in all of them, earlier packs are included
+   * so that the state can be replayed from there.
+   */
   readonly packs: readonly Row[];
   readonly faults: ReadonlyMap<Row, Fault>;
 }
@@ -36,7 +39,10 @@ export class Survey {
     this.#options = options;
   }
 
-  /** Undefined if the plan needs no pack that is unreadable or left out. Throws if no state can be derived. */
+  /**
+   * Finds the unreadable packs among those that the plan needs. Returns undefined if all are readable and there are no
+   * gaps. Throws if the log state cannot be reconstructed from the remaining packs.
+   */
   async lossesOf(
     plan: RestorePlan,
     onProgress?: (progress: Progress) => void,
@@ -77,8 +83,11 @@ export class Survey {
 }
 
 /**
- * The last pack that has the state before its entries; undefined if the replay must begin with an empty log.
- * A frozen pack after it is an error: a guessed state would give up records that are not lost.
+ * Returns the last pack whose stored log state is readable, as the starting point for a replay. Undefined if the replay
+ * must start from an empty log.
+ *
+ * Throws if a later pack is frozen (in an offline storage class). Continuing would mean guessing the state after that
+ * pack, which permanently discards its records although they are still recoverable.
  */
 export function lastWithState({ packs, faults }: Losses): Row | undefined {
   for (const row of packs.toReversed()) {

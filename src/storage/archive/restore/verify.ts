@@ -19,9 +19,11 @@ export interface VerifyOptions extends ReadOptions {
 }
 
 /**
- * Reads every byte that a restore can use, up to the present end, and replays the entries that are not in sparse packs. Throws
- * `DATA_LOSS` at the first object that is damaged or missing, and at the end `UNAVAILABLE` if the last
- * backup or the first upload has not ended.
+ * Reads every byte that a restore could use, up to the archive's current end. Entries are also replayed, except those
+ * in sparse packs.
+ *
+ * Throws `DATA_LOSS` at the first damaged or missing object. Throws `UNAVAILABLE` if all objects are intact, but the
+ * latest backup run or a continuous archive's initial upload has not completed.
  */
 export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDescription> {
   const { onProgress } = options;
@@ -71,9 +73,11 @@ export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDesc
 }
 
 /**
- * Throws `DATA_LOSS` if a pack with entries from this index on is missing or has another size. Plans and descriptions
- * trust `head`, so this adds a check that costs only a listing. It detects corruption only in the packs that `head`
- * lists as lost, and does not detect frozen packs.
+ * Throws `DATA_LOSS` if a pack with entries at or after `fromIndex` is missing or has the wrong size.
+ *
+ * `planRestore` and `describeArchive` assume that the packs in `head` exist. This checks that cheaply, by listing the
+ * store. It reads a pack in full only if `head` marks it as lost, so it misses corruption in other packs. It does not
+ * report packs in an offline storage class either.
  */
 export async function checkPacksListed(options: ReadOptions, fromIndex = 0): Promise<void> {
   const reading = await Reading.open(options);
@@ -99,8 +103,8 @@ export async function checkPacksListed(options: ReadOptions, fromIndex = 0): Pro
 }
 
 /**
- * Throws `DATA_LOSS` unless the entries before a pack lead to the state that it has. Producers are
- * not compared, because versions differ in which ones they forget.
+ * Throws `DATA_LOSS` if the state stored at the start of a pack differs from the result of replaying the earlier
+ * entries. The producer table is not compared, because different proglog releases evict different producers from it.
  */
 export function checkState(
   store: ReadableStore,

@@ -38,7 +38,10 @@ export function isTarName(location: string): boolean {
   return !/^s3:\/\//i.test(location) && /\.tar$/i.test(location);
 }
 
-/** The steps that write `head` again, beginning in lower case. A rebuild never replaces a `head`. */
+/**
+ * Instructions for rebuilding `head`, to be embedded in a sentence. A rebuild never overwrites an existing `head`, so
+ * with `hasHead` they include moving it away first.
+ */
 export function rebuildSteps(
   store: NamedStore,
   { hasHead }: { readonly hasHead: boolean },

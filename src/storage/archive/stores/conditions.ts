@@ -9,7 +9,7 @@ import {
 import type { CallOptions, EtagForm, ObjectStore, Retry } from "./object-store.ts";
 import { NO_RETRY } from "./object-store.ts";
 
-/** The beginning of the keys that `checkConditions` writes. A killed process can leave one. */
+/** The key prefix of the test objects that `checkConditions` writes. A killed process can leave one behind. */
 export const PROBE_PREFIX = "probe-";
 
 export interface ConditionOptions extends CallOptions {
@@ -19,12 +19,12 @@ export interface ConditionOptions extends CallOptions {
 }
 
 /**
- * Throws `CONFIGURATION` if the store ignores a condition of `swap`, because two writers could then
- * both succeed. Also shows that the credentials can write and delete, and selects the
- * form of `If-Match` for later writes.
+ * Tests the store's conditional writes. Throws `CONFIGURATION` if the store ignores the condition of a `swap`, because
+ * two competing writers could then both succeed. The test also verifies that the credentials can write and delete, and
+ * determines whether `If-Match` needs quoted or unquoted ETags.
  *
- * R2 and others accept one write a second to a key. A check that restarted after each such rejection would never end,
- * so `retry` repeats single requests.
+ * Cloudflare R2 and some other stores allow only one write per second to a key. Restarting the whole test after each
+ * throttled write would never finish, so `retry` applies to individual requests.
  */
 export async function checkConditions(
   store: ObjectStore,
@@ -39,7 +39,8 @@ export async function checkConditions(
       attempts += 1;
       const version = await store.swap(key, Uint8Array.of(content), expected, { signal, etagForm });
       if (version !== undefined || attempts === 1) return version;
-      // The condition also fails if an earlier attempt has taken effect.
+      // An earlier attempt may have succeeded although it returned an error, which makes this retry fail its condition.
+      // Read the object to find out.
       const object = await store.get(key, { signal });
       let stored: number | undefined;
       for await (const chunk of object?.chunks ?? []) stored ??= chunk[0];
@@ -62,7 +63,8 @@ export async function checkConditions(
       etagForm = "unquoted";
       if ((await swap(3, first)) === undefined) throw unsafe("rejects a correct If-Match");
     }
-    // The form that succeeded must also fail with a stale ETag: a store may ignore a header that it cannot parse.
+    // The write may have succeeded only because the store ignores an `If-Match` header that it cannot parse. Check that
+    // a stale ETag in the same format is rejected.
     if ((await swap(4, first)) !== undefined) throw unsafe("ignores If-Match");
   } catch (error) {
     // Skip the cleanup if the store is unreachable, because it would delay the error by another timeout.

@@ -16,10 +16,13 @@ import type {
 import { ForwardingStore } from "./object-store.ts";
 
 const NUMBERED = /^(.+)\.([1-9]\d{0,14})$/;
-/** If a copied `head` is the current one, its version is this prefix plus the version of the store's own `head`. */
+/**
+ * The version prefix used when a read of `head` returns the content of a `head.<n>` file. It is followed by the version
+ * of the plain `head` object, if any, which `swap` needs as its condition.
+ */
 const COPIED = "copied:";
 
-/** A file of an object at the top of a directory. A name without a number has the number 0. */
+/** A file name of the form `<key>.<number>` in a directory store's root. Without the suffix, `number` is 0. */
 export interface Numbered {
   readonly name: string;
   readonly key: string;
@@ -32,21 +35,28 @@ export function numbered(name: string): Numbered {
 }
 
 /**
- * Whether a copied `head` takes precedence over another. It compares epochs, because file numbers restart in each new
- * directory, while every writer raises the epoch first. A damaged `head` wins, so that the reader reports the damage
- * instead of using a backup that may be older.
+ * Whether the `head` in `copied` takes precedence over the one in `own`. This compares their epochs, which every writer
+ * increments before it changes the archive. The numbers in the file names are unsuitable, because they restart in each
+ * new directory. A damaged `head` counts as the newest, so that the reader reports the damage instead of silently using
+ * a backup that may be older.
  */
 export function isCopyNewer(copied: Uint8Array, own: Uint8Array): boolean {
   return (epochOfHead(copied) ?? Infinity) > (epochOfHead(own) ?? Infinity);
 }
 
-/** A bucket or a tar file that may be the copy of a directory. A `swap` replaces the copied files. */
+/**
+ * Wraps a bucket or tar file that may have been copied from a directory store, and so may contain `head.<n>` files. A
+ * successful `swap` of `head` writes the plain key and deletes those files.
+ */
 export class CopiedHeadStore extends ForwardingStore {
   /** Jobs never access `head`, so they can use the inner store directly. */
   readonly threads: StoreThreads | undefined = this.inner.threads;
   /** The `head.<n>` files from the last listing, newest first. */
   #copies: readonly Numbered[] = [];
-  /** Whether `head` was last found without copies. Reads, which are frequent on servers, then skip the listing. */
+  /**
+   * Whether the last read found `head` and no `head.<n>` files. Later reads then skip the listing that looks for such
+   * files, because servers read `head` often.
+   */
   #isAlone = false;
 
   override async get(key: string, options: GetOptions = {}): Promise<StoredObject | undefined> {
@@ -54,7 +64,8 @@ export class CopiedHeadStore extends ForwardingStore {
     const { signal } = options;
     const copies = this.#isAlone ? [] : await this.#listCopies({ signal });
     if (copies.length > 0) {
-      // The order of the reads matters: a copy is deleted only after `head` is written.
+      // Read `head` before the `head.<n>` copies. The order matters because a concurrent `swap` writes `head` first,
+      // and only then deletes the copies.
       const own = await this.#read(key, { signal });
       let copy = own;
       for (const { name } of copies) {

@@ -38,7 +38,7 @@ import type {
 /** The names of files that are being written begin with this. */
 const PARTIAL = ".partial-";
 const RENAME_ATTEMPTS_MAX = 3;
-/** A listing reads the sizes of this many files per turn in the scheduler, where each turn may wait for fsyncs. */
+/** The number of `stat` calls that a listing batches into one I/O scheduler task. Each task may queue behind fsyncs. */
 const STATS_PER_TURN = 64;
 
 /**
@@ -273,7 +273,8 @@ export class DirectoryStore implements ObjectStore {
             .filter((each) => each.key.startsWith(prefix));
           sizes = await inPool(() => sizesOf(path, next));
         }
-        // In the root folder, a file with a higher number may have replaced this one since `readdir`.
+        // The file may be gone because a `swap` has replaced it since `readdir`. Only keys in the root folder can be
+        // swapped, so for those, use the size of the newest version.
         const sizeBytes =
           sizes.get(name) ??
           (folder === "" ? (await this.#readNewest(key))?.bytes.length : undefined);

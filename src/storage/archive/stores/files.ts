@@ -6,7 +6,7 @@ import { scheduled } from "#threads";
 import { fileChunkBytes, fileWriteBytes } from "./limits.ts";
 import type { ByteRange, GetOptions } from "./object-store.ts";
 
-/** Like a data directory: for the owner and the group only. */
+/** As in a data directory, only the owner and the group may read the files. */
 export const FILE_MODE = 0o640;
 
 const NEEDS_OPERATOR: Readonly<Record<string, string>> = {
@@ -98,7 +98,10 @@ export async function* fileChunks(
   }
 }
 
-/** Gathers chunks, because each write must wait for a turn of the event loop, which a backup keeps busy. */
+/**
+ * Combines chunks into larger writes. Each write costs an event loop iteration, and iterations are slow while a backup
+ * keeps the loop busy.
+ */
 export async function writeChunks(
   file: FileHandle,
   chunks: AsyncIterable<Uint8Array>,

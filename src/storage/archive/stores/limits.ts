@@ -22,9 +22,9 @@ export const requestIdleMsMax = 30_000;
 export const uploadChunkBytes: number = 256 * KiB;
 /** The keep-alive timeout, which is below the 20 s or so after which S3 closes an idle connection. */
 export const connectionIdleMsMax = 15_000;
-/** Connections to one S3 endpoint. */
+/** The maximum number of concurrent connections to one S3 endpoint. */
 export const s3ConnectionsMax = 32;
-/** The size of an XML response from S3. A listing page has 1,000 keys of at most 1 KiB. */
+/** The maximum size of an XML response from S3. It must fit a listing page: 1,000 keys of up to 1 KiB each. */
 export const xmlBytesMax: number = 4 * MiB;
 /** S3's limit for one `DeleteObjects`. */
 export const deleteKeysMax = 1000;
@@ -32,7 +32,7 @@ export const deleteKeysMax = 1000;
 export const quotedCharsMax = 300;
 /** After this many consecutive empty pages, a listing is assumed to be endless. */
 export const emptyPagesMax = 10_000;
-/** A larger upload sends its body only after the server's `100 Continue`, or after `continueWaitMs`. */
+/** An upload larger than this waits for `100 Continue` before sending its body, for at most `continueWaitMs`. */
 export const unaskedUploadBytesMax: number = MiB;
 export const continueWaitMs = 1000;
 /** Cached signing keys. Each combination of day, region and secret has its own key. */

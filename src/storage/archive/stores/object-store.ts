@@ -4,18 +4,24 @@ import type { S3Address } from "./s3/address.ts";
 import type { Credentials } from "./s3/credentials.ts";
 
 /**
- * The location of an archive: a directory, a tar file or a prefix in S3. Keys are relative to it.
+ * The storage that holds an archive: a directory, a tar file or an S3 prefix. Keys are relative to that location.
  *
  * Every failure is a `ProglogError`. `UNAVAILABLE` may be transient, and a write that fails with it may still take
  * effect later. `CONFIGURATION` (credentials, a missing bucket) and `RESOURCE_EXHAUSTED` (a full disk) need an
- * operator. A store does not retry: its caller knows what may be repeated, and `retryingStore` does it for reads.
+ * operator.
+ *
+ * A store does not retry, because only the caller can tell whether a request is safe to repeat. To retry reads, wrap
+ * the store in `retryingStore`.
  */
 export interface ObjectStore {
   /** The location as shown in messages. It contains no credentials. */
   readonly location: string;
-  /** The location and the flags that a suggested command needs, quoted. Default: the location. */
+  /** The shell-quoted location and flags, for the commands that error messages suggest. Default: the location alone. */
   readonly commandWords?: string | undefined;
-  /** Whether `put` sends the MD5 of a body before its bytes, and reads a body without `md5` twice. */
+  /**
+   * Whether `put` must send the MD5 digest before the body. If the body has no `md5`, `put` then reads it twice: once
+   * to hash it, and once to upload it.
+   */
   readonly needsMd5?: boolean;
   /** Set if jobs can use the store in other threads. See `threads.ts`. */
   readonly threads?: StoreThreads | undefined;
@@ -51,7 +57,8 @@ export interface StoreThreads {
 }
 
 /**
- * The plain data with which a job opens a store. For S3, it is a snapshot of the credentials, region and clock skew.
+ * Plain data from which a worker thread can open a store. For S3, it includes the credentials, region and clock skew at
+ * the time the address was created.
  */
 export type StoreAddress =
   | { readonly kind: "simulated"; readonly store: ObjectStore; readonly clock: Clock }
@@ -65,8 +72,9 @@ export type StoreAddress =
     };
 
 /**
- * Whether the store has moved an object to a storage class that cannot be read immediately. Its content is not lost,
- * and only an operator can make it readable, so the code is `CONFIGURATION`. The detail `key` names it.
+ * Whether the error reports a *frozen* object: one that the store has moved to an offline storage class. The content is
+ * not lost, but only an operator can make it readable again, so the error code is `CONFIGURATION`. `details.key` is the
+ * object's key.
  */
 export function isFrozen(error: unknown): error is ProglogError {
   return error instanceof ProglogError && error.details["frozen"] === "true";

@@ -15,7 +15,7 @@ export interface RetryOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly signal?: AbortSignal | undefined;
-  /** No attempt begins later than this after the first failure. `Infinity` needs a signal. */
+  /** How long to keep retrying after the first failure. With `Infinity`, pass a `signal` to end the retries. */
   readonly giveUpAfterMs: number;
   /** The monotonic time of the job's last progress, which restarts `giveUpAfterMs`. */
   readonly progressAtMs?: (() => number) | undefined;
@@ -24,8 +24,8 @@ export interface RetryOptions {
 }
 
 /**
- * The wait after a number of failures in a row, from 1. Its upper bound doubles; the jitter keeps
- * servers from returning to an overloaded store together.
+ * The delay before the next attempt, after `failures` consecutive failures (at least 1). It uses exponential backoff
+ * with jitter, so that servers do not all retry an overloaded store at the same time.
  */
 export function retryDelayMs(failures: number, random: Random): number {
   const upperMs = backoffMs(failures + 1, storeBackoffMsMin, storeBackoffMsMax);
@@ -137,7 +137,8 @@ async function* continued(download: Download): AsyncGenerator<Uint8Array> {
       chunks = rest.chunks[Symbol.asyncIterator]();
     }
     try {
-      // Read even if the version differs, because a store releases an object only after reading has begun.
+      // Start reading even if the object has changed. The store frees a download's resources only if the iteration of
+      // its chunks has begun.
       let step = await chunks.next();
       // Empty chunks do not count as progress.
       while (step.done !== true && step.value.length === 0) step = await chunks.next();

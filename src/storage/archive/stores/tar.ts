@@ -73,7 +73,7 @@ function decodeHeader(header: Buffer): TarHeader | undefined {
   return { name, sizeBytes: parseInt(size, 8), isFile: /^0?$/.test(text(AT.type, 1)) };
 }
 
-/** The sum of all bytes, with spaces in place of the sum. */
+/** The ustar header checksum: the sum of all bytes, with the checksum field itself counted as spaces. */
 function checksum(header: Buffer): number {
   return header.reduce((sum, byte, at) => sum + (at >= AT.sum && at < AT.sum + 8 ? 0x20 : byte), 0);
 }

@@ -1,10 +1,11 @@
 /**
- * Lets a job use a store in another thread, so that the bytes of large objects bypass the event loop.
+ * Lets a job access a store from a worker thread, so that large objects do not pass through the main event loop.
  *
- * Such a job handles only the happy path: intact entries, and a store that responds. In any other case, its caller does
- * the same work on the event loop. So retries, the renewal of credentials and the reports of damage exist only there.
- * That includes a failed connection: a thread lacks what the application has changed in Node's modules, such as a proxy
- * agent or a resolver, so the event loop may still reach the store.
+ * Such a job handles only the happy path: intact entries, and a store that responds. If it fails, the caller repeats
+ * the work on the main thread. Only the main thread retries requests, renews credentials and reports damage.
+ *
+ * The fallback also applies to connection failures. A worker thread does not inherit the application's changes to
+ * Node's modules, such as a proxy agent or a DNS resolver, so the main thread may reach a store that the worker cannot.
  */
 import { type Clock, type Job, ProglogError, sleep, systemClock, throwIfAborted } from "#base";
 import * as limits from "../limits.ts";
@@ -50,7 +51,7 @@ export function pauseAt(
   return (bytes) => sleep(clockAt(address), (1_000 * bytes) / bytesPerSecond, signal);
 }
 
-/** For a job: the clock that belongs to a store. */
+/** The clock that a job must use with this store: the simulated clock in the simulator, otherwise the system clock. */
 export function clockAt(address: StoreAddress): Clock {
   return address.kind === "simulated" ? address.clock : systemClock;
 }
@@ -74,7 +75,7 @@ function open(address: Exclude<StoreAddress, { kind: "simulated" }>): ObjectStor
     encryption,
     clock: systemClock,
     skewMs,
-    // Drop warnings, because the main thread's requests for `head` already report them.
+    // Ignore warnings. The main thread gets the same ones when it accesses `head`, and reports them.
     warn: () => undefined,
     isInJob: true,
   });

@@ -29,7 +29,7 @@ export function storeDown(): ProglogError {
   return new ProglogError("UNAVAILABLE", "the in-memory store is not responding");
 }
 
-/** A store in memory, with the conditions, digests and paged listings of S3. */
+/** An in-memory store that imitates S3's conditional writes, MD5 checks and paginated listings. */
 export class MemoryStore implements ObjectStore {
   readonly location: string = "memory://archive";
   readonly needsMd5: boolean = true;

@@ -85,8 +85,9 @@ export async function automaticPort(): Promise<number> {
 }
 
 /**
- * Creates the bucket, and writes twice. For 15 s after its start, SeaweedFS's master assigns no space if it
- * has a volume (`Topology.IsWarmingUp`). The first write creates one, so only the second one waits.
+ * Creates the bucket, and tests it with two writes. For 15 s after startup, SeaweedFS's master delays writes, but only
+ * once a volume exists (`Topology.IsWarmingUp`). The first write creates that volume, so only the second write shows
+ * whether the warm-up is over.
  */
 async function isWritable(bucketUrl: string): Promise<boolean> {
   const client = new AwsClient({ ...KEYS, service: "s3", region: "us-east-1", retries: 0 });

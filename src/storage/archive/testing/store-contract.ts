@@ -90,7 +90,7 @@ export function testReading(
   });
 }
 
-/** Also tests reading. `emptyStore` returns a new store for each call. */
+/** Registers the tests for writes, and those of `testReading`. `emptyStore` must return a new store each time. */
 export function testWriting(emptyStore: (t: TestContext) => ObjectStore): void {
   testReading(async (t, objects) => {
     const store = emptyStore(t);

@@ -32,7 +32,7 @@ import { startTask } from "./task.ts";
 
 const byTask = labelsBy("task");
 
-/** The status shows the problem of the first task that has one. */
+/** Tasks are listed in order of priority: if several are failing, the status shows the error of the first. */
 const UPLOADS = ["claim", "tail", "packs"] as const;
 const TASKS = [...UPLOADS, "maintenance", "check", "scrub", "verify", "head"] as const;
 type TaskName = "claim" | SessionTask;
@@ -54,10 +54,16 @@ export interface ArchiveWriterOptions extends SpoolOptions {
    * once while the condition persists.
    */
   readonly onLost?: ((error: ProglogError) => void) | undefined;
-  /** Whether a server that starts from an empty directory must leave the archive to this one. */
+  /**
+   * Whether to reserve the archive, so that a server that starts with an empty data directory does not automatically
+   * take it over from this running cluster.
+   */
   readonly isReserved?: boolean | undefined;
   readonly reliance?: Reliance | undefined;
-  /** Set only with tiering. Returns whether all members support an archive that is the only copy. */
+  /**
+   * Set only if tiering is enabled. Returns whether every cluster member supports tiering, which is required before the
+   * archive may become the only copy of old records.
+   */
   readonly beginsTiering?: (() => boolean) | undefined;
   readonly limits?: Partial<WriterLimits> | undefined;
 }
@@ -90,18 +96,18 @@ export class ArchiveWriter implements AsyncDisposable {
   #session: Session | undefined;
   #ages: PackAges | undefined;
   #archivedIndex = 0;
-  /** No entry that waits for the archive was appended before this time, by the wall clock. */
+  /** A lower bound on the wall-clock time at which the oldest unarchived entry was appended. Used to report the lag. */
   #waitingSinceMs = 0;
-  /** The last reading of `head` outside a session. */
+  /** The result and backoff state of the last `#pollHead`, which runs while this server has no upload session. */
   #polled: { packsEnd: number; commitIndex: number; atMs: number; pauseMs: number } | undefined;
-  /** The archive of the last session. */
+  /** The archive's catalog as of this server's most recent upload session. */
   #previous: PreviousArchive | undefined;
   #hasCheckedStore = false;
   #hasDiverged = false;
 
   /**
-   * Holds the whole log immediately, because the hold is not stored, and the end of the packs is unknown until `head`
-   * is read. Create the writer before retention can run.
+   * Immediately blocks retention for the whole log. The retention hold does not survive a restart, and until `head` has
+   * been read, it is unknown which entries are already in packs. Create the writer before retention can run.
    */
   constructor(options: ArchiveWriterOptions) {
     this.#options = options;
@@ -109,7 +115,7 @@ export class ArchiveWriter implements AsyncDisposable {
     this.#random = options.random ?? systemRandom;
     this.#observer = options.observer ?? silentObserver;
     this.#limits = { ...writerLimits, ...options.limits };
-    // Prometheus needs a first value to compute a rate.
+    // Initialise the counters to 0. Without an earlier sample, Prometheus's `rate` would miss the first increment.
     for (const task of TASKS) this.#observer.count("archive_failures_total", 0, byTask(task));
     this.#observer.count("archive_repairs_total", 0);
     options.source.hold(0);
@@ -182,8 +188,9 @@ export class ArchiveWriter implements AsyncDisposable {
   }
 
   /**
-   * Reads the archive without changing it. Returns why this server has lost it to another one, or
-   * undefined. Repeats failed requests until the signal is aborted. With `mustExist`, rejects for an empty location.
+   * Checks, without writing, whether another cluster or a diverged log has taken over the archive. Returns an error
+   * that describes the conflict, or undefined if there is none. Failed requests are retried until `signal` is aborted.
+   * With `mustExist`, throws if the location has no archive.
    */
   async findLoss(signal: AbortSignal, mustExist = false): Promise<ProglogError | undefined> {
     const { store, source } = this.#options;
@@ -202,10 +209,11 @@ export class ArchiveWriter implements AsyncDisposable {
   }
 
   /**
-   * Resolves when everything that is committed now is archived, or when this server does not lead.
-   * Rejects if only an operator can help. While the store is down it waits, so pass a signal.
+   * Resolves when all currently committed entries are archived, or when this server is not the leader. Rejects if an
+   * upload fails with an error that needs an operator. It waits indefinitely while the store is down, so pass a signal.
    *
-   * With `repairs`, it also compares the listings with `head`, and waits for the repairs that the log can make.
+   * With `repairs`, it also checks that the objects in `head` exist in the store, and waits until the missing ones have
+   * been uploaded again, as far as the log still has their entries.
    */
   async flush(
     signal?: AbortSignal,
@@ -253,7 +261,8 @@ export class ArchiveWriter implements AsyncDisposable {
   #stateWith(problem: ProglogError | undefined): ArchiveStatus["state"] {
     if (problem === undefined) return "archiving";
     if (!needsOperator(problem)) return "retrying";
-    // A cluster with cold segments cannot move to another location, and continues despite a lost pack.
+    // With tiering, a lost pack does not stop archiving. The cluster's cold segments exist only in this archive, so it
+    // cannot switch to a new location, and keeps uploading to this one.
     const continues =
       this.#previous?.head.isOnlyCopy === true &&
       problem.details["key"]?.startsWith(PACK_PREFIX) === true &&
@@ -265,7 +274,8 @@ export class ArchiveWriter implements AsyncDisposable {
     const first = (names: readonly TaskName[]): ProglogError | undefined =>
       names.map((name) => this.#problems.get(name)).find((problem) => problem !== undefined);
     const damage = this.#session?.damage;
-    // While the damage is repairable, the reason why a task fails is more useful than the damage itself.
+    // If the damage can be repaired automatically, any task's failure is more useful to report. If the damage needs an
+    // operator, only a failure of the `UPLOADS` tasks takes priority over it.
     return first(damage !== undefined && needsOperator(damage) ? UPLOADS : TASKS) ?? damage;
   }
 
@@ -274,7 +284,8 @@ export class ArchiveWriter implements AsyncDisposable {
       // During a session, the session's own `head` task reports the outcome instead.
       if (name !== "head" || this.#session === undefined) this.#note(name, error);
     };
-    // Cap the backoff: until a claim detects a take-over, the server acknowledges appends that are never archived.
+    // Limit the backoff between claims, because a claim is how this server detects that another cluster has taken over
+    // the archive. Until then, it keeps acknowledging appends that will never be archived.
     const isUrgent = name === "claim" && this.#options.onLost !== undefined;
     const backoffMsMax = isUrgent ? this.#limits.headPollMs : undefined;
     const ports = { clock: this.#clock, random: this.#random, signal };
@@ -284,7 +295,10 @@ export class ArchiveWriter implements AsyncDisposable {
     return task;
   }
 
-  /** Advances the log's hold while no session does. Polling backs off while the cluster is idle. */
+  /**
+   * Reads from `head` how far the log has been packed, and allows retention to delete entries up to there. Does nothing
+   * during an upload session, which does this itself. Polling backs off while the cluster is idle.
+   */
   async #pollHead(): Promise<number> {
     const { store, source } = this.#options;
     const { headPollMs, maintenanceIntervalMs } = this.#limits;
@@ -355,7 +369,8 @@ export class ArchiveWriter implements AsyncDisposable {
       this.#note("claim", undefined);
       await session.ended;
       if (isDeposed(stop.signal.reason) && !leading.aborted) {
-        // A previous leader has claimed late, or the archive has another owner. The next claim shows which.
+        // Another writer has claimed the archive. Either a former leader's claim arrived late, or another cluster has
+        // taken over. This server's next claim succeeds in the first case, and is rejected in the second.
         this.#observer.log("warn", "archive.deposed", { epoch: head.epoch });
         this.#session = undefined;
         this.#problems.clear();
@@ -391,8 +406,9 @@ export class ArchiveWriter implements AsyncDisposable {
   }
 
   #request(owner: string): ClaimRequest {
-    // After a gap, the comparison is weaker (`compare` in `claim.ts`). A log that has failed the exact comparison must
-    // not pass later, when retention has deleted the entries that differ.
+    // A claim checks that the archive was written from this log. If retention has left a gap between the archive and
+    // the log, only a weaker check is possible (`compare` in `claim.ts`). Disallow gaps once the log is known to have
+    // diverged, or it could pass the check as soon as retention deletes the entries that differ.
     const allowsGap = !this.#hasDiverged;
     const beginsAnew = { previous: this.#previous };
     const { source: log, reliance, isReserved } = this.#options;
@@ -442,7 +458,10 @@ export class ArchiveWriter implements AsyncDisposable {
   }
 }
 
-/** Detects a take-over with one read. A full claim takes long on a slow store, and needs write access. */
+/**
+ * Throws if another cluster has taken over the archive, using a single read of `head`. A full claim would detect that
+ * too, but it needs write access and takes a long time on a slow store.
+ */
 async function checkOwnerFirst(
   { store, signal }: CatalogPorts,
   request: ClaimRequest,

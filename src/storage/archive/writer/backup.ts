@@ -21,14 +21,17 @@ export interface BackupOptions extends CommandOptions {
   /** How far back a restore can go afterwards. The default, 0, means unlimited. */
   readonly retentionMs?: number | undefined;
   readonly onProgress?: ((progress: BackupProgress) => void) | undefined;
-  /** Called once if the packs before an index may keep the content of erasures that the log has forgotten. */
+  /**
+   * Called at most once, if the server's log discarded erasure ranges before this backup could apply them. The packs
+   * before `beforeIndex` may then still contain the erased records.
+   */
   readonly onMissedErasures?: ((beforeIndex: number) => void) | undefined;
   readonly limits?: Partial<limits.WriterLimits> | undefined;
 }
 
 export interface BackupProgress {
   readonly phase: "copying" | "cleaning";
-  /** The entries of this run. The total can grow. */
+  /** The number of entries that this run has copied, and must copy in total. The total can grow during the run. */
   readonly doneEntries: number;
   readonly totalEntries: number;
   readonly uploadedBytes: number;
@@ -45,7 +48,10 @@ export interface BackupSummary {
   readonly uploadedBytes: number;
   /** The size of all packs, with those of earlier runs. */
   readonly totalBytes: number;
-  /** A restore cannot target these entries, nor any later point at which the log still contained them. */
+  /**
+   * Ranges of entries that are missing from the backup. A restore cannot target these entries, nor any later point at
+   * which the log still contained them.
+   */
   readonly gaps: readonly Gap[];
   /** The packs rewritten to drop erased or expired records, and the packs that expired entirely. */
   readonly rewrittenPacks: number;
@@ -53,9 +59,9 @@ export interface BackupSummary {
 }
 
 /**
- * Brings a backup up to a read barrier, or creates it in an empty location. Then it applies erasures and
- * the retention. After a failure, the points of earlier runs can still be restored, and the next run
- * continues after the packs that this one has listed.
+ * Creates or extends a backup so that it has all entries committed before this call. Then applies erasures and
+ * retention to the backup. If a run fails, the restore points of earlier runs remain usable, and the next run resumes
+ * after the last pack that was added to `head`.
  */
 export async function runBackup(options: BackupOptions): Promise<BackupSummary> {
   const ports = portsOf(options);
@@ -72,8 +78,11 @@ export interface OneTimeBackupOptions extends Omit<BackupOptions, "store" | "ret
 }
 
 /**
- * Writes a full backup for a tar file, one object at a time with `head` last. The most recent pack stays readable: if
- * the server merges segments before the next pack is read, only that pack can provide the state at the boundary.
+ * Writes a full backup for a tar file, one object at a time with `head` last.
+ *
+ * The output cannot be read back, so the most recent pack is kept until the next one is built. Each pack needs the log
+ * state before its first entry. If the server has meanwhile merged the segments around that entry, the state can only
+ * be computed from the previous pack.
  */
 export async function runOneTimeBackup(options: OneTimeBackupOptions): Promise<BackupSummary> {
   const { output, source } = options;
@@ -197,7 +206,11 @@ class BackupRun {
     };
   }
 
-  /** Copies in rounds, because a pack that omits removed records is valid only with the entries that remove them. */
+  /**
+   * Copies the entries up to the server's commit index. If the server removes records meanwhile, a pack may lack them,
+   * and is then restorable only together with the later entry that removed them. In that case, this copies another
+   * round, up to the new commit index.
+   */
   async #copy(run: PackRun): Promise<void> {
     const { retry, signal } = this.#catalog.ports;
     for (let round = 0; round < limits.backupRoundsMax; round++) {

@@ -1,27 +1,30 @@
 /**
- * Removes erased and expired records from an archive. Objects never change, so a pack is rewritten under a new name. An
- * erasure takes these durable steps, and after a crash the next writer continues from `head` alone:
+ * Removes erased and expired records from an archive. Objects are immutable, so a pack is rewritten under a new key. An
+ * erasure takes four durable steps. After a crash, the next writer needs only `head` to resume:
  *
- * 1. Upload the packs without the records. After a crash they are unlisted garbage, and the erasure is still in `head`,
- *    so the work begins again.
- * 2. Swap `head` to list them in place of the old ones. After a crash the packs are examined again, and need no
- *    rewrite.
- * 3. Swap `head` to remove the erasure. Until this step, restores apply the erasure from `head`.
- * 4. Sweep the old packs. After a crash they still have the content, until the sweep that every session and every
- *    backup makes.
+ * 1. Upload new packs without the erased records. After a crash here, the new packs are unreferenced garbage. The
+ *    erasure is still pending in `head`, so the next writer starts again.
+ * 2. Update `head` to list the new packs instead of the old ones. After a crash here, the next writer examines the
+ *    packs again and finds nothing to rewrite.
+ * 3. Update `head` to remove the pending erasure. Until then, restores read the erasure from `head` and apply it.
+ * 4. Delete the old packs in a *sweep*, which deletes unreferenced objects. If a crash prevents this, the erased
+ *    content remains until the next sweep. Every upload session and every backup runs one.
  *
- * In an archive that is the only copy, step 4 comes before step 3. The sweep may have to keep a pack there, and the
- * erasure must then stay pending.
+ * In a tiered archive (`isOnlyCopy`), step 4 comes before step 3. There, the sweep keeps an unreferenced pack that may
+ * hold the last copy of some records, and an erasure that affects this pack must stay pending.
  *
- * A lost pack cannot be rewritten, so its erasures wait for its repair. If it has only entries below the log start, no
- * repair will come and no live record needs it, so step 2 unlists it instead.
+ * A lost pack cannot be rewritten, so erasures that affect it stay pending until it is repaired. The exception is a
+ * pack entirely below the log start. It will never be repaired and has no live records, so step 2 removes it from
+ * `head`.
  *
- * Retention replaces packs with steps 1, 2 and 4, or only unlists and sweeps them. From feature level 6 on, it merges
- * neighbours into one sparse pack (`pack-merger.ts`). Below that level, it rewrites each pack on its own.
+ * Retention removes fully expired packs from `head` and sweeps them. It replaces partly expired packs using steps 1, 2
+ * and 4. From feature level 6 on, it merges neighbours into one sparse pack (`pack-merger.ts`). Below that level, it
+ * rewrites each pack on its own.
  *
- * A merge changes no erasure in `head`. Its result has no content that its inputs lack, and erasures are searched in
- * the packs that are listed at the time. One swap lists the result and unlists all inputs. If the archive is the only
- * copy, the result is read back before the swap, so `verifiedEnd` stays valid wherever it points.
+ * A merge need not update the pending erasures: the merged pack contains nothing that its inputs did not, and an
+ * erasure is applied to whichever packs `head` lists at the time. One atomic update of `head` replaces all inputs with
+ * the merged pack. In a tiered archive, the merged pack is read back before that update, which preserves the invariant
+ * that all packs up to `verifiedEnd` have been read back.
  */
 import { assert, below, ProglogError, SPARSE_LEVEL } from "#base";
 import { ProofFailed } from "#storage/log";
@@ -44,11 +47,14 @@ export interface CleanerOptions extends PackMergerOptions {
   /** How far back a restore can go; 0 means unlimited. */
   readonly retentionMs: number;
   readonly ages: PackAges;
-  /** Whether erasures or repairs may be waiting for `clean` to return. Default: retention runs to its end. */
+  /**
+   * Whether erasures or repairs may be waiting for `clean` to return. If so, the retention pass stops when its time
+   * slice ends. By default, it runs to completion.
+   */
   readonly isAwaited?: () => boolean;
   /** Called when a new pack is listed, with the number of packs that it replaces. */
   readonly onRewritten: (row: Row, replacedCount: number) => void;
-  /** Called when a replacement lacked live records, so that the input packs are kept. */
+  /** Called when verification finds that a replacement pack lacks live records. The input packs are then kept. */
   readonly onUnproven: (inputs: readonly Row[], failure: ProofFailed) => void;
   /** Called with the number of erasures whose content is now gone from all objects. */
   readonly onErased?: (count: number) => void;
@@ -58,25 +64,26 @@ export interface CleanerOptions extends PackMergerOptions {
   readonly onDropped?: (row: Row) => void;
 }
 
-/** Some consecutive packs, and a function that makes the one to replace them, if any. */
+/** One rewrite or merge of consecutive packs. `make` builds their replacement, or returns undefined to keep them. */
 interface Replacing {
   readonly originals: readonly Row[];
   readonly make: () => Promise<Proven<Pack> | undefined>;
 }
 
 /**
- * If a pack cannot be rewritten, the others still are, and its error is thrown last. Calls must not
- * overlap, but packs may be added meanwhile.
+ * Applies erasures and retention to an archive's packs. If one pack cannot be rewritten, the cleaner continues with the
+ * others and throws the error at the end. Calls must not overlap, but the writer may add packs during a call.
  */
 export class Cleaner {
   readonly #options: CleanerOptions;
   readonly #merger: PackMerger;
   /**
-   * The progress of the rewrite pass used below feature level 6: the index of its state, and of the next pack to
-   * examine.
+   * The progress of `#reclaim`, which rewrites packs below feature level 6. The pass drops the records that had been
+   * removed as of entry `stateIndex`. `nextIndex` is the first index of the next pack to examine, or `Infinity` when
+   * the pass is complete.
    */
   #pass: { stateIndex: number; nextIndex: number } | undefined;
-  /** The monotonic time until which retention continues even if other work waits. */
+  /** The end of retention's time slice, in monotonic time. Until then, it does not yield to erasures or repairs. */
   #turnEndMs = 0;
 
   constructor(options: CleanerOptions) {
@@ -85,8 +92,8 @@ export class Cleaner {
   }
 
   /**
-   * Runs erasure, retention and the sweep. Returns whether retention has made progress, and has left more for the next
-   * call.
+   * Applies pending erasures, applies retention, and deletes unreferenced objects. Returns true if retention made
+   * progress but did not finish, so that the caller should call again.
    */
   async clean(): Promise<boolean> {
     const { catalog, clock } = this.#options;
@@ -106,7 +113,7 @@ export class Cleaner {
     return hasMore === true;
   }
 
-  /** Replaces the packs with records of the erasures in `head`. */
+  /** Applies the pending erasures in `head` by rewriting each pack that contains erased records. */
   async erase(): Promise<void> {
     const { catalog, onErased } = this.#options;
     const { ports } = catalog;
@@ -118,8 +125,8 @@ export class Cleaner {
     const failures = new Map<Row, ProglogError>();
     await this.#replaceAll(this.#rewritesOf(found.keys(), undefined), failures);
     await this.#dropObsolete(failures);
-    // Only the erasures with records in a failed pack stay pending. If one bad pack kept them all, `head` would grow
-    // until it reaches its size limit.
+    // An erasure stays pending only if it affects a pack that could not be rewritten. If one bad pack kept every
+    // erasure pending, they would accumulate in `head` until it reached its size limit.
     const done = new Set(pending);
     for (const row of failures.keys()) {
       for (const erasure of found.get(row) ?? []) done.delete(erasure);
@@ -127,12 +134,13 @@ export class Cleaner {
     const { isOnlyCopy } = catalog.head;
     const blocked = isOnlyCopy ? await this.#sweepErased(done) : undefined;
     if (done.size > 0) {
-      // Even if no pack was rewritten, a late upload of a previous writer can have the content.
+      // Request a sweep even if no pack was rewritten. A previous writer's upload may have completed late, leaving an
+      // unreferenced object that contains the erased records.
       catalog.hasGarbage = true;
       await catalog.update(({ head }) => ({
         erasures: head.erasures.filter((erasure) => !done.has(erasure)),
       }));
-      // `clean` sweeps too, but only after the retention, which can take much longer.
+      // Delete the old packs now. `clean` would do so only after its retention pass, which can take a long time.
       if (!isOnlyCopy) await sweepAll(catalog);
       onErased?.(done.size);
     }
@@ -140,10 +148,14 @@ export class Cleaner {
     if (blocked !== undefined) throw blocked;
   }
 
-  /** Unlists the lost packs below the log start, and takes them out of `failures`. */
+  /**
+   * Removes from the catalog, and from `failures`, the lost packs that lie entirely below the log start. They will
+   * never be repaired, so their erasures would otherwise stay pending.
+   */
   async #dropObsolete(failures: Map<Row, ProglogError>): Promise<void> {
     const { catalog, lostPacks, onDropped } = this.#options;
-    // A known loss is not enough: an operator may have put the pack back since the scrub read it.
+    // Drop a pack only if the rewrite has just failed to read it too. The scrub's finding may be out of date, because
+    // an operator may have put the pack back since.
     const dropped = (lostPacks?.() ?? []).filter(
       (row) => failures.get(row)?.code === "DATA_LOSS" && isBelowLogStart(row, catalog.packs),
     );
@@ -157,8 +169,9 @@ export class Cleaner {
   }
 
   /**
-   * Sweeps an archive that is the only copy. If the sweep must keep packs, removes their erasures from `done` and
-   * returns an error that says why.
+   * Deletes the unreferenced objects of a tiered archive. The sweep keeps any unreferenced pack that may hold the last
+   * copy of some records. Erasures that affect such a pack are not finished, so this removes them from `done` and
+   * returns an error for the operator.
    */
   async #sweepErased(done: Set<KnownErasure>): Promise<ProglogError | undefined> {
     const { catalog } = this.#options;
@@ -195,7 +208,8 @@ export class Cleaner {
       await catalog.update(({ packs }) => ({ packs: packs.filter(isKept) }));
       onExpired(expiredCount);
     }
-    // Use the feature level of the oldest restorable point, not the newest: a log restored there must allow skips.
+    // Merging produces skip entries, which require `SPARSE_LEVEL`. Check the feature level at the oldest restorable
+    // point rather than the current one, because a log restored to that point must support them too.
     if (oldest.featureLevel >= SPARSE_LEVEL) return this.#merge(oldest.after.index - 1);
     return this.#reclaim(oldest.after.index - 1);
   }
@@ -213,14 +227,17 @@ export class Cleaner {
     }
   }
 
-  /** Merges packs with the state after the entry `index`. Returns whether work remains, like `clean`. */
+  /**
+   * Merges neighbouring packs, dropping the records that had been removed as of the entry `index`. Returns whether work
+   * remains, like `clean`.
+   */
   async #merge(index: number): Promise<boolean> {
     const { catalog } = this.#options;
     const { ports } = catalog;
     const merger = this.#merger;
     if (!merger.hasWork(index)) return false;
     const state = await ports.retry(() => stateAfter(ports, catalog.packs, index));
-    // With an incomplete state, the missing topics would count as deleted.
+    // An incomplete state may lack topics. A merge would treat those topics as deleted, and drop their live records.
     if (state.topics.isIncomplete) return false;
     const failures = new Map<Row, ProglogError>();
     const isCut = await merger.examine(state);
@@ -240,9 +257,9 @@ export class Cleaner {
   }
 
   /**
-   * The newest pack that is older than the retention, and to whose end a restore is exact. That end
-   * is the earliest point that must stay restorable, so its state decides what may go: records that
-   * were removed later are still needed.
+   * Returns the newest pack that is older than the retention period and whose last entry can be restored exactly. That
+   * entry is the earliest point that must stay restorable. Records that had been removed by then may be dropped from
+   * the archive, while records that were removed later must be kept.
    */
   #oldestNeeded(packs: readonly Row[]): Row | undefined {
     const { catalog, ages, retentionMs } = this.#options;
@@ -251,8 +268,8 @@ export class Cleaner {
   }
 
   /**
-   * Continues the pass through the packs with the state after the entry `index`. Returns whether work remains, like
-   * `clean`.
+   * Rewrites the next group of packs, dropping the records that had been removed as of the entry `index`. Returns
+   * whether work remains, like `clean`.
    */
   async #reclaim(index: number): Promise<boolean> {
     const { catalog, examinedPacksMax } = this.#options;
@@ -283,8 +300,9 @@ export class Cleaner {
   }
 
   /**
-   * The first pass begins at a random step. If each leader began with the first one, and none led for a whole pass, the
-   * later packs would never be examined. A partial pass has `stateIndex` 0, so a full pass follows it.
+   * Starts the first rewrite pass at a random group of `examinedPacksMax` packs. If every new leader started at the
+   * oldest pack, frequent leader changes could keep the later packs from ever being examined. A pass that starts midway
+   * gets `stateIndex` 0, which makes `#reclaim` run a full pass afterwards.
    */
   #firstPass(index: number): { stateIndex: number; nextIndex: number } {
     const { catalog, examinedPacksMax } = this.#options;
@@ -312,7 +330,7 @@ export class Cleaner {
    * Returns the number of new packs. `failures` collects the errors of single replacements, keyed by their first pack.
    */
   async #replaceAll(all: Iterable<Replacing>, failures: Map<Row, ProglogError>): Promise<number> {
-    /** The uploads that `head` does not list yet, each with the packs that it replaces. */
+    /** Maps each uploaded pack that `head` does not list yet to the packs that it replaces. */
     const uploaded = new Map<Row, readonly Row[]>();
     let bytes = 0;
     let count = 0;
@@ -388,7 +406,8 @@ export function isLasting(error: ProglogError): boolean {
 }
 
 function throwFirst(failures: ReadonlyMap<Row, ProglogError>): void {
-  // A failed proof has raised its own alert, and must not delay the sweep.
+  // Do not throw `ProofFailed`, which means that a replacement pack lacked live records and was discarded. `onUnproven`
+  // has already reported it, and throwing would delay the deletion of unreferenced objects.
   const first = [...failures.values()].find((error) => !(error instanceof ProofFailed));
   if (first !== undefined) throw first;
 }

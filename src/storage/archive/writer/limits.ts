@@ -7,18 +7,22 @@ export interface WriterLimits {
   /** Tail uploads pause while more closed segments than this wait to be packed: their packs hold the same entries. */
   readonly waitingSegmentsMax: number;
   /**
-   * New entries of at least this size skip the tail and go straight into an *early pack*. Lower values produce more
-   * catalog rows.
+   * If at least this many bytes of entries await upload, they are uploaded as an *early pack* (one made before its
+   * segment closes) instead of as tail objects. Lower values produce more packs, and so a larger catalog.
    */
   readonly earlyPackBytesMin: number;
   /** The entries of an early pack must also be this many times as large as the state that each pack begins with. */
   readonly earlyPackSidesMin: number;
   /**
-   * With tiering, an archive with this many packs gets no early ones. A new server makes a cold segment of each
-   * pack, and evicts nothing once it has `coldSegmentsMax` of them.
+   * With tiering, no more early packs are made once the archive has this many packs. A joining server creates one cold
+   * segment per pack, and a server with `coldSegmentsMax` cold segments can no longer evict local ones to free its
+   * disk.
    */
   readonly earlyPackRowsMax: number;
-  /** A pack is made before its segment ends if the tail has this many objects or epochs, or this age. */
+  /**
+   * Limits on the tail: its number of objects, the number of writer epochs that it spans, and its age. When one is
+   * reached, the tail's entries are packed without waiting for their segment to close.
+   */
   readonly tailObjectsMax: number;
   readonly tailEpochsMax: number;
   readonly tailAgeMsMax: number;
@@ -26,25 +30,31 @@ export interface WriterLimits {
   readonly packUploadsMax: number;
   /** The interval between checks for closed segments, and between writes of `head` that list packs. */
   readonly packIntervalMs: number;
-  /** While packs take longer than this, the tail is uploaded twice in each interval. */
+  /**
+   * Once a pack upload has run for this long, tail objects are uploaded twice as often until it ends. The pack slows
+   * their uploads down, which would otherwise increase the archive's lag.
+   */
   readonly slowPackMs: number;
-  /** The time between two rounds of erasure and retention. */
+  /** The interval between maintenance rounds, which apply pending erasures and retention to the archive. */
   readonly maintenanceIntervalMs: number;
   /** A backup applies erasures before it has finished copying if this many are pending in `head`. */
   readonly pendingErasuresMax: number;
   /** The rate at which a server rewrites packs. */
   readonly rewriteBytesPerSecond: number;
-  /** The packs that a server examines for removed records in one round. */
+  /** The maximum number of packs that a server examines for removed records in one maintenance round. */
   readonly examinedPacksMax: number;
-  /** The maximum interval between sweeps. Only a sweep finds the late uploads of previous writers. */
+  /**
+   * The maximum interval between sweeps, which delete unreferenced objects. Sweeps must run periodically, because
+   * nothing else finds an object that a previous writer finished uploading after losing leadership.
+   */
   readonly sweepIntervalMs: number;
   /** How often the store's listings are compared with `head`, and how often the scrub checks for new objects. */
   readonly checkIntervalMs: number;
   /** The scrub begins again with the oldest pack after this time, or when it has read them all if that takes longer. */
   readonly scrubRoundMs: number;
   /**
-   * The leader reads `head` this often. So does a follower while a closed segment waits, but less often
-   * while nothing changes.
+   * The interval at which the leader reads `head`. A follower polls only while it has a closed segment that is not yet
+   * in a pack, and backs off while nothing changes.
    */
   readonly headPollMs: number;
   /** Default: `pageRowsMax` in `../limits.ts`. */
@@ -80,8 +90,8 @@ export const mergePassesPerRetentionMin = 4;
 /** The minimum interval at which a running scrub stores its progress. A new leader repeats the work since then. */
 export const scrubStoreIntervalMs = 2_000;
 /**
- * The maximum number of damaged or unread objects in the stored scrub progress. After a leader change, any others wait
- * for the next round.
+ * The maximum number of damaged or unread objects that the stored scrub progress lists. A new leader checks any objects
+ * beyond this limit only in its next full scrub of the archive.
  */
 export const scrubUnprovenMax = 10_000;
 /** The size of the stored scrub progress. It fits the keys of `scrubUnprovenMax` objects. */
@@ -91,7 +101,8 @@ export const scrubRequestBytes: number = MiB / 4;
 /** An object counts as lost only after two failed reads. This is the delay between them. */
 export const secondReadAfterMs = 500;
 /**
- * How many times a backup may extend its target to a later read barrier, because the server deleted records meanwhile.
+ * The maximum number of copy rounds in one backup. If the server removes records while they are being copied, the
+ * backup needs another round to copy the entries that removed them.
  */
 export const backupRoundsMax = 64;
 /** How long a server retries a failed request before the task reports the failure and restarts. */

@@ -9,8 +9,9 @@ export interface Credentials {
 }
 
 /**
- * Called for each request, so it caches and renews its credentials itself. `rejected` are credentials
- * that S3 has just rejected; the request is repeated if the result differs.
+ * Returns the credentials for a request. It is called for every request, so it must do its own caching and renewal. If
+ * S3 rejects the credentials, it is called again with them as `rejected`, and the request is retried if it returns
+ * different ones.
  */
 export type CredentialProvider = (rejected?: Credentials) => Promise<Credentials>;
 

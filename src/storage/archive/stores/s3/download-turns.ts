@@ -9,7 +9,7 @@ export class DownloadTurns {
   #bytes = 0;
   #next: Promise<unknown> | undefined;
 
-  /** Resolves in the order of the calls. */
+  /** Waits for an event loop iteration with budget left, and charges `bytes` to it. Calls resolve in FIFO order. */
   async take(bytes: number): Promise<void> {
     while (this.#bytes >= limits.downloadTurnBytes) {
       await (this.#next ??= nextTurn().then(() => {

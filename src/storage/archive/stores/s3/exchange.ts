@@ -78,7 +78,7 @@ class S3Exchange {
   #reject: (error: unknown) => void = () => undefined;
   #stopTimer: () => void = () => undefined;
   #unsubscribe: () => void = () => undefined;
-  /** Ends the upload's wait for the connection. */
+  /** Wakes the upload if it is waiting for `100 Continue` or for a socket write. */
   #wake: () => void = () => undefined;
 
   constructor(

@@ -1,6 +1,6 @@
 import { type ErrorCode, ProglogError } from "#base";
 
-/** An error response from S3. Its texts are safe to show. */
+/** An error response from S3. Its strings are printable and have secrets redacted, so they are safe to log. */
 export interface Rejection {
   readonly status: number;
   /** The S3 error code, such as `NoSuchKey`. Empty if the response is not an S3 error. */
@@ -18,7 +18,7 @@ const CHECK_ENCRYPTION = "Check --archive-encryption and --archive-kms-key";
 const CHECK_ADDRESS = "Check the endpoint and the region";
 const FROZEN = "InvalidObjectState";
 
-/** The codes that reject the credentials themselves. */
+/** Advice for each S3 error code that indicates invalid credentials, as opposed to missing permissions. */
 const KEY_ADVICE: Readonly<Record<string, string>> = {
   InvalidAccessKeyId: CHECK_KEYS,
   SignatureDoesNotMatch: CHECK_KEYS,
@@ -43,8 +43,8 @@ const ADVICE: Readonly<Record<string, string>> = {
 };
 
 /**
- * The codes that AWS's SDKs retry as throttling, whatever the status is: most come with 400, and one with 403.
- * The lists of JavaScript v3 and Go v2 are equal, and include those of Java and botocore.
+ * The error codes that the AWS SDKs treat as throttling, regardless of the HTTP status (usually 400, in one case 403).
+ * This is the list in the JavaScript v3 and Go v2 SDKs, which is a superset of those in the Java SDK and botocore.
  */
 const THROTTLING: ReadonlySet<string> = new Set([
   ...["SlowDown", "Throttling", "ThrottlingException", "ThrottledException"],
@@ -71,7 +71,10 @@ function codeOf({ status, code }: Rejection): ErrorCode {
   return isRetryable ? "UNAVAILABLE" : "CONFIGURATION";
 }
 
-/** Whether other credentials may be accepted. A revoked session gets `AccessDenied`. */
+/**
+ * Whether a retry with fresh credentials may succeed. That includes `AccessDenied`, which S3 returns for a revoked
+ * session token.
+ */
 export function rejectsCredentials({ code }: Rejection): boolean {
   return code === "AccessDenied" || Object.hasOwn(KEY_ADVICE, code);
 }

@@ -12,7 +12,10 @@ import { parseXml, textOf, type XmlElement } from "./xml.ts";
 
 const ENCRYPTION_HEADER = "x-amz-server-side-encryption";
 
-/** Server-side encryption. Only uploads name it; S3 decrypts for every client that may use the key. */
+/**
+ * Server-side encryption settings. They are sent only with uploads: S3 decrypts downloads automatically for any client
+ * that may use the key.
+ */
 export interface EncryptionOptions {
   /** `default` sends no header, so the setting of the bucket applies. */
   readonly encryption?: "default" | "AES256" | "aws:kms" | "aws:kms:dsse" | undefined;
@@ -59,7 +62,10 @@ export interface S3ClientOptions {
   readonly warn: (message: string) => void;
   /** How far the server's clock is known to be ahead. */
   readonly skewMs?: number;
-  /** Downloads in a job delay no appends, so they need not yield to the event loop. */
+  /**
+   * Whether this client runs in a worker thread. Its downloads cannot delay appends there, so they need not yield to
+   * the event loop.
+   */
   readonly isInJob?: boolean;
 }
 
@@ -135,7 +141,10 @@ export class S3Client {
     throw notEncrypted(encryption);
   }
 
-  /** Takes only code and message: other elements of an error repeat the request and its token. */
+  /**
+   * Extracts only the code and the message from an S3 error. The other XML elements can echo the request, including its
+   * session token, which must not be logged.
+   */
   rejectionOf(
     status: number,
     error: XmlElement | undefined,

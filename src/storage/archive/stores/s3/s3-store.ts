@@ -196,8 +196,9 @@ export class S3Store implements ObjectStore {
   }
 
   /**
-   * R2 has no versioning, but returns a version id for each PUT, so a GET must confirm it. `checkConditions`
-   * makes both requests. `GetBucketVersioning` would need another permission.
+   * Warns if the bucket has versioning enabled. This is inferred from response headers, because `GetBucketVersioning`
+   * would need an extra permission. Both a PUT and a GET must have returned a version id, since Cloudflare R2 returns
+   * one for every PUT although it has no versioning. `checkConditions` makes both requests.
    */
   #warnIfVersioned(getResponse: S3Response): void {
     if (this.#hasWrittenVersionId && hasVersionId(getResponse)) {
