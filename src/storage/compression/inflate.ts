@@ -9,12 +9,15 @@ import { decodeLz4 } from "./lz4.ts";
 import { decodeSnappy } from "./snappy.ts";
 
 /**
- * The limit applies to all callers on the event loop. A round of compaction in another thread can decompress one more
- * block concurrently.
+ * Limits concurrent decompressions on this event loop. Compaction in a worker thread is not counted here, so the
+ * process can exceed the limit by one.
  */
 const slots: Semaphore = new Semaphore(limits.inflationsMax);
 
-/** Up to these sizes, the wait for a slot or the detour through the thread pool takes longer than the work. */
+/**
+ * Blocks within these compressed and decompressed sizes are decompressed synchronously. That is faster than waiting for
+ * the semaphore or dispatching to the thread pool.
+ */
 const SHORT_BLOCK_BYTES_MAX = 4 * 1024;
 const SHORT_RESULT_BYTES_MAX = 256 * 1024;
 

@@ -101,7 +101,8 @@ export function* inSteps(
   read: (input: LzInput, output: LzOutput, untilLength: number) => void,
 ): Generator<void, void, undefined> {
   for (;;) {
-    // Aligned to the whole output, so that many small blocks also pause.
+    // Pause at multiples of `STEP_BYTES` of the total output. If each block were counted separately, the decoder would
+    // not pause here for input made of many small blocks.
     const untilLength = (Math.floor(output.length / STEP_BYTES) + 1) * STEP_BYTES;
     read(input, output, untilLength);
     if (output.length >= untilLength) yield;

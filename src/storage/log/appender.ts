@@ -47,8 +47,8 @@ export interface AppenderDeps {
   /** The file of the active segment, open for writing. */
   readonly file: DiskFile;
   /**
-   * Replays the state up to the end of the active segment. `onReplayed` runs in the same tick in which that state
-   * becomes visible to readers.
+   * Rebuilds the log's in-memory state by replaying entries up to the end of the active segment. `onReplayed` runs in
+   * the same tick in which the rebuilt state becomes visible to readers.
    */
   readonly replay: (onReplayed: (control: Control) => void) => Promise<void>;
 }
@@ -147,7 +147,7 @@ export class Appender {
   get commitIndex(): number {
     return this.#commitIndex;
   }
-  /** Whether entries are being truncated. The side state is recomputed during a truncation. */
+  /** Whether entries are being truncated. Meanwhile, the state derived from the entries (`SideState`) is rebuilt. */
   get isTruncating(): boolean {
     return this.#exclusive || this.#isTruncating;
   }
@@ -229,7 +229,10 @@ export class Appender {
     }
   }
 
-  /** Continues after a swap of the active segment. `onRestarted` runs before any reader sees the new end, and may append. */
+  /**
+   * Reopens the active segment after it was replaced, and rebuilds the in-memory state. `onRestarted` runs before any
+   * reader sees the new end of the log, and may append entries.
+   */
   async restart(onRestarted?: () => void): Promise<void> {
     await this.#switchTo(await this.#options.disk.open(this.#segments.active.path("log"), "write"));
     await this.#replay((control) => {
@@ -263,13 +266,13 @@ export class Appender {
     await this.#settle();
   }
 
-  /** The synced mark for the current state. */
+  /** How far the log is durable now. The state file stores this, so that recovery can detect a truncated segment. */
   get mark(): SyncedMark {
     const { firstIndex, sizeBytes } = this.#segments.active;
     return syncedMarkAt(this.#durable, firstIndex, sizeBytes);
   }
 
-  /** Completes a truncation, writes all queued entries and a last fence, then closes the file. */
+  /** Waits for any running truncation, writes all queued entries and a final fence, then closes the file. */
   async close(): Promise<void> {
     this.#cancelFence?.();
     // Loop, because the caller of a truncation may append or truncate again as soon as the truncation finishes.
@@ -278,7 +281,8 @@ export class Appender {
     do {
       await this.#exclusiveEnded;
       await this.#settle();
-      // With relaxed fsync, only a fence makes entries durable, so entries written after it need another fence.
+      // With relaxed fsync, it is the final fence that triggers the fsync. Note the current position, so that the loop
+      // writes another fence if more entries are written in the meantime.
       fenced = this.#written;
       if (this.#failure === undefined && this.#unfenced && !this.#exclusive) {
         this.#fenceWanted = true;
@@ -338,7 +342,7 @@ export class Appender {
 
   async #run(): Promise<void> {
     this.#cancelFence?.();
-    // All entries appended in this turn of the event loop share the first group.
+    // Defer the first write, so that entries appended in the same tick share one write and one fsync.
     await Promise.resolve();
     try {
       while (this.#failure === undefined && this.#hasWork()) {
@@ -403,7 +407,7 @@ export class Appender {
     if (await this.#zeros.cut(this.#file, this.#segments.active.sizeBytes)) await this.#sync();
   }
 
-  /** Publishes a written group to readers. The next fence confirms it. */
+  /** Makes a written group of entries visible to readers. A later fence records on disk that they are durable. */
   #recordGroup(group: readonly Entry[], positions: readonly number[], sizeBytes: number): void {
     const { active } = this.#segments;
     const end = cursorAfter(group[group.length - 1] as Entry);
@@ -481,7 +485,10 @@ export class Appender {
     });
   }
 
-  /** Clears the "clean" flag before the first write. Recovery trusts that flag, so the change is always fsynced. */
+  /**
+   * Clears the clean-shutdown flag in the state file before the first write. The change is always fsynced, because
+   * otherwise recovery could mistake a later crash for a clean shutdown.
+   */
   async #clearClean(): Promise<void> {
     const { mark } = this.#stateFile;
     if (mark?.clean === true) await durably(this.#stateFile.lowerMark({ ...mark, clean: false }));
@@ -559,9 +566,9 @@ export class Appender {
       // Entries reported as not appended must not reappear after a power failure.
       await durably(this.#file.sync());
       this.#queue.clear();
-      // The side state is incomplete during a replay, so replay only if entries were dropped. If only the creation of a
-      // segment failed, the state is still correct, and no pending `sync` would keep a leader from making decisions
-      // during the replay.
+      // Rebuild the in-memory state only if entries were dropped. The state is incomplete during the replay, so the
+      // leader must not act on it. If entries were dropped, their pending `sync` makes the leader wait. If only the
+      // creation of a segment failed, nothing would make it wait, but the state is then still correct.
       if (this.#appended.index > this.#written.index) {
         await this.#replay((control) => (this.#control = control));
       }

@@ -3,9 +3,11 @@ import { type Cursor, SegmentAges } from "#storage/log";
 import type { Row } from "../packs/row.ts";
 
 /**
- * The minimum ages of an archive's packs. While the wall clock is not trusted, an age counts from the moment when this
- * object first saw the pack. A server therefore keeps one instance across all its terms, or frequent elections would
- * stop retention.
+ * Computes a lower bound on the age of each pack, for the archive's retention.
+ *
+ * While the wall clock is suspected of having jumped, a pack's age is measured from when this instance first saw it. A
+ * server must therefore reuse one instance across Raft terms. Otherwise every election would reset the ages, and with
+ * frequent elections no pack would expire.
  */
 export class PackAges {
   readonly #clock: Clock;
@@ -26,7 +28,8 @@ export class PackAges {
   olderThan(packs: readonly Row[], limitMs: number): Row[] {
     const ends = packs.map(({ after }) => this.#ends.get(after.index) ?? after);
     this.#ends = new Map(ends.map((end) => [end.index, end]));
-    // The last element stands for the active segment, which has no age.
+    // `SegmentAges` treats the last element as the active segment and computes no age for it. Append a dummy element,
+    // so that the last pack gets an age too.
     const segments = [...ends, ...ends.slice(-1)].map((end) => ({ end }));
     const agesMs = this.#ages.of(segments, this.#clock.now(), limitMs);
     return packs.filter((_, at) => (agesMs[at] ?? 0) > limitMs);

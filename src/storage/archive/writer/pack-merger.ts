@@ -34,38 +34,47 @@ import { isForThread } from "../stores/threads.ts";
 export interface PackMergerOptions {
   readonly catalog: Catalog;
   readonly clock: Clock;
-  /** Limits the rate of rewrites and merges by sleeping in proportion to `bytes`. */
+  /** Throttles pack rewrites and merges. Called with the number of bytes processed, it sleeps proportionally long. */
   readonly pause?: (bytes: number) => Promise<void>;
-  /** The same rate, for a job, which cannot call `pause`. */
+  /** The rate that `pause` enforces. A worker thread cannot call `pause`, so it throttles itself to this rate. */
   readonly bytesPerSecond?: number;
-  /** The packs that one call of `clean` examines for removed records. */
+  /** The maximum number of packs that one call of `Cleaner.clean` examines for removed records. */
   readonly examinedPacksMax: number;
-  /** The packs that are known to be lost or frozen. */
+  /** Returns the packs that cannot be merged because they are missing, damaged or in an offline storage class. */
   readonly lostPacks?: () => readonly Row[];
 }
 
 interface Estimate {
-  /** Exact, unlike `keptBytes`. Once false it stays false, because removals are final. */
+  /**
+   * False if all of the pack's records have been removed. Unlike `keptBytes`, this is not an approximation. Once false
+   * it stays false, because removals are final.
+   */
   readonly mayHaveLive: boolean;
   /** The approximate size of the live batches. */
   readonly keptBytes: number;
 }
 
 /**
- * Chooses the merges of an archive's packs, and makes their results. `cleaner.ts` stores them.
+ * Decides which of an archive's packs to merge, and builds the merged packs. `cleaner.ts` uploads them.
  *
- * An estimate costs a request, so it is kept until records of its pack are removed. A binary search finds those
- * packs. Only the first pass of a writer examines them all.
+ * The decision uses an estimate of each pack's live bytes. Computing one takes a request to the object store, so it is
+ * cached until more of the pack's records are removed. A binary search finds the packs that a removal affects, so a
+ * leader has to examine all packs only once.
  */
 export class PackMerger {
   readonly #options: PackMergerOptions;
-  /** Keyed by a pack's digest array, whose identity is the same before and after the upload. */
+  /**
+   * The estimate for each pack. The key is the pack's SHA-256 array, compared by identity: a merged pack is estimated
+   * before its upload creates its `Row`, and that `Row` refers to the same array.
+   */
   readonly #estimates = new WeakMap<RowFacts["sha256"], Estimate>();
   /** The `keptBytes` of a pack at the time of its merge, keyed like `#estimates`. */
   readonly #mergedBytes = new WeakMap<RowFacts["sha256"], number>();
-  /** The monotonic times before which packs are left out, because they have failed. */
+  /** For packs that could not be read or merged: the monotonic time until which they are excluded from merges. */
   readonly #retryAtMs = new WeakMap<Row, number>();
-  /** The index of the state for which the estimates hold, and all offsets that are live in it. */
+  /**
+   * The entry index as of which `#estimates` is valid, and the offset ranges that had not been removed at that index.
+   */
   #estimated: { readonly index: number; readonly live: readonly PartitionRange[] } | undefined;
   /** The index at which `examine` resumes if there are more packs than one call handles. */
   #nextIndex: number | undefined;
@@ -74,17 +83,21 @@ export class PackMerger {
     this.#options = options;
   }
 
-  /** Whether the state after the entry `index` can lead to a merge. This needs no request. */
+  /** Whether there may be packs to examine or merge, given the removals up to the entry `index`. Does no I/O. */
   hasWork(index: number): boolean {
     const { index: previousIndex = 0 } = this.#estimated ?? {};
-    // A clock jump can move the retention boundary backwards, and the estimates are invalid for an earlier state.
+    // `index` depends on the retention period and the wall clock, so a clock jump can decrease it. Do nothing then,
+    // because the cached estimates are not valid for an earlier index.
     if (index < previousIndex) return false;
     const packs = this.#mergeable(index);
     if (index > previousIndex) return packs.length > 0;
     return packs.some(({ row }) => !this.#estimates.has(row.sha256)) || this.plan(index).length > 0;
   }
 
-  /** Brings the estimates up to a state. Returns whether more packs wait for the next call. */
+  /**
+   * Updates the estimates of the packs' live bytes for `state`. Returns true if it stopped at `examinedPacksMax` packs
+   * and must be called again.
+   */
   async examine(state: ReplayedState): Promise<boolean> {
     const { catalog, examinedPacksMax } = this.#options;
     await this.#dropChanged(state);
@@ -93,7 +106,8 @@ export class PackMerger {
     );
     const isCut = due.length > examinedPacksMax;
     const part = isCut ? this.#nextOf(due) : due;
-    // Examine packs in consecutive runs: neighbours share a boundary state, so each request serves two packs.
+    // An estimate needs the log state before and after the pack, and adjacent packs share one of these states. Give
+    // each parallel task consecutive packs, so that one download of a state serves two packs.
     const runLength = Math.max(
       limits.catalogReadsMax,
       Math.ceil(part.length / limits.catalogReadsMax),
@@ -114,13 +128,14 @@ export class PackMerger {
     return isCut;
   }
 
-  /** The merges that are worth it by the estimates, with the state after the entry `index`. */
+  /** Returns the groups of packs worth merging, based on their estimated live bytes as of the entry `index`. */
   plan(index: number): MergeInput[][] {
     const { catalog } = this.#options;
     const candidates = this.#mergeable(index).flatMap((pack) => this.#candidateOf(pack) ?? []);
     return planMerges(candidates, {
       segmentBytesMax: limits.mergedPackBytesMax,
-      // Pack ages matter only with tiering, where a new server turns each pack into a cold segment.
+      // Let the planner consider the age of packs only if tiered storage is possible. Age matters only for merge
+      // results that can become cold segments, and a new server creates one cold segment per pack.
       newestMs: catalog.verifies ? catalog.packs.at(-1)?.after.appendedAt : undefined,
     });
   }
@@ -161,7 +176,8 @@ export class PackMerger {
       this.#mergedBytes.set(facts.sha256, estimate.keptBytes);
       return result.pack;
     }
-    // The estimates were wrong. The inputs count as full until more of their records are removed.
+    // The result was too large, so the estimates were too low. Treat the inputs as freshly merged: the planner then
+    // expects no saving from them until more of their records are removed.
     for (const row of rows) {
       this.#mergedBytes.set(row.sha256, this.#estimates.get(row.sha256)?.keptBytes ?? 0);
     }
@@ -169,8 +185,8 @@ export class PackMerger {
   }
 
   /**
-   * The packs that end before the entry `index`. The pack with that entry stays as it is, so every point from there
-   * on is exact, and the last pack is never merged.
+   * Returns the packs that may be merged, all of which end before the entry `index`. The pack that contains that entry
+   * is excluded, so that point-in-time restores to `index` or later stay exact. The last pack is never merged.
    */
   #mergeable(index: number): Neighbours[] {
     const { catalog, clock, lostPacks } = this.#options;
@@ -199,7 +215,8 @@ export class PackMerger {
     if (previous?.index === cursor.index - 1) return;
     const removed = (previous?.live ?? []).flatMap((range): KnownErasure | [] => {
       const lowest = firstLiveOffset(removedIn(state), range);
-      // The removed records precede the previous state, just as erased records precede the erasure's entry.
+      // `originalsIn` searches for erasures, so describe the removed offsets as one. An erasure's index must be after
+      // the entries of its records. These records already existed at `previous.index`, so use the next index.
       const index = (previous?.index ?? 0) + 1;
       return lowest > range.from ? { ...range, to: Math.min(range.to, lowest), index } : [];
     });
@@ -242,10 +259,11 @@ export class PackMerger {
       sizeBytes,
       removedBytes: batchBytes - keptBytes,
       keptBytes,
-      // All batches of a sparse pack were live when it was made.
+      // A sparse pack contained only live batches when it was built, so `batchBytes` was its live size at that time.
       mergedBytes: mergedBytes ?? (isSparse(row) ? batchBytes : undefined),
     });
-    // A sparse pack stores two states, so making a dense pack sparse costs one more state.
+    // A sparse pack stores the log state both before and after its entries, and a normal pack only before them. If the
+    // merge makes this pack sparse, the second state reduces the saving.
     const savedBytes = sizeBytes - resultBytes - (isSparse(row) ? 0 : sectionBytes.side);
     return {
       row,

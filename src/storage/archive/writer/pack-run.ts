@@ -20,7 +20,10 @@ export interface Gap {
   readonly toIndex: number;
 }
 
-/** The gaps before the packs that were added since the packs ended at `previousEnd`. */
+/**
+ * Returns the index ranges between `previousEnd` and the last pack that no pack covers. Entries before an archive's
+ * first pack do not count as a gap.
+ */
 export function gapsAfter(packs: readonly Row[], previousEnd: number): Gap[] {
   const added = packs.slice(packs.findLastIndex(({ after }) => after.index <= previousEnd) + 1);
   return added.flatMap(({ before }, at) => {
@@ -36,16 +39,17 @@ export interface PackRunOptions {
   readonly source: BackupSource;
   readonly clock: Clock;
   readonly uploadsMax: number;
-  /** Uploaded packs are listed together after this time; with `Infinity`, only at the end. */
+  /** The interval at which uploaded packs are added to `head`. With `Infinity`, they are added only at the end. */
   readonly listAfterMs: number;
-  /** Makes the next pack from the stored tail; undefined if that has no usable entries. */
+  /** Builds the next pack from the archive's tail objects. Returns undefined if they have no usable entries. */
   readonly packOfTail?: () => Promise<Pack | undefined>;
-  /** The packs that leave `head` in the write that lists the new ones. */
+  /** Selects existing packs to remove from `head`, in the same write that adds the new packs. */
   readonly isWithdrawn?: (row: Row) => boolean;
   readonly onUploaded: (row: Row) => void;
   /**
-   * Reports that the log has forgotten erasures whose entries no pack has, so the packs before this index may keep
-   * their content. Called before the next pack is listed, because no later run notices it.
+   * Called if an erasure can no longer be applied to the archive: its entry is in no pack, and the log state has
+   * already dropped its offset ranges. The packs before `beforeIndex` may then still contain the erased records. The
+   * call comes before the next pack is added to `head`, because afterwards the problem cannot be detected.
    */
   readonly onMissedErasures?: (beforeIndex: number) => void;
   /** Called after each write of `head`. */
@@ -58,22 +62,29 @@ interface Uploaded {
 }
 
 /**
- * Copies a log into packs, from the end of those in `head`. Backups and the continuous writer share
- * it. An archive has one run at a time, and after an error the next one begins at `head` again.
+ * One pass that copies log entries into packs, starting after the last pack in `head`. Both backups and the continuous
+ * archive writer use it. Only one `PackRun` may be active per archive. If it fails, the next one starts again after the
+ * last pack in `head`.
  */
 export class PackRun {
   /** The index after the last pack that was made; 0 if there is none. */
   nextIndex: number;
-  /** The packs of this run can be restored only if the archive reaches this index. */
+  /**
+   * The packs built so far may lack records that entries up to this index removed. They can therefore be restored only
+   * if the archive reaches this index.
+   */
   requiredCommitIndex = 0;
   readonly #options: PackRunOptions;
   /** The uploads in progress, in index order. */
   readonly #uploading: Promise<Uploaded>[] = [];
   readonly #unlisted: Uploaded[] = [];
   #listedAtMs: number;
-  /** The number of erasures in the packs built since the last `#listAll`. */
+  /** The number of erasures in the packs built since the last `#listAll`. A high count triggers an update of `head`. */
   #erasureCount = 0;
-  /** In a new archive: the erasures up to this index were committed before any pack was read, so none has their content. */
+  /**
+   * Erasures up to this index were committed before the archive's first pack was built, so no pack contains the erased
+   * records. 0 unless this `PackRun` started with an empty archive.
+   */
   #appliedIndex = 0;
 
   private constructor(options: PackRunOptions) {
@@ -136,9 +147,9 @@ export class PackRun {
   }
 
   /**
-   * The log has deleted the entries before `firstIndex`, so only the tail can still have them. The
-   * next pack would end after that tail, and the sweep would delete it. So the tail becomes a pack
-   * first.
+   * If the log has deleted entries before `firstIndex` that are not in a pack yet, builds a pack from the tail objects,
+   * which may be their only copy. This must happen first: once `head` lists a later pack, those tail objects count as
+   * obsolete and are deleted.
    */
   async #packBeforeGap(firstIndex: number): Promise<Pack | undefined> {
     const { packOfTail } = this.#options;
@@ -149,7 +160,7 @@ export class PackRun {
     return packOfTail();
   }
 
-  /** The pack from `fromIndex` on or, if no pack can begin there, the next index at which one can. */
+  /** Builds a pack that starts at `fromIndex`. If none can start there, returns the next index to try instead. */
   async #packFrom(fromIndex: number, lastIndex: number): Promise<Pack | number> {
     const { catalog, source, listAfterMs } = this.#options;
     const { store, retry, signal, spoolDirectories } = catalog.ports;
@@ -172,11 +183,13 @@ export class PackRun {
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       if (error.code === "OFFSET_OUT_OF_RANGE") return this.#firstIndexAfter(fromIndex);
-      // Leave a gap, so that new records are still archived. Repairing the lost pack fills the gap later.
+      // A pack must begin with the log state at its first entry. That state is unknown if the entry is inside a sparse
+      // segment and the previous pack is lost. Resume at the next index with a known state, so that new records are
+      // still archived. This leaves a gap, which is filled when the lost pack is repaired.
       const stateIndex = nextStateIndex(error);
       if (catalog.head.kind === "continuous" && stateIndex !== undefined) return stateIndex;
-      // The log is damaged here, and every run fails until it is repaired. The packs before the
-      // damage are listed, or each of those runs would upload them again.
+      // The local log is damaged, so every attempt will fail here until it is repaired. Add the packs uploaded so far
+      // to `head`, or each retry would upload them again.
       if (error.code === "DATA_LOSS" && listAfterMs !== Infinity) await this.#listAll();
       throw error;
     }
@@ -187,7 +200,8 @@ export class PackRun {
     const { catalog, source } = this.#options;
     const { retry, signal } = catalog.ports;
     const { firstIndex, commitIndex } = await retry(() => source.barrier(signal));
-    // A restore needs the deleted entries unless its target is at or after the entry that moved the log start.
+    // The archive will lack the deleted entries, so it can be restored only to a point after their deletion. The entry
+    // that advanced the log start is at or before `commitIndex`, so require the archive to reach that index.
     this.requiredCommitIndex = Math.max(this.requiredCommitIndex, commitIndex);
     if (firstIndex > index) return firstIndex;
     const message = `retention deleted entries after index ${index} while they were being copied: try again`;
@@ -198,9 +212,9 @@ export class PackRun {
     const { catalog, onUploaded } = this.#options;
     const first = pack.facts.before.index;
     const isGap = previousEnd > 0 && first > previousEnd;
-    // Erasures enter `head` with the pack that has their entry, and the entries of a gap get no
-    // pack. So this pack brings those that are still known: from the log's state, and from the
-    // tail.
+    // An erasure is normally added to `head` together with the pack that contains its entry. Entries in a gap have no
+    // pack, so their erasures would never be applied to older packs. Add them with this pack instead, as far as they
+    // can still be found in the log state or in tail objects.
     const giveUp = async (error: unknown): Promise<never> => {
       await pack.release?.();
       throw error;
@@ -225,16 +239,16 @@ export class PackRun {
   }
 
   /**
-   * Lists the uploaded packs. Their erasures enter `head` in the same swap, so no crash separates
-   * them.
+   * Adds the uploaded packs to `head`. The same compare-and-swap adds their erasures to the pending ones, so a crash
+   * cannot leave a pack in `head` whose erasures are never applied.
    */
   async #list(): Promise<void> {
     const { catalog, clock, isWithdrawn = () => false, onListed } = this.#options;
     const added = this.#unlisted;
     if (added.length === 0) return;
     const all = added.flatMap(({ erasures }) => erasures);
-    // A tar file has a single `head` for all erasures in the log's history. If they do not fit, omit those already
-    // applied.
+    // A backup to a tar file writes `head` only once, so all erasures in the log's history are added together. If they
+    // exceed the limit, omit those whose records were already erased when the packs were built.
     const erasures =
       all.length <= limits.headErasuresMax
         ? all
@@ -293,7 +307,10 @@ export async function tailErasures(catalog: Catalog): Promise<TailErasures> {
   }
 }
 
-/** Builds the pack after `last` from as many tail objects as fit. Used for entries that the log no longer has. */
+/**
+ * Builds the pack that follows `last` from the entries of tail objects, up to `packBytesMax`. Used when the local log
+ * has already deleted those entries.
+ */
 export async function packOfTail(
   access: ReadAccess,
   last: Row,

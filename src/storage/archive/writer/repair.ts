@@ -1,16 +1,17 @@
 /**
- * Re-uploads the entries of lost packs. A new pack has a new name, so no object is overwritten. Its entries come from
- * `CommittedEntries.read` as in a first upload, and that read verifies that it drops no live records.
+ * Re-uploads the entries of lost packs from the local log. Replacement packs get new names, so no object is
+ * overwritten. As in a first upload, the entries come from `CommittedEntries.read`, which verifies that no live record
+ * is dropped.
  *
- * One swap of `head` lists the new packs and unlists the lost one. After a crash before it, the next session finds the
- * loss again, and the uploads are garbage for its sweep.
+ * A single compare-and-swap of `head` adds the new packs and removes the lost one. If the leader crashes before that,
+ * the next session detects the loss again, and deletes the unreferenced uploads.
  *
- * A sparse segment has a state only at its ends. If a repair begins or ends inside one, the neighbouring packs have the
- * state there. If these are lost too, the repair replaces them as well (`rangeOf`).
+ * A repair needs the log state at both ends of its range. The log cannot supply the state inside a sparse segment, so
+ * it is then read from the neighbouring packs. If those are lost too, the repair replaces them as well (`rangeOf`).
  *
- * A repair must not run concurrently with the `Cleaner`. A record could be erased after the repair has read it from the
- * log. The cleaner would search only the listed packs, and remove the erasure from `head`. The new pack would then be
- * listed with the record, and nothing would rewrite it.
+ * A repair must not run concurrently with the `Cleaner`. Otherwise a record could be erased after the repair has read
+ * it from the log. The cleaner would rewrite only the packs already in `head`, and mark the erasure as done. The repair
+ * would then add a pack that still contains the record, and nothing would rewrite that pack.
  */
 import { misconfigured, ProglogError } from "#base";
 import type { Cursor, KnownErasure, PrefixMarker } from "#storage/log";
@@ -28,17 +29,23 @@ export interface Repair {
   readonly fromIndex: number;
   /** The position after them. */
   readonly end: Cursor;
-  /** The lost pack, which can begin earlier; absent for a gap. */
+  /**
+   * The pack to replace; absent when filling a gap. It starts before `fromIndex` if the log lacks its first entries.
+   */
   readonly lost?: Row;
-  /** The lost pack, or the one after the gap. */
+  /** The object key of the lost pack or, for a gap, of the pack that follows the gap. */
   readonly key: string;
 }
 
 /**
- * The repairs that the log can make. If the log has only part of a lost pack, that part is uploaded only if a restore
- * to the present needs it, because the pack is then unlisted and can no longer be put back. The same rule applies to
- * gaps: a rebuild of `head` leaves a gap for a lost pack, but retention leaves gaps too. `rangeOf` makes an exception
- * if the next pack cannot be repaired without that part.
+ * Returns the lost packs and the gaps between packs that can be re-uploaded from the local log.
+ *
+ * A repair removes the lost pack from `head`, after which an operator can no longer restore that pack from a copy. So
+ * if the log has only some of the pack's entries, it is repaired only if a restore of the latest state needs them.
+ * (`rangeOf` makes an exception if the next pack cannot be repaired without these entries.)
+ *
+ * Likewise, a gap is filled only if a restore of the latest state needs its entries. A gap can be a lost pack that a
+ * rebuild of `head` omitted, but it can also be a normal result of retention.
  */
 export function repairsOf(
   packs: readonly Row[],
@@ -66,11 +73,13 @@ export function repairsOf(
 export interface Repaired {
   /** The new packs. */
   readonly rows: readonly Row[];
-  /** The entries of a replaced pack that the log has deleted. */
+  /** The entries of a lost pack that could not be re-uploaded, because the log has deleted them. */
   readonly gap: Gap | undefined;
 }
 
-/** Uploads and lists the packs of one repair. For a gap, each call uploads only one pack. */
+/**
+ * Uploads the packs for one repair and adds them to `head`. A gap gets one pack per call, so it may need more calls.
+ */
 export async function repair(catalog: Catalog, source: PackSource, due: Repair): Promise<Repaired> {
   const { end, lost, key } = due;
   const { store, signal } = catalog.ports;
@@ -109,8 +118,8 @@ export async function repair(catalog: Catalog, source: PackSource, due: Repair):
         );
       }
       rows.push(await catalog.upload(pack));
-      // The erasures in a lost pack entered `head` when that pack was listed. Those in a gap may
-      // never have.
+      // A lost pack's erasures were already added to `head` with the original pack. Erasures in a gap may never have
+      // been added, so add them now if the repair may cover a gap.
       if (lost === undefined || isWidened) erasures.push(...pack.erasures);
       next = pack.facts.after.index;
     } while (replaced.length > 0 && next < nextIndex);
@@ -128,7 +137,10 @@ export async function repair(catalog: Catalog, source: PackSource, due: Repair):
   return { rows, gap };
 }
 
-/** Widens a repair until a state is known at both ends. The packs that it replaces are in order. */
+/**
+ * Extends a repair's index range until the log state at both ends is available, from the log or from an intact pack.
+ * Also returns the packs that the extended repair replaces, in index order.
+ */
 async function rangeOf(
   { packs, ports }: Catalog,
   source: PackSource,
@@ -142,7 +154,8 @@ async function rangeOf(
   let nextIndex = end.index;
   for (const row of packs.filter(({ before }) => before.index >= end.index)) {
     if (await isKnown(nextIndex)) break;
-    // This throws for a frozen pack, which must stay.
+    // If the pack is in an offline storage class, this throws and aborts the repair. Such a pack is not lost, so it
+    // must not be replaced.
     const isLost = (await readSide(ports, row).catch(undefinedIfDamaged)) === undefined;
     if (isLost) replaced.push(row);
     nextIndex = isLost ? row.after.index : row.before.index;
@@ -154,7 +167,9 @@ async function rangeOf(
       fromIndex = Math.max(previous?.after.index ?? 0, source.segmentStart(fromIndex - 1));
       continue;
     }
-    // This throws for a frozen pack too. If it succeeds, only the first download was bad, and the repair is retried.
+    // Read the previous pack again before replacing it. As above, this throws if it is in an offline storage class. If
+    // the read succeeds, the pack is intact and only the first download was bad: keep it, and let the repair be
+    // retried.
     const replay = stateAfter(ports, [previous], fromIndex - 1, source.newState());
     if ((await replay.catch(undefinedIfDamaged)) !== undefined) break;
     replaced.unshift(previous);

@@ -13,11 +13,12 @@ interface SalvageOptions {
 }
 
 /**
- * Makes a pack from the stored tail, for entries that the log has deleted after its hold ended.
- * Without it, the next pack would replace their only copy.
+ * Builds a pack from the archive's tail objects. This is needed if the log, short of disk space, has deleted entries
+ * that were not in a pack yet (see `Hold`). The tail objects are then their only copy, and would be deleted as soon as
+ * a later pack is added.
  *
- * Undefined if the tail is empty or damaged. The archive then gets a gap, because an error would
- * keep all later entries from it too.
+ * Returns undefined if there are no tail objects or they are damaged, which leaves a gap in the archive. Throwing
+ * instead would prevent all later entries from being archived too.
  */
 export async function salvageTail(
   catalog: Catalog,
@@ -25,7 +26,7 @@ export async function salvageTail(
 ): Promise<Pack | undefined> {
   const { store, signal, spoolDirectories } = catalog.ports;
   try {
-    // The maintenance may replace the last pack meanwhile. A `Reading` then begins again.
+    // The maintenance task may replace the last pack during this read. `Reading.run` then retries the callback.
     const reading = await Reading.open({ store, clock, random, signal, giveUpAfterMs: 0 });
     return await reading.run(async () => {
       const { packs, tail } = reading.view;

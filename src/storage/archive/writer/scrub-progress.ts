@@ -12,23 +12,34 @@ import { PROBE_PREFIX } from "../stores/conditions.ts";
 import { isFrozen } from "../stores/object-store.ts";
 import * as limits from "./limits.ts";
 
-/** No release treats an object with this prefix as part of the archive. */
+/** The key has the probe prefix, because no proglog version treats such objects as part of the archive. */
 export const PROGRESS_KEY: string = `${PROBE_PREFIX}scrub`;
 
 const MAGIC = 0x53414c50; // "PLAS"
 const CHECKSUM_BYTES = 4;
 
-/** A round reads the packs and pages in the order of their entries. All ends are the index after an entry. */
+/**
+ * The progress of a scrub round, which is one pass over all packs and catalog pages in entry order. Each `…End` field
+ * is an exclusive entry index.
+ */
 export interface ScrubProgress {
-  /** When the round began, by the wall clock. */
+  /** The wall-clock time at which the current scrub round began. */
   begunAtMs: number;
-  /** The end of the packs at that time. The next round does not begin before `packsEnd` has reached it. */
+  /** The value of `head.packsEnd` when the round began. The scrub must reach it before the next round can begin. */
   roundEnd: number;
-  /** The round has passed the packs and pages up to here. After `roundEnd`, it continues with the new ones. */
+  /**
+   * The scrub's position: this round has visited the packs and catalog pages up to this index. It can exceed
+   * `roundEnd`, because newer packs are scrubbed too until the next round begins.
+   */
   packsEnd: number;
-  /** Like `packsEnd`, for the tail. Packs replace tail objects within a day, so no round reads them again. */
+  /**
+   * The scrub's position among the tail objects. A new round does not reset it: packs replace tail objects within a
+   * day, so reading each one once is enough.
+   */
   tailEnd: number;
-  /** The keys of objects that the scrub has passed, but has not found intact. */
+  /**
+   * The keys of objects behind the scrub's position that must still be read, because they failed a check or are new.
+   */
   readonly unproven: Set<string>;
 }
 
@@ -49,7 +60,10 @@ export async function storeProgress({ ports }: Catalog, bytes: Uint8Array): Prom
   await retry(() => store.put(PROGRESS_KEY, bodyOf(bytes), { signal }));
 }
 
-/** Undefined if there is none, or if it is damaged, frozen or that of another archive. */
+/**
+ * Reads the stored progress. Returns undefined if the object is missing, damaged or in an offline storage class, or if
+ * it belongs to another archive.
+ */
 export async function readProgress({ ports, head }: Catalog): Promise<ScrubProgress | undefined> {
   const object = await ports.store
     .get(PROGRESS_KEY, { signal: ports.signal })

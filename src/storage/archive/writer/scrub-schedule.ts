@@ -7,7 +7,7 @@ import type { ScrubProgress } from "./scrub-progress.ts";
 
 export interface Scheduled {
   readonly key: string;
-  /** The index after its last entry. A page has that of its last pack. */
+  /** The index after the object's last entry. For a catalog page, the index after the last pack that it lists. */
   readonly nextIndex: number;
 }
 
@@ -53,7 +53,8 @@ export class ScrubSchedule {
     const { catalog, clock, roundMs } = this.#options;
     const progress = this.#progress;
     const { unproven } = progress;
-    // A beginning far in the future comes from a wrong clock, and must not postpone the next round.
+    // Use the absolute difference: a start time far in the future comes from a wrong clock, and must not postpone the
+    // next scrub round.
     const isOld = Math.abs(clock.now() - progress.begunAtMs) >= roundMs;
     if (isOld && progress.packsEnd >= Math.min(progress.roundEnd, catalog.head.packsEnd)) {
       Object.assign(progress, newRound(catalog, clock));
@@ -62,18 +63,20 @@ export class ScrubSchedule {
     for (const key of unproven) if (!keys.has(key)) unproven.delete(key);
     const isPassed = (object: T): boolean => object.nextIndex <= progress[endFor(object)];
     const passed = needed.filter(isPassed);
-    // Schedule the objects that a rewrite or a repair has stored in a range that this round has already passed.
+    // A rewrite or a repair can add an object behind the scrub's current position. Schedule such objects explicitly, or
+    // they would not be read until the next round.
     for (const { key } of passed) if (!this.#known.has(key)) unproven.add(key);
     this.#known = keys;
     const ahead = needed.filter((object) => !isPassed(object));
     ahead.sort((a, b) => a.nextIndex - b.nextIndex);
     const again = passed.filter(({ key }) => unproven.has(key));
-    // Round robin, so that a new leader soon reports known damage, and advances the round despite it.
+    // Alternate between unvisited objects and suspect ones. A new leader then reports known damage soon, and rereading
+    // damaged objects does not stall the scrub of the others.
     const alternating = ahead.flatMap((object, at) => [object, ...again.slice(at, at + 1)]);
     return [...alternating, ...again.slice(ahead.length)];
   }
 
-  /** Call this for the objects of `due`, in their order. */
+  /** Advances the scrub's position past `object`. Call this for each object that `due` returned, in that order. */
   pass(object: Scheduled, { isIntact }: { readonly isIntact: boolean }): void {
     const end = endFor(object);
     this.#progress[end] = Math.max(this.#progress[end], object.nextIndex);
@@ -86,7 +89,7 @@ export class ScrubSchedule {
     this.#progress.unproven.add(key);
   }
 
-  /** Stores a change of the progress, unless the last one was stored just now and more will follow. */
+  /** Uploads the progress if it has changed: at most once per `scrubStoreIntervalMs`, unless `isLast` is set. */
   async store({ isLast }: { readonly isLast: boolean }): Promise<void> {
     const { catalog, clock } = this.#options;
     if (!isLast && clock.monotonic() - this.#storedAtMs < limits.scrubStoreIntervalMs) return;

@@ -17,12 +17,12 @@ import type { Scheduled } from "./scrub-schedule.ts";
 
 /** An object that a restore can need. */
 export interface Needed extends ListedObject, Scheduled {
-  /** Absent for a page, and for a tail object of a previous writer. */
+  /** The object's metadata. Absent for a catalog page, and for a tail object that a previous leader uploaded. */
   readonly row?: Row;
   readonly page?: Page;
 }
 
-/** A needed object that is missing, damaged or frozen. */
+/** An object that the archive needs, but that is missing, damaged or frozen (in an offline storage class). */
 export interface Loss extends Needed {
   readonly error: ProglogError;
 }
@@ -37,22 +37,26 @@ export interface ScrubberOptions {
   /** The tail objects that are currently part of the archive. */
   readonly tail: () => readonly Needed[];
   readonly roundMs: number;
-  /** The rate that the pauses of `readNext` enforce. A job cannot call `pause`, so it throttles itself to this rate. */
+  /** The rate that `pause` enforces in `readNext`. A worker thread cannot call `pause`, so it throttles itself. */
   readonly bytesPerSecond?: number;
   /** Called with losses that were not known. */
   readonly onLost: (losses: readonly Loss[]) => void;
 }
 
 /**
- * Finds the objects of an archive that are missing or damaged. It changes none of them.
+ * Finds missing or damaged objects in an archive, without modifying them.
  *
- * A listing can lag, a download can be corrupted in transit, and cleanup or a successor deletes objects at any time. So
- * an object is lost only if two reads of it fail, and this writer's `head` still needs it afterwards.
+ * One failed check does not prove a loss: the store's listing can be stale, a download can be corrupted in transit, and
+ * the cleaner or a newer leader can delete obsolete objects at any time. An object is therefore reported as lost only
+ * if two reads fail, and afterwards this leader still owns `head` and the archive still needs the object.
  */
 export class Scrubber {
   readonly #options: ScrubberOptions;
   readonly #losses = new Map<string, Loss>();
-  /** The lost objects that the last listing did not have. */
+  /**
+   * The keys of lost objects that were absent, or had the wrong size, in the store's last listing. If one reappears,
+   * `compare` reads it again.
+   */
   #unlisted = new Set<string>();
   readonly #inherited: readonly Needed[];
   #schedule: ScrubSchedule | undefined;
@@ -64,7 +68,7 @@ export class Scrubber {
     this.#inherited = this.#needed();
   }
 
-  /** A loss ends when its object is intact again, or is no longer needed. */
+  /** The objects currently known to be lost. An object is dropped once it is read intact or is no longer needed. */
   get losses(): readonly Loss[] {
     if (this.#losses.size === 0) return [];
     const needed = new Set(this.#needed().map(({ key }) => key));
@@ -92,7 +96,8 @@ export class Scrubber {
     const suspects = unlisted.filter(({ key }) => !this.#losses.has(key));
     await this.#examine(suspects, (object) => this.#readEnd(object));
     await this.readBack([...this.#unlisted].filter((key) => !keys.has(key)));
-    // Probe frozen objects directly, because a listing does not show that they are back online.
+    // Read frozen objects (those in an offline storage class) directly, because the store's listing does not show
+    // whether they are back online.
     const frozen = this.losses.filter(({ error }) => isFrozen(error));
     await this.#examine(frozen, (object) => this.#readEnd(object));
     this.#unlisted = new Set([...keys].filter((key) => this.#losses.has(key)));
@@ -174,7 +179,8 @@ export class Scrubber {
           return [];
         } catch (error) {
           if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
-          // Update the error, because a frozen object that turns out to be lost can be repaired.
+          // An object that was frozen (in an offline storage class) may now be missing or damaged. Store the new error,
+          // because repairs ignore the object as long as it is recorded as frozen.
           if (isFrozen(this.#losses.get(object.key)?.error)) {
             this.#losses.set(object.key, { ...object, error });
           }

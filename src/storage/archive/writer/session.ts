@@ -1,14 +1,16 @@
 /**
- * A session is the work of one leader on the continuous archive, from its claim until it is deposed
- * or no longer leads. It copies committed entries to an object store in two forms:
+ * A session writes the continuous archive on behalf of one leader. The archive's root object, `head`, lists its packs
+ * and is updated only by compare-and-swap (a *swap*). A leader *claims* the archive by raising the *epoch* in `head`,
+ * which fences off the previous writer. The session lasts until the server loses leadership or is *deposed* by another
+ * claim. It copies committed entries to the object store in two forms:
  *
- * - A *tail object* has the entries of one interval, so that a disaster loses little. One PUT
- *   stores it, and `head` does not name it.
- * - A *pack* has up to a segment of entries, their indexes, and the log's state before them. It is
- *   a part of the archive once `head` *lists* it, and then replaces the tail up to its end.
+ * - A *tail object* contains the entries of one upload interval, so that a disaster loses little. It takes one PUT, and
+ *   is not recorded in `head`. The *tail* consists of the tail objects after the last pack.
+ * - A *pack* contains up to a segment of entries, their indexes, and the log state before them. It becomes part of the
+ *   archive once `head` lists it, which makes the tail objects that it covers obsolete.
  *
- * These objects never change. `head` is replaced, by compare-and-swap. Each claim raises its
- * *epoch*, and the key of every pack and tail object has the epoch of its writer.
+ * Both kinds are immutable, and their keys include the writer's epoch. A *sweep* deletes the objects that the archive
+ * no longer needs.
  *
  * ## States
  *
@@ -26,7 +28,7 @@
  *                   (archived)      (the log may         (only with tiering:
  *                                   delete it)           the log may evict it)
  *
- * ## Marks
+ * ## End indexes
  *
  * A name ending in `End` is an exclusive end index. `#assertOrder` checks these relations:
  *
@@ -35,29 +37,27 @@
  *     tailErasuresEnd                 ≤ tailEnd
  *
  * The archive ends at the larger of `packsEnd` and `tailEnd`, and either can be ahead.
- * `earlyPackEnd` follows the commit index, so it has no order with them. It, `forcedPackEnd`,
- * `brokenTailEnd` and `tailErasuresEnd` ask for packs, and ask for nothing once `packsEnd` has
- * reached them.
+ * `earlyPackEnd` is derived from the commit index, so it can be before or after either of them. A pack is needed while
+ * `earlyPackEnd`, `forcedPackEnd`, `brokenTailEnd` or `tailErasuresEnd` is greater than `packsEnd`.
  *
  * ## Invariants
  *
  * 1. Only committed entries are uploaded, because `PackSource.commitIndex` bounds every read. So
  *    two leaders of a cluster never upload different entries for one index.
- * 2. No change of writer loses an entry that was reported as archived. A pack is
- *    reported after the swap that lists it, and a claim swaps the same `head`. A tail object is
- *    reported only if `head` still has this epoch after the PUT, and a claim lists the tail after
- *    it has raised the epoch. So that listing comes after the PUT, and finds the object.
- * 3. A request of a deposed writer does no harm, however late it arrives. Its swap of `head` fails.
- *    Its pack is never listed. Its tail object lies beyond the end that the claim has stored for
- *    its epoch. Its deletions name only objects that no later `head` needs (`catalog/sweep.ts`).
- * 4. `head` lists only objects that were stored: the PUT ends before the swap begins, and an
- *    object is deleted only after a swap has stopped listing it. A sweep spares a new pack from the
- *    moment at which it has a name, which a job needs before it builds the pack.
- * 5. The log has every entry from `packsEnd` on, so a lost tail object can be replaced by a pack.
- *    Every server *holds* its log from there against retention. The hold ends if it would fill the
- *    disk (`Hold`). The archive then gets a sparse pack for merged entries, or a gap for deleted ones.
- * 6. An erasure is not forgotten while a listed pack has its records. It enters `head` in the swap
- *    that lists the pack with its entry, and leaves only after those packs are replaced.
+ * 2. A leader change never loses an entry that was reported as archived. A pack is reported only after it is in `head`,
+ *    where the next leader finds it. A tail object is reported only if `head` still has this session's epoch after the
+ *    PUT. The next leader raises the epoch before it lists the store's tail objects, so it finds that object.
+ * 3. A deposed writer's requests are harmless, however late they arrive. Its swap of `head` fails, so its packs are
+ *    never listed. Readers ignore its late tail objects, because the new leader stores in `head` the index at which the
+ *    old epoch ends. The deposed writer deletes only objects that no later `head` needs (`catalog/sweep.ts`).
+ * 4. `head` lists only objects that were stored: the PUT finishes before the swap begins, and an object is deleted only
+ *    after a swap has removed it from `head`. A new pack is protected from sweeps as soon as its name is reserved. If a
+ *    worker thread builds the pack, the name is reserved before the build.
+ * 5. The log has every entry from `packsEnd` on, so a lost tail object can be replaced by a pack. Every server protects
+ *    these entries from retention, unless that would fill its disk (`Hold`). In that case, the archive gets a sparse
+ *    pack for entries that the log has merged, or a gap for entries that it has deleted.
+ * 6. An erasure stays pending while a listed pack contains the erased records. It is added to `head.erasures` in the
+ *    swap that lists the pack with the erasure entry, and is removed only after all affected packs are replaced.
  *
  * ## A worked failure: an upload arrives after its writer was deposed
  *
@@ -75,23 +75,23 @@
  *
  * ## After a crash
  *
- * A restarted server holds its whole log until it has read `head`. The next leader, which can be
- * the same server, claims a new epoch and begins a new session. Its first maintenance sweeps the
- * whole store. Depending on the last step that took effect, that leader finds:
+ * A restarted server protects its whole log from retention until it has read `head`. The next leader, which can be the
+ * same server, claims a new epoch and begins a new session. Its first maintenance pass sweeps the whole store.
+ * Depending on when the crash happened, that leader finds one of these cases:
  *
- * - A claim has raised the epoch, but not ended the previous tail. Two epochs have no end, so all
- *   their tail objects count, and the next claim ends both.
- * - A tail object is stored, but was not confirmed. Its epoch has no end, so it counts. The next
- *   claim keeps it, and the new tail begins after it.
- * - A pack or a page is stored, but not listed. It is never adopted: the entries are packed again
- *   under a new name, and a sweep deletes it. In an archive that is the only copy, the sweep keeps
- *   such a pack until intact listed packs have its entries.
- * - A pack is listed, but the tail is not swept. The tail objects that end within the packs no
- *   longer count, and the sweep deletes them.
- * - A pack is listed, but not verified. `head.verifiedEnd` is before it, so no server has evicted
- *   its entries, and the task `verify` reads it back.
- * - A tail object has an erasure that no pack has. Restores apply it from the tail. The first
- *   maintenance searches the inherited tail, and asks for a pack, which brings it into `head`.
+ * - A claim raised the epoch, but did not store where the previous epoch ends. All tail objects of both epochs are
+ *   valid, and the next claim stores an end index for both.
+ * - A tail object was stored, but not reported as archived. It is valid, because its epoch has no end index yet. The
+ *   next leader keeps it and continues after it.
+ * - A pack or a catalog page was stored, but not added to `head`. It is never reused: the entries are packed again
+ *   under a new name, and a sweep deletes the orphan. If the archive holds the only copy of tiered records, the sweep
+ *   keeps an orphaned pack until intact listed packs cover its entries.
+ * - A pack was listed, but the tail objects that it covers were not deleted. Readers ignore them, and the sweep deletes
+ *   them.
+ * - A pack was listed, but not verified. `head.verifiedEnd` is before it, so no server has evicted its entries, and the
+ *   `verify` task reads it back.
+ * - An erasure entry is in a tail object, but in no pack. Restores apply it from the tail object. The first maintenance
+ *   pass finds it and requests a pack, which adds the erasure to `head`.
  * - A rewrite, a merge, an expiry or a repair was under way: see `cleaner.ts` and `repair.ts`.
  */
 import { assert, labelsBy, ProglogError, SPARSE_LEVEL } from "#base";
@@ -128,12 +128,15 @@ import { startTask } from "./task.ts";
 const byObject = labelsBy("object");
 
 /**
- * - `tail` uploads the new entries once an interval.
- * - `packs` uploads and lists packs, and deletes the tail objects that they replace.
- * - `maintenance` repairs, erases, expires, merges and sweeps.
- * - `check` compares the store's listings with `head`, and `scrub` slowly reads all objects.
- * - `verify` reads new packs back, so that servers may evict their entries.
- * - `head` looks for a successor.
+ * The background tasks of a session:
+ *
+ * - `tail` uploads the new entries as a tail object, once per interval.
+ * - `packs` uploads packs, adds them to `head`, and deletes the tail objects that they replace.
+ * - `maintenance` repairs lost objects, applies erasures, expires and merges packs, and deletes unreferenced objects.
+ * - `check` lists the store's objects, to find any that the archive needs but that are missing.
+ * - `scrub` slowly reads all objects, to detect corruption.
+ * - `verify` reads new packs back, so that servers may evict their entries from the local disk.
+ * - `head` polls the `head` object, to detect that another leader has taken over the archive.
  */
 export type SessionTask = "tail" | "packs" | "maintenance" | "check" | "scrub" | "verify" | "head";
 
@@ -149,13 +152,13 @@ export interface SessionOptions {
   readonly scrubBytesPerSecond: number;
   readonly limits: WriterLimits;
   readonly reliance: Reliance | undefined;
-  /** Whether the archive should become the only copy now. */
+  /** Whether to start tiered storage now, after which the archive may hold the only copy of older entries. */
   readonly beginsTiering: (() => boolean) | undefined;
-  /** Ends the session. Its signal is that of the catalog. */
+  /** Aborting this ends the session. The catalog uses the same signal, so its requests are cancelled too. */
   readonly stop: AbortController;
-  /** The archive has the entries up to this index. The last one was appended at this time. */
+  /** Called when the entries up to `index` are archived. `appendedAt` is the append time of the entry `index`. */
   readonly onArchived: (index: number, appendedAt: number) => void;
-  /** The archive has everything that was committed at this time. */
+  /** Called with the current wall-clock time when every committed entry is found to be archived. */
   readonly onCaughtUp: (atMs: number) => void;
   readonly onOutcome: (task: SessionTask, error: ProglogError | undefined) => void;
 }
@@ -175,19 +178,21 @@ export class Session {
     Record<Exclude<SessionTask, "scrub" | "verify" | "head">, BackgroundLoop>
   >;
   readonly #verifier: BackgroundLoop | undefined;
-  /** The tail objects that were inherited or confirmed, until packs replace them. */
+  /** The tail objects that packs do not cover yet: those of previous leaders, and this session's confirmed uploads. */
   #tail: Needed[];
-  /** The end of the newest tail object, initially the end of the archive. It never decreases. */
+  /** The index after the last entry of the newest tail object; initially the end of the archive. Never decreases. */
   #tailEnd: number;
-  /** The end of the packs that `#handleListedPacks` has seen. */
+  /** The value of `#packsEnd` at the last call of `#handleListedPacks`. */
   #handledPacksEnd: number;
-  /** The end of the tail when one of its objects was found lost; 0 once packs have replaced it. */
+  /**
+   * The value of `#tailEnd` when a tail object was found missing or damaged. Reset to 0 once packs reach that index.
+   */
   #brokenTailEnd = 0;
-  /** The end of the newest tail object that may have an erasure. */
+  /** The exclusive end index of the newest tail object that may contain an erasure entry. */
   #tailErasuresEnd = 0;
   /**
-   * The end of the tail when damage or erasures asked for a pack, which then does not wait for the
-   * end of its segment. 0 once that pack is listed.
+   * Entries before this index must be packed without waiting for their segment to fill up. Set to `#tailEnd` when a
+   * tail object is lost or contains an erasure, and reset to 0 once the packs in `head` reach it.
    */
   #forcedPackEnd = 0;
   /** The end of the committed entries at the time when `#requestEarlyPack` last requested a pack. */
@@ -197,13 +202,16 @@ export class Session {
    * PUT may still take effect, and an object with more entries would then overlap it.
    */
   #unconfirmed: NamedPack | undefined;
-  /** Whether the tail of the previous writers has been searched for erasures. */
+  /** Whether the tail objects that previous leaders uploaded have been searched for erasure entries. */
   #isInheritedTailSearched = false;
-  /** The inherited tail objects that have erasures. Their elements in `#tail` have no row. */
+  /**
+   * The metadata of previous leaders' tail objects that contain erasures. Stored separately, because `#tail` has no
+   * `row` for objects of previous leaders.
+   */
   #inheritedErasureRows: readonly Row[] = [];
-  /** Whether the store may have tail objects that packs have replaced. */
+  /** Whether the store may contain obsolete tail objects, which can be deleted because packs cover their entries. */
   #isTailSweepDue = false;
-  /** Whether this interval's tail upload was skipped, because an early pack will hold its entries. */
+  /** Whether the last tail upload was skipped because its entries go directly into a pack (see `#requestEarlyPack`). */
   #isTailSkipped = false;
   /**
    * A large pack competes with the tail for CPU and network, so uploads of the tail take longer. They are then begun
@@ -213,7 +221,10 @@ export class Session {
   #arePacksFailing = false;
   #isMaintenanceFailing = false;
   #nextSweepAtMs = -Infinity;
-  /** When the next regular maintenance round is due. A round that is triggered earlier does not request a pack. */
+  /**
+   * When the next scheduled maintenance pass is due. Only scheduled passes call `#requestPackForErasures`; passes that
+   * are woken earlier do not.
+   */
   #nextMaintenanceAtMs = -Infinity;
   /**
    * `asked` counts the calls of `check`. `done` is that count at the beginning of the last complete
@@ -288,14 +299,21 @@ export class Session {
     this.#tasks.packs.wake();
   }
 
-  /** Returns a test for the erasures that have entered `head` and left it again (invariant 6). */
+  /**
+   * Returns a predicate that tells whether an erasure has been fully applied to the archive. That is the case if its
+   * entry is in a pack and `head` no longer lists it as pending (invariant 6).
+   */
   finishedErasures(): (erasure: KnownErasure) => boolean {
     const { packsEnd, erasures } = this.#catalog.head;
     const pending = erasureTable(erasures);
     return (erasure) => erasure.index < packsEnd && pending.within(erasure, erasure).length === 0;
   }
 
-  /** An upper bound on the append time of the oldest erasure that is archived but not yet applied, in ms since 1970. */
+  /**
+   * When the oldest pending erasure was appended, in ms since 1970. An erasure is pending if its entry is archived, but
+   * its records have not been removed from the packs yet. The result is an upper bound, because it is the end time of
+   * the object that contains the entry.
+   */
   get erasurePendingSinceMs(): number | undefined {
     const { head, packs } = this.#catalog;
     if (head.erasures.length > 0) {
@@ -321,7 +339,7 @@ export class Session {
     return this.#scrubber.losses;
   }
 
-  /** An error that describes the losses. If this server cannot repair an object, the error has its key. */
+  /** An error that describes the lost objects, if any. If this server cannot repair one, `details.key` names it. */
   get damage(): ProglogError | undefined {
     const { losses } = this;
     if (losses[0] === undefined) return undefined;
@@ -336,7 +354,7 @@ export class Session {
     this.#tasks.check.wake();
   }
 
-  /** Whether the comparison requested by `check` has finished, and this server has repaired all that it can. */
+  /** Whether every requested `check` has finished, and no damage remains that this server could repair. */
   get isWhole(): boolean {
     const isChecked = this.#checks.done === this.#checks.asked;
     const hasPages = !this.losses.some(({ page }) => page !== undefined);
@@ -363,10 +381,14 @@ export class Session {
   }
 
   /**
-   * Runs after each step of each task. The marks on the left are only ever set to 0, or to at most the current value of
-   * the one on their right. `tailEnd` never decreases, and neither does `packsEnd`: rewrites and repairs keep the end
-   * of a pack, and the last pack is never merged and never expires. `forcedPackEnd` returns to 0 when packs reach it,
-   * and then they have reached `brokenTailEnd` too.
+   * Checks the order of the end indexes after each step of each task. The assertions hold because:
+   *
+   * - Each left-hand value is only ever set to 0, or to at most the current right-hand value.
+   * - `tailEnd` never decreases.
+   * - `packsEnd` never decreases: rewrites and repairs preserve a pack's end index, and the last pack is never merged
+   *   and never expires.
+   * - `forcedPackEnd` is reset to 0 only when packs reach it. They have then reached `brokenTailEnd`, which is reset
+   *   too.
    */
   #assertOrder(): void {
     assert(this.#handledPacksEnd <= this.#packsEnd, "the end of the packs never falls");
@@ -389,8 +411,9 @@ export class Session {
   async #pollHead(): Promise<number> {
     const { head, ports } = this.#catalog;
     await this.#catalog.confirm();
-    // A server that starts from an empty directory asks whether the owner still runs (`catalog/presence.ts`). It never
-    // takes over an archive that is the only copy, so no response is needed in that case.
+    // Before a server with an empty data directory takes over the archive, it probes whether the current writer is
+    // alive (`catalog/presence.ts`). It never takes over an archive that holds the only copy of tiered records, so no
+    // response is needed in that case.
     if (head.isReserved && !head.isOnlyCopy) await respondToProbe(ports);
     return this.#options.limits.headPollMs;
   }
@@ -401,16 +424,16 @@ export class Session {
     const begunAtMs = clock.monotonic();
     const { commitIndex } = this.#options.source;
     if (commitIndex < this.#archivedEnd) this.#options.onCaughtUp(clock.now());
-    // Abandon an unconfirmed object only if packs cover all its entries. Readers then ignore it even if its PUT still
-    // arrives.
+    // If the previous tail upload failed, retry the same object, because its PUT may still take effect. Move on only if
+    // packs now cover all its entries: readers then ignore the object even if it appears later.
     if ((this.#unconfirmed?.row.after.index ?? 0) <= this.#packsEnd) {
       this.#unconfirmed = await this.#nextTail(commitIndex);
     }
     if (this.#unconfirmed === undefined) return intervalMs;
     const { row, free } = this.#unconfirmed;
     await putObject(store, this.#unconfirmed, signal);
-    // Invariant 2: if the epoch is still this one, the next claim has yet to raise it, and lists
-    // the tail only after that.
+    // Check that `head` still has this session's epoch before reporting the entries as archived. A new leader raises
+    // the epoch before it lists the tail objects, so it is then certain to find this one (invariant 2).
     await this.#catalog.confirm();
     this.#unconfirmed = undefined;
     free?.();
@@ -426,15 +449,16 @@ export class Session {
     return begunAtMs + (this.#isPackSlow ? intervalMs / 2 : intervalMs) - clock.monotonic();
   }
 
-  /** Undefined if there is nothing new, or if packs come first. */
+  /** Builds the next tail object. Returns undefined if there are no new entries, or if they must go into a pack. */
   async #nextTail(commitIndex: number): Promise<NamedPack | undefined> {
     const { source, limits, stop } = this.#options;
     const from = this.#archivedEnd;
     this.#isTailSkipped = false;
-    // A restore needs the log's state before its first entry, and only packs have a state. So a new
-    // archive begins with a pack, and so does the part after entries that the log has deleted.
+    // A restore starts from a snapshot of the log state, which packs contain and tail objects do not. So wait for a
+    // pack if the archive is empty, or if the log has deleted the entries that would continue the archive.
     if (from > commitIndex || this.#packsEnd === 0 || from < source.firstIndex) return undefined;
-    // The packs are behind. They will have the same entries, so a tail would only slow them down.
+    // If too many segments are waiting to be packed, suspend tail uploads. They would only slow down the pack uploads,
+    // which will contain the same entries.
     if (source.segmentEnds(this.#packsEnd).length > limits.waitingSegmentsMax) return undefined;
     this.#isTailSkipped = this.#requestEarlyPack(commitIndex);
     if (this.#isTailSkipped) return undefined;
@@ -444,15 +468,18 @@ export class Session {
   }
 
   /**
-   * Asks for a pack if the new entries are large enough for one, so that they are uploaded once and not twice.
+   * Requests a pack before the segment is full, if the unarchived entries are large enough for a pack of their own.
+   * This avoids uploading them twice: first as a tail object, and later in a pack.
    *
-   * Returns whether the tail can skip them. The pack begins at `packsEnd`, so it first repeats the current tail. If
-   * that is larger than the new entries, they would wait too long for the pack.
+   * Returns true if the caller can skip the tail upload. The pack starts at `packsEnd`, so it also contains the entries
+   * of the existing tail objects. If those are larger than the unarchived entries, waiting for the pack would delay
+   * archiving too much, and the result is false.
    */
   #requestEarlyPack(commitIndex: number): boolean {
     const { source, limits } = this.#options;
     const { packs, verifies: mayTier } = this.#catalog;
-    // A new server makes a cold segment of each pack, and their number is limited.
+    // With tiered storage, avoid extra packs if there are many already. A new server creates one cold segment per pack,
+    // and the number of cold segments is limited.
     if (mayTier && packs.length >= limits.earlyPackRowsMax) return false;
     const sideBytes = packs.at(-1)?.sectionBytes.side ?? 0;
     const bytesMin = Math.max(limits.earlyPackBytesMin, limits.earlyPackSidesMin * sideBytes);
@@ -466,8 +493,8 @@ export class Session {
   async #uploadPacks(): Promise<number> {
     const { source, clock, limits } = this.#options;
     const catalog = this.#catalog;
-    // A swap of `head` that got no response may have listed packs. `settle` determines its outcome, unless another task
-    // already has. Either way the packs have not been handled yet.
+    // An earlier update of `head` may have added packs although its response was lost. `settle` finds out, unless
+    // another task already did. In both cases, `#handleListedPacks` has not yet run for those packs.
     await catalog.settle();
     if (this.#handledPacksEnd < this.#packsEnd) this.#handleListedPacks();
     const lastIndex = this.#lastIndexDue();
@@ -507,19 +534,21 @@ export class Session {
     const { source, clock, limits } = this.#options;
     const { packs, head } = this.#catalog;
     const last = packs.at(-1);
-    // The tail cannot begin or continue without a pack (see `#nextTail`), so one is due immediately.
+    // The archive is empty, or the log has deleted the entries that follow the last pack. Tail objects must continue a
+    // pack (see `#nextTail`), so pack all committed entries immediately.
     if (last === undefined || head.packsEnd < source.firstIndex) return source.commitIndex;
     const ageMs = clock.now() - last.after.appendedAt;
     const isTailLong =
       this.#tail.length >= limits.tailObjectsMax ||
       head.tails.length >= limits.tailEpochsMax ||
       ageMs >= limits.tailAgeMsMax;
-    // Restores and new servers need the state in the last pack, so add a new pack if the last one is frozen. Require a
-    // minimum age, or a store that freezes every pack immediately would trigger a pack in each step.
+    // Restores and new servers read the log state from the last pack. If the store has frozen that pack (moved it to an
+    // offline storage class), upload a new one. Require a minimum age, or a store that freezes every pack immediately
+    // would cause an upload on every call.
     const isLastFrozen =
       ageMs >= limits.checkIntervalMs &&
       this.losses.some(({ row, error }) => row === last && isFrozen(error));
-    // The pack reaches the end of the tail, so that no tail object is left.
+    // In both cases, pack all entries up to `#tailEnd`, so that every tail object can be deleted.
     const replacesTail = isTailLong || isLastFrozen;
     const forcedEnd = Math.max(
       this.#earlyPackEnd,
@@ -530,9 +559,12 @@ export class Session {
   }
 
   /**
-   * Merges see only the removals in packs, and never touch the last pack. So once the last pack is older than the
-   * retention, the tail is packed. The tail's last entry is left for one more pack, because a quiet log would otherwise
-   * keep up to a segment of removed records in the archive.
+   * Returns the end index of a pack that is needed only so that merges can free space, or 0 if none is needed.
+   *
+   * A merge can drop a record only if the entry that removed it is in a pack, and the last pack is never merged. An
+   * idle log could therefore keep up to a segment of removed records in the archive. To prevent that, the tail is
+   * packed once the last pack is older than the archive's retention period. The tail's last entry goes into a later
+   * pack of its own, so that the pack with the other entries does not remain the last one.
    */
   #endForMerges(lastPackAgeMs: number): number {
     const level = this.#tail.at(-1)?.row?.featureLevel ?? this.#catalog.head.featureLevel;
@@ -544,7 +576,10 @@ export class Session {
     return this.#options.retentionMs > 0 && featureLevel >= SPARSE_LEVEL;
   }
 
-  /** Releases the log and the tail up to the new end of the packs, and wakes the tasks that wait for it. */
+  /**
+   * Called after packs were added to `head`. Allows retention to delete their entries from the local log, schedules the
+   * deletion of the tail objects that they cover, and wakes the tasks that were waiting for them.
+   */
   #handleListedPacks(): void {
     const { source, limits, onArchived } = this.#options;
     const { packs, head } = this.#catalog;
@@ -564,11 +599,12 @@ export class Session {
     source.hold(head.packsEnd);
     onArchived(head.packsEnd - 1, packs.at(-1)?.after.appendedAt ?? 0);
     this.#verifier?.wake();
-    // The tail may have paused for these packs (see `#nextTail`).
+    // Resume tail uploads, which `#nextTail` may have suspended until these packs were added to `head`.
     if (hasPassedTail && !this.#isTailSkipped) this.#tasks.tail.wake();
     const hasForced = this.#forcedPackEnd > 0 && this.#forcedPackEnd <= head.packsEnd;
     if (hasForced) this.#forcedPackEnd = 0;
-    // `head` now has erasures that the maintenance has waited for, or too many to wait longer.
+    // Run maintenance now if a forced pack was added, because it may bring the erasures that maintenance is waiting for
+    // (see `#requestPackForErasures`). Also run it if too many erasures are pending in `head`.
     if (hasForced || head.erasures.length >= limits.pendingErasuresMax) {
       this.#tasks.maintenance.wake();
     }
@@ -595,9 +631,10 @@ export class Session {
   }
 
   /**
-   * Reads new packs back, and records the progress and the lost packs in `head`. Servers evict only entries of packs
-   * before `verifiedEnd` that are not in `lostPacks`. So `verifiedEnd` can pass a lost pack, because one swap stores
-   * both.
+   * Reads new packs back to verify them, and stores the result in `head` as `verifiedEnd` and `lostPacks`.
+   *
+   * Servers evict local entries only if their pack is before `verifiedEnd` and not in `lostPacks`. Both fields are
+   * updated atomically, so it is safe to advance `verifiedEnd` past a lost pack.
    */
   async #verify(): Promise<number> {
     const { clock, limits, beginsTiering, observer, reliance } = this.#options;
@@ -608,8 +645,8 @@ export class Session {
       await markOnlyCopy(catalog);
       observer.log("info", "archive.tiering-begun");
     }
-    // A lost pack can become repairable without any event here: the log may have copied its entries
-    // from another server.
+    // Poll for newly possible repairs. The log may have fetched a lost pack's entries from another server, and the
+    // session is not notified of that.
     const repairCount = this.#repairs().length;
     if (repairCount > this.#repairCount) this.#tasks.maintenance.wake();
     this.#repairCount = repairCount;
@@ -619,9 +656,9 @@ export class Session {
     const missed = reliance?.takeSuspectIndexes() ?? [];
     const isMissed = ({ before, after }: Row): boolean =>
       missed.some((index) => before.index <= index && index < after.index);
-    // A previous leader has listed these packs as lost, or a server has failed to fetch their entries. `lostPacks` is
-    // computed from this session's own reads, so they must be read first. Otherwise a new leader would clear losses
-    // that it has not found yet.
+    // Read the packs that a previous leader recorded as lost, or that a server failed to fetch. `head.lostPacks` is
+    // overwritten below with the losses that this session has seen itself. Without these reads, a new leader would
+    // remove packs from that list although they are still lost.
     const suspects = packs.filter(
       (row) => (listed.has(row.before.index) || isMissed(row)) && !known.has(row),
     );
@@ -658,8 +695,8 @@ export class Session {
   }
 
   #repairs(): Repair[] {
-    // A frozen pack is not repaired. The repair would delete it, although it is intact and can have
-    // entries that the log has deleted.
+    // Do not repair a frozen pack (one in an offline storage class). It is intact and may contain entries that the log
+    // has deleted, and the repair would delete it.
     const lost = new Set(this.losses.flatMap(({ key, error }) => (isFrozen(error) ? [] : key)));
     const { source, reliance } = this.#options;
     // Cold entries are read from the archive, so they cannot repair it.
@@ -710,8 +747,9 @@ export class Session {
   }
 
   /**
-   * Repair, erasure, retention and the sweep. They share one task because they must not overlap
-   * (see `repair.ts`). Retention can take hours, so it yields when the task is woken or is due again.
+   * Runs one maintenance pass: repairs lost objects, applies erasures and retention, and deletes unreferenced objects.
+   * These steps share one task because they must not overlap (see `repair.ts`). Applying retention can take hours, so
+   * that step stops early if the task is woken or the next pass is due.
    */
   async #maintain(): Promise<number> {
     const { clock, limits } = this.#options;
@@ -728,8 +766,8 @@ export class Session {
     try {
       hasMore = await this.#cleaner.clean();
     } catch (error) {
-      // The cleaner may have hit a damaged pack that the scrub has not reached. Only the scrubber's losses are
-      // repaired, so it must read that pack too.
+      // The cleaner may have failed on a damaged pack that the scrubber has not reached yet. Make the scrubber read
+      // that pack now, because a pack is repaired only after the scrubber has reported it as lost.
       const key = error instanceof ProglogError ? error.details["key"] : undefined;
       if (key !== undefined && !this.losses.some((loss) => loss.key === key)) {
         await this.#scrubber.readBack([key]);
@@ -740,15 +778,18 @@ export class Session {
     if (hasMore) return 0;
     const waitMs = this.#nextMaintenanceAtMs - clock.monotonic();
     if (!this.#merges(this.#catalog.head.featureLevel)) return waitMs;
-    // Removed records wait for the next maintenance too. With a short retention, that wait must be short as well.
+    // A removed record stays in the archive for the retention period, plus the wait for the next maintenance pass. If
+    // the retention period is short, run passes more often so that this extra wait is short too.
     const mergeMs = this.#options.retentionMs / mergePassesPerRetentionMin;
     return Math.min(waitMs, Math.max(limits.packIntervalMs, mergeMs));
   }
 
   /**
-   * Asks for a pack if the tail has erasures. The cleaner sees only those in `head`, and they get
-   * there with a pack, which a quiet log would not make for a long time. A damaged inherited tail
-   * may hide erasures, so it counts too. The listing of that pack wakes the maintenance.
+   * Requests a pack if a tail object contains an erasure entry. The cleaner applies only the erasures in `head`, and an
+   * erasure is added there only with its pack, which on an idle log could take a long time. Maintenance runs again as
+   * soon as the requested pack is in `head`.
+   *
+   * If a previous leader's tail objects are damaged, they cannot be searched, and are assumed to contain erasures.
    */
   async #requestPackForErasures(): Promise<void> {
     const inheritedEnd = this.#options.claimed.chain.nextIndex;

@@ -9,7 +9,7 @@ export interface TaskOptions {
   readonly signal: AbortSignal;
   /** Does what is due, and returns the time until it is called again. */
   readonly step: (loop: BackgroundLoop) => Promise<number>;
-  /** Lowers the longest backoff. */
+  /** An additional upper limit on the backoff after a failed step. */
   readonly backoffMsMax?: number | undefined;
   /** Called after each step, with its error. It can return a wait that replaces the backoff. */
   readonly onOutcome: (error: ProglogError | undefined) => number | undefined;

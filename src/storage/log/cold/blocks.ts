@@ -34,18 +34,26 @@ export interface Block {
   readonly bytes: number;
   /** Where a reader continues after the block: an offset, or an index for a reader of entries. Infinite if unknown. */
   readonly end: number;
-  /** Whether the block is a single skip, which `skipAt` can rebuild without the archive. */
+  /** Whether the block consists of one skip entry. `skipAt` can rebuild that entry without reading the archive. */
   readonly isSkip?: boolean;
-  /** Whether the segment has any skip. With this field and `part`, a reader of cached blocks needs no index file. */
+  /**
+   * Whether the segment contains any skip entry. This field and `part` are copied from the indexes, so that a reader of
+   * cached blocks does not have to load the index files.
+   */
   readonly hasSkips?: boolean;
-  /** Set only for a topic's block: its row in `.parts`, and the entry index at which the row's window ends. */
+  /**
+   * The block's row in the partition index (`.parts`); set only for topics other than `default`. `windowEnd` is the
+   * entry index at which the block's read window ends (see `limits.windowBytes`).
+   */
   readonly part?: (PartRow & { readonly windowEnd: number }) | undefined;
 }
 
 /**
- * Returns a partition's next blocks, starting at the offset `next`. Without `id`, `next` is an entry index, and the
- * blocks cover all entries. `recordBytes` is the partition's typical record size. If it is 0, a large entry at the end
- * of a block is always assumed to belong to another partition.
+ * Returns the blocks that contain a partition's records from the offset `next` on. Without `id`, `next` is an entry
+ * index, and the blocks cover all entries.
+ *
+ * `recordBytes` is the partition's typical record size. It is used to guess whether a large entry at the end of a block
+ * belongs to another partition and need not be downloaded. If it is 0, that is always assumed.
  */
 export async function blocksOf(
   segment: Indexed,
@@ -73,7 +81,8 @@ export async function blocksOf(
   ): Block => {
     const { index, position } = rowAt(first);
     const { index: to, position: endPosition } = rowAt(after);
-    // Only the last entry of a row can be large: all others end within `indexIntervalBytes` of the row's position.
+    // Of the entries that one offset index row covers, all but the last end within `indexIntervalBytes` of the row's
+    // position. Any bytes beyond `smallEnd` therefore belong to the block's last entry.
     const smallEnd = rowAt(after - 1).position + baseLimits.indexIntervalBytes;
     const expectedBytes = recordBytes === 0 ? 0 : 4 * recordBytes * (until - from);
     const ownBytes = Math.max(baseLimits.indexIntervalBytes, expectedBytes);
@@ -106,7 +115,10 @@ export async function blocksOf(
   return blocks;
 }
 
-/** Rebuilds a block's skip entry from the indexes, using the segment's highest `requiredCommitIndex`. */
+/**
+ * Rebuilds a block's skip entry from the local indexes. They do not store a `requiredCommitIndex` for each skip entry,
+ * so the highest value in the segment is used.
+ */
 export async function skipAt(segment: Indexed, { from, to }: Block): Promise<Entry> {
   const { start, end } = segment;
   const { offsets } = await segment.indexes();

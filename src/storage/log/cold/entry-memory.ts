@@ -36,7 +36,10 @@ export class EntryMemory {
     });
   }
 
-  /** A transfer detaches the buffers, and gives their memory to young objects, which are cheap to collect. */
+  /**
+   * Frees the payloads. Transferring a buffer detaches it and moves its memory to a new, unreferenced `ArrayBuffer`.
+   * That object is in V8's young generation, so a cheap minor collection reclaims the memory.
+   */
   free(): void {
     structuredClone(undefined, { transfer: this.#buffers.splice(0) });
   }

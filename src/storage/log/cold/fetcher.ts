@@ -28,7 +28,7 @@ export interface Demand {
   readonly active: { atMs: number };
 }
 
-/** The demand of a reader that has no chunks yet. */
+/** The initial prefetch state of a reader, with the minimum read-ahead. */
 export function newDemand(subject: string): Demand {
   return { subject, aheadBytes: limits.fetchBytesMin, active: { atMs: 0 } };
 }
@@ -36,14 +36,14 @@ export function newDemand(subject: string): Demand {
 /** The result of one request. */
 export interface Chunk extends Span, Demand {
   /**
-   * Undefined during the download. The entries begin after `from` only if the archive itself begins later. Skips can
-   * reach beyond the span.
+   * Undefined until the download finishes. The first entry is later than `from` only if the archive starts later. A
+   * skip entry can cover indexes outside [`from`, `to`).
    */
   entries: readonly Entry[] | undefined;
   /** Holds the payloads of `entries` until the chunk is dropped. */
   readonly memory: EntryMemory;
   loaded: Promise<void>;
-  /** See `ColdSource.read`. */
+  /** A replica must have committed this index before it serves records from the chunk. See `ColdSource.read`. */
   requiredCommitIndex: number;
   isSparse: boolean;
   isRead: boolean;
@@ -62,7 +62,7 @@ type DropRemoved = (entries: readonly Entry[]) => Promise<readonly Entry[]>;
 export class Fetcher {
   readonly totals = { fetches: 0, failedFetches: 0, fetchedBytes: 0, fetchSeconds: 0 };
   source: Pick<ColdSource, "bytesIn" | "read"> | undefined;
-  /** See `TieringOptions.held`. */
+  /** A shared counter to which the size of fetched entries is added while they are in memory. */
   held: { bytes: number } = { bytes: 0 };
   readonly #options: Pick<ResolvedLogOptions, "clock" | "observer">;
   readonly #dropRemoved: DropRemoved;
@@ -111,7 +111,7 @@ export class Fetcher {
     }
   }
 
-  /** The end of a lost range that overlaps these entries. */
+  /** If an entry in [`from`, `to`) is known to be lost, returns the exclusive end index of its lost range. */
   lostEnd(from: number, to: number = from + 1): number | undefined {
     for (const [end, { from: first }] of this.#lost) if (first < to && from < end) return end;
     return undefined;
@@ -125,13 +125,15 @@ export class Fetcher {
     throw new ProglogError("UNAVAILABLE", message);
   }
 
-  /** Starts prefetching the spans, as far as the subject's share of the cache for unread entries allows. */
+  /** Starts prefetching the spans. Stops at the limit on prefetched but unread bytes, per client or in total. */
   fetchAhead(spans: readonly Span[], demand: Demand): void {
     const isClaimed = this.#isAwaited(limits.aheadClaimMs);
     const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
     const own = this.#chunks.filter(({ subject }) => subject === demand.subject);
     const others = this.#chunks.filter(({ subject }) => subject !== demand.subject);
-    // Paused readers of the same subject still count toward the total, so that they do not evict each other's chunks.
+    // Prefetching has a total limit and a per-client limit. A paused reader's chunks soon stop counting toward both,
+    // with one exception: this client's own chunks count toward the total for longer. Otherwise the client's readers
+    // would evict each other's unread chunks.
     let availableBytes = Math.min(
       memoryPlan().coldCacheBytes * limits.aheadFraction -
         bytesOf(own.filter(isAwaited)) -
@@ -150,7 +152,7 @@ export class Fetcher {
     }
   }
 
-  /** Frees idle chunks, and asks for lost entries again, because an operator can put a pack back. */
+  /** Frees idle chunks. Periodically retries lost entries, because an operator may have restored their pack. */
   tidy(firstIndex: number): void {
     const nowMs = this.#options.clock.monotonic();
     const isIdle = ({ entries, usedAtMs }: Chunk): boolean =>
@@ -446,8 +448,8 @@ export class Fetcher {
 }
 
 /**
- * The download size that one slot stands for. Larger downloads take several slots, so that all running downloads
- * together hold at most about twice the cache size.
+ * The number of bytes that a download may fetch per semaphore slot. A larger download acquires several slots, which
+ * limits the memory of all running downloads to about twice the cache size.
  */
 function slotBytes(): number {
   return (2 * memoryPlan().coldCacheBytes) / limits.fetchesMax;

@@ -11,19 +11,21 @@ import { linkTo, type LogDirectory, writeColdList } from "./list-file.ts";
 import type { ColdPack, ColdPacks, LostPack } from "./source.ts";
 
 interface Stage {
-  /** The first index after the marker. */
+  /** The first index after the prefix marker (the state snapshot) that the log is about to install. */
   readonly installIndex: number;
   /**
-   * The salt of the empty log. A pack that begins at index 1 overwrites the `.side` file of that log, which must still
-   * open if the join is interrupted.
+   * The salt of the empty log that the server has before it joins. The cold segments reuse it, because a pack that
+   * begins at index 1 overwrites that log's `.side` file, and the log must still open if the join is interrupted.
    */
   readonly salt: Uint8Array;
 }
 
 /**
- * Writes the `.side` file and the indexes of a cold segment for each pack, and then `cold.list`. Recovery ignores and
- * deletes these files until the installation of the marker `installIndex` has begun, so a join takes effect for all
- * packs or for none. A pack replaces previously staged packs that begin at or after its first index.
+ * Creates a cold segment for each pack by writing its `.side` and index files, and then writes `cold.list`. A pack
+ * replaces previously staged packs that begin at or after its first index.
+ *
+ * The files take effect only when the log begins to install the prefix marker (the state snapshot) for `installIndex`.
+ * After an earlier crash, recovery deletes them, so the log gets either all of these segments or none.
  */
 export async function stageCold(
   where: LogDirectory,
@@ -52,8 +54,8 @@ async function writeCold(
     const { side, sizeBytes, index, time, parts } = isLost ? await standInFor(pack) : pack;
     const indexes = Indexes.decode({ index, time }, side.previousTerm, sizeBytes);
     assert(indexes !== undefined, "the archive has checked the indexes");
-    // If the archive has merged the last packs in the meantime, drop their rows. Recovery deletes the files of segments
-    // that have no row.
+    // If the archive was merged during the download, this pack can overlap packs that are already staged. Drop those
+    // from the list. Recovery deletes the files of cold segments that are not in `cold.list`.
     while ((rows.at(-1)?.head.firstIndex ?? 0) >= side.firstIndex) rows.pop();
     const head = { ...side, salt, ...linkTo(rows.at(-1)) };
     // If the state is lost, write only the head of the `.side` file. The file then counts as damaged, so no reader or
@@ -67,8 +69,8 @@ async function writeCold(
       indexBytes += files[extension].length;
     }
     const termRuns = indexes.offsets.termRuns();
-    // Only the entries show whether the segment has batches of internal topics. Setting `keptBytes` to 1 makes the
-    // segment's `.kept` file look lost, so `Tiering` rebuilds it from the archive.
+    // A cold segment needs a local `.kept` file if it has batches of internal topics, which is unknown without its
+    // entries. Setting `keptBytes` to 1 makes that file look lost, so `Tiering` rebuilds it from the archive.
     const sizes = isLost ? { indexBytes: 0, keptBytes: 0 } : { indexBytes, keptBytes: 1 };
     rows.push({ head: headOnly(head), sizeBytes, ...sizes, termRuns });
   }

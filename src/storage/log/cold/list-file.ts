@@ -120,7 +120,8 @@ async function rebuildRow(
   const hasParts = head.featureLevel >= TOPICS_LEVEL;
   const stored = await readStoredIndexes(disk, { path }, { head, sizeBytes, hasParts });
   if ("damagedFile" in stored) return undefined;
-  // As after a join (`join-segments.ts`): `Tiering` finds out whether the segment needs a `.kept` file.
+  // It is unknown whether the segment needs a `.kept` file. As in `join-segments.ts`, `keptBytes: 1` makes `Tiering`
+  // check, and rebuild the file if necessary.
   const sizes = stored.lacksEntries
     ? { indexBytes: 0, keptBytes: 0 }
     : { indexBytes: stored.bytes + side.length, keptBytes: 1 };
@@ -128,12 +129,15 @@ async function rebuildRow(
 }
 
 /**
- * Finds the cold segments at startup. A lost list is rebuilt in memory. The list is written before an eviction but
- * after any other change, so it can have three kinds of stale rows, which are ignored:
+ * Finds the cold segments at startup. If `cold.list` is lost, it is rebuilt in memory.
  *
- * - A row whose segment has a `.log` file, after an interrupted eviction or fetch back.
- * - Rows after the last `.log` file, after an interrupted join. A log never ends with a cold segment.
- * - Rows before the first `.side` file. Retention has deleted their segments without updating the list.
+ * The list has one row per cold segment. It is written before an eviction deletes the `.log` file, but after any other
+ * change to the files. It can therefore contain three kinds of stale rows, which are ignored:
+ *
+ * - The segment has a `.log` file. A crash interrupted its eviction, or its download back to the local disk.
+ * - The segment is after the last `.log` file. A log never ends with a cold segment, so a crash interrupted this
+ *   server's join (`join-segments.ts`).
+ * - The segment is before the first `.side` file. Retention deleted it without updating the list.
  */
 export async function findCold(where: LogDirectory, files: FoundFiles): Promise<FoundSegment[]> {
   const local = new Set(files.firstIndexes);
@@ -160,7 +164,8 @@ export async function findCold(where: LogDirectory, files: FoundFiles): Promise<
       // `.side` file only, so that file is newer than the row.
       head = (await readSideHead()) ?? head;
     } else if (!describesPrevious(head, found.at(-1))) {
-      // 0.5.0 could write a row with the head from before a merge. The `.side` file describes the merge's result.
+      // Version 0.5.0 could store a stale segment header in `cold.list`, from before the previous segment was merged.
+      // The `.side` file has the current header.
       const current = await readSideHead();
       if (current?.followsSparse === true && current.firstIndex === firstIndex) {
         head = current;
@@ -172,15 +177,19 @@ export async function findCold(where: LogDirectory, files: FoundFiles): Promise<
   return found;
 }
 
-/** Whether a head matches the cold segment before it, which saves recovery from reading every `.side` file. */
+/**
+ * Whether a segment header from `cold.list` links correctly to the previous cold segment. If so, recovery uses the
+ * header as it is, which avoids reading every segment's `.side` file.
+ */
 function describesPrevious(head: SideHead, previous: FoundSegment | undefined): boolean {
   if (head.previousFirstIndex !== previous?.firstIndex) return false;
   return head.followsSparse === true || head.previousBytes === previous.fileBytes;
 }
 
 /**
- * The cold segments between the log start and `first`. `findCold` treats them as deleted if their `.side` files are
- * missing, because the log start is known only after the active segment was read.
+ * Returns the cold segments before `first` that the log still needs, according to `logStartIndex`. `findCold` assumes
+ * that retention deleted any leading segments without a `.side` file. It cannot verify that, because the log start is
+ * known only after recovery has read the active segment.
  */
 export async function findLeadingCold(
   where: LogDirectory,
@@ -220,9 +229,11 @@ export function reportDamage(observer: Observer, file: string): void {
 }
 
 /**
- * Deletes the cold segments when a prefix marker replaces the whole log. The list is deleted last, so that recovery can
- * repeat an interrupted call. Returns false and deletes nothing if a join has written the list for this marker, because
- * those segments are the history before it.
+ * Deletes the cold segments when the whole log is replaced by a prefix marker (a state snapshot). `cold.list` is
+ * deleted last, so that recovery can repeat an interrupted call.
+ *
+ * Returns false and deletes nothing if `stageCold` wrote the list for this same `installIndex`. Those segments belong
+ * to the new log: they hold the entries before the snapshot.
  */
 export async function removeCold(where: LogDirectory, installIndex: number): Promise<boolean> {
   const list = await readColdList(where);

@@ -17,7 +17,10 @@ import type { Chunk, Demand, Fetcher, Span } from "./fetcher.ts";
 import { RecentBlocks } from "./recent-blocks.ts";
 import type { ColdRuns, FetchedRun } from "./runs.ts";
 
-/** The factor by which the read-ahead grows while a reader uses it, and the number of requests it is split into. */
+/**
+ * The read-ahead size is multiplied by this factor whenever a reader reaches newly fetched data. It is also the number
+ * of requests into which the read-ahead is split.
+ */
 const AHEAD_FACTOR = 4;
 
 /**
@@ -29,9 +32,9 @@ export interface ColdWalk {
   /** Prefetching stops at this position. */
   readonly limit: number;
   /**
-   * Receives entries in order, including those of other partitions, and returns true to stop the read. A skip can
-   * overlap earlier entries and extend beyond the segment. The callback must copy any bytes that it keeps, because a
-   * payload is valid only during the call.
+   * Receives entries in order, including those of other partitions, and returns true to stop the read. The index range
+   * of a skip entry can overlap entries already received, and can extend beyond the segment. A payload is valid only
+   * during the call, so the callback must copy any bytes that it keeps.
    */
   readonly take: (entry: Entry) => boolean;
   readonly hasSome: () => boolean;
@@ -42,7 +45,7 @@ export interface WalkResult {
   isPaused: boolean;
   /** Whether entries were passed over because the archive has lost them. */
   hasLost: boolean;
-  /** Whether the archive returned a skip that stands for lost entries. */
+  /** Whether the archive returned a skip entry that marks its range of entries as permanently lost. */
   hasGivenUp?: boolean;
 }
 
@@ -56,7 +59,7 @@ interface ColdReadsDeps {
   readonly logStartIndex: () => number;
   readonly clock: Clock;
   readonly spansOf: (segment: Segment, id?: PartitionId) => Promise<ColdSpan[]>;
-  /** Fetches back a segment that needs its file. */
+  /** Downloads a cold segment that is marked with `needsFile` back to the local disk. */
   readonly fetchBack: () => Promise<unknown>;
 }
 
@@ -82,7 +85,10 @@ export class ColdReads {
     this.#deps = deps;
   }
 
-  /** The local file with the batches that a partition has in a cold segment, if there is one. */
+  /**
+   * Returns the cold segment's `.kept` file if it contains the partition `id`. That file keeps the batches of internal
+   * topics on the local disk after eviction, so that they can be read without the archive.
+   */
   async keptWith({ kept }: Segment, id: PartitionId): Promise<KeptFile | undefined> {
     const partition = this.#deps.committed.table.partition(id);
     if (kept === undefined || partition === undefined || !isInternal(partition)) return undefined;
@@ -90,8 +96,8 @@ export class ColdReads {
   }
 
   /**
-   * Passes a partition's cached runs to `take` for as long as it returns true. Returns undefined if no cached run
-   * contains the reader's offset.
+   * Passes a partition's cached runs (consecutive batches from a sorted pack) to `take`, until `take` returns false.
+   * Returns undefined if no cached run contains the reader's offset.
    */
   takeRuns(
     walk: Pick<ColdWalk, "limit" | "next"> & { readonly id: PartitionId },
@@ -116,7 +122,8 @@ export class ColdReads {
       const demand = this.#shared(this.#widened(fresh.demand));
       if (request.offset < limit) void runs.fetchAhead(request, demand);
     }
-    // Yield, because nothing here waits for I/O. Otherwise a stream would send all fetched runs while appends wait.
+    // Yield to the event loop, because a cached read does no I/O. Otherwise a streaming reader would block appends
+    // until it had sent all cached runs.
     return nextTurn();
   }
 
@@ -160,14 +167,15 @@ export class ColdReads {
       }
     }
     if (fresh !== undefined) await this.#readAhead(segment, walk, fresh);
-    // Yield, because nothing here waits for I/O. Otherwise a stream would send all fetched entries while appends wait.
+    // Yield to the event loop, because a cached read does no I/O. Otherwise a streaming reader would block appends
+    // until it had sent all cached entries.
     await nextTurn();
     return result;
   }
 
   /**
-   * The error for entries in the first segment after retention has deleted their pack. The error's `fetch` moves the
-   * beginning of the log up to the beginning of the archive.
+   * The error for a read of the log's first segment after the archive's retention has deleted its pack. Calling the
+   * error's `fetch` advances the beginning of the local log to the archive's first entry.
    */
   beforeArchive(segment: Segment): ColdRead {
     return new ColdRead(async () => {
@@ -177,11 +185,15 @@ export class ColdReads {
     });
   }
 
-  /** A segment whose packs were lost at the join stays lost until all its entries can be fetched back. */
+  /**
+   * Handles a read of a segment that has only placeholder indexes, because its packs were lost when this server joined.
+   * The segment stays unreadable until all its entries can be downloaded to the local disk.
+   */
   #withoutIndexes(segment: Segment, walk: ColdWalk): WalkResult {
     const { fetcher, fetchBack, logStartIndex } = this.#deps;
     const { firstIndex, end } = segment;
-    // Probe at the log start, because other replicas may have deleted earlier entries and still have every record.
+    // One entry is fetched to test whether the segment is available. Avoid entries before the log start: another
+    // replica may have deleted them, although it still has every retained record.
     const from = Math.max(firstIndex, Math.min(logStartIndex(), end.index - 1));
     const isLost = (): boolean => fetcher.lostEnd(from, end.index) !== undefined;
     if (walk.hasSome()) return { isPaused: true, hasLost: false };
@@ -203,8 +215,9 @@ export class ColdReads {
       throw behindArchive(chunk.requiredCommitIndex);
     }
     chunk.isRead = true;
-    // An infinite index marks a chunk that came from another replica without a barrier, and cannot serve record reads.
-    // Let it expire: if entry reads kept it cached, record reads could never fetch a usable chunk.
+    // `Infinity` means that the chunk was fetched from another replica without a read barrier. Its entries can be
+    // replicated, but its records must not be served. Do not refresh its last-use time: while it stays cached, readers
+    // of records cannot fetch a usable replacement.
     if (chunk.requiredCommitIndex === Infinity) return;
     chunk.usedAtMs = chunk.active.atMs = this.#deps.clock.monotonic();
   }
@@ -243,7 +256,8 @@ export class ColdReads {
     if (walk.next() >= walk.limit) return;
     const demand = this.#widened(previous);
     const spans = await this.#plan(segment, walk, demand);
-    // Entries in sorted packs are not prefetched, because the reader switches to runs when its fetched entries end.
+    // Do not prefetch whole entries from packs that are sorted by partition. On its next cache miss, the reader will
+    // download only its own partition's batches from them (see `ColdRuns`).
     const source = this.#usesRuns(walk.id) ? this.#deps.runs.source : undefined;
     const plain = spans.filter(({ from }) => source?.mayBeSorted(from) !== true);
     this.#deps.fetcher.fetchAhead(plain, demand);
@@ -270,7 +284,10 @@ export class ColdReads {
     return { ...demand, aheadBytes: Math.min(demand.aheadBytes, shareBytes) };
   }
 
-  /** Plans the requests for a reader's next entries. Each separate range is charged at least `fetchBytesMin`. */
+  /**
+   * Returns the index ranges to download for a reader, about `aheadBytes` in total. Each separate range needs its own
+   * request, so it counts as at least `fetchBytesMin` toward that total.
+   */
   async #plan(first: Segment, walk: ColdWalk, { aheadBytes }: Demand): Promise<Span[]> {
     const { fetcher, segments } = this.#deps;
     const limitIndex = walk.id === undefined ? walk.limit : Infinity;
@@ -291,7 +308,8 @@ export class ColdReads {
         for await (const blocks of this.#blocks(segment, walk.id, walk.next())) {
           if (blocks.length === 0) break;
           const { hasSkips = false } = blocks[0] as Block;
-          // Ask for the size in the archive, which may still have entries that a skip has replaced locally.
+          // If the segment has skip entries, local file positions can underestimate the download, because the pack may
+          // still contain the dropped entries. Use the archive's size estimate too.
           const inArchive = (from: number, to: number): number =>
             hasSkips && from < to ? (fetcher.source?.bytesIn({ from, to }) ?? Infinity) : -Infinity;
           for (const block of blocks) {
@@ -391,7 +409,10 @@ function entriesBetween(entries: readonly Entry[], from: number, to: number): En
   return entries.slice(first, end);
 }
 
-/** The error for records that have left the archive, before this replica has the entry that removes them. */
+/**
+ * The error for a read of records that the archive has already removed, while this replica has not yet applied the
+ * entry that removes them.
+ */
 export function behindArchive(removalIndex?: number): ProglogError {
   if (removalIndex === Infinity) {
     const text =

@@ -45,7 +45,8 @@ export class RecentBlocks {
     const { blocks, from } = known;
     const first = firstIndexWhere(blocks.length, (at) => (blocks[at] as Block).end > next);
     const hasMore = next < Infinity && (blocks.at(-1)?.end ?? Infinity) < Infinity;
-    // A reader needs two blocks to tell whether its partition is interleaved with others.
+    // Also report a miss if fewer than two cached blocks remain and the segment has more. The reader compares the
+    // positions of consecutive blocks to tell whether its partition is interleaved with others.
     if (next < from || (hasMore && blocks.length - first < 2)) return undefined;
     this.#note(key, known);
     return blocks.slice(first);
@@ -61,7 +62,8 @@ export class RecentBlocks {
     const { generation } = segment;
     const blocks = await blocksOf(segment, id, next, recordBytes);
     if (id === undefined || id.topicId === DEFAULT_TOPIC_ID || next === Infinity) return blocks;
-    // The list begins after `next` only if the segment has no earlier batch of the partition.
+    // If the first block starts after `next`, the segment has no earlier batch of this partition. The cached blocks are
+    // then valid for all lower offsets too.
     const from = (blocks[0]?.part?.offset ?? Infinity) > next ? 0 : next;
     this.#note(keyOf(segment, id), { segment: new WeakRef(segment), generation, from, blocks });
     return blocks;

@@ -16,7 +16,7 @@ export interface FetchedRun extends ArchivedRun {
   bytes: Uint8Array | undefined;
   /** Resolves when the download has succeeded or failed. */
   readonly ended: Deferred<void>;
-  /** The demand of the reader for which the run was fetched. */
+  /** The prefetch state of the reader that requested this run. */
   readonly demand: Demand;
   isRead: boolean;
   usedAtMs: number;
@@ -78,7 +78,10 @@ export class ColdRuns {
     return run?.bytes !== undefined;
   }
 
-  /** Starts downloading about `aheadBytes` from the offset, up to the first gap between runs. Rejects only on a bug. */
+  /**
+   * Starts downloading about `aheadBytes` of the partition's runs from `request.offset`, and stops at the first offset
+   * that no run contains. Download failures are ignored, so this rejects only on a bug.
+   */
   async fetchAhead(request: RunRequest, demand: Demand, isAwaited = false): Promise<void> {
     const { id, limit } = request;
     let { offset, index } = request;
@@ -100,7 +103,8 @@ export class ColdRuns {
       }
       if (offset > request.offset && (leftBytes <= 0 || offset >= limit)) return;
       index = pack.nextIndex;
-      // The reader must not wait for the directory of a pack that it needs only later.
+      // If a reader is waiting and its run has been requested, continue prefetching in the background. Otherwise the
+      // reader would also wait while the run directories of later packs are downloaded.
       if (!isAwaited || offset === request.offset) continue;
       void this.fetchAhead({ id, offset, index, limit }, { ...demand, aheadBytes: leftBytes });
       return;
@@ -134,7 +138,7 @@ export class ColdRuns {
     return source && this.#fetcher.inTime(() => source.runsAt(index, id)).catch(ignoreUnlessBug);
   }
 
-  /** Runs and entries share the cold cache. */
+  /** The memory available for runs: the part of the cold cache that `Fetcher` is not using, but at least a third. */
   get #budget(): number {
     const { coldCacheBytes } = memoryPlan();
     return Math.max(coldCacheBytes - this.#fetcher.loadedBytes, coldCacheBytes / 3);
@@ -146,7 +150,10 @@ export class ColdRuns {
     return run !== undefined && run.from <= offset ? run : undefined;
   }
 
-  /** Queues a download. Returns false if too many requests are queued, or if a run from a replaced pack overlaps. */
+  /**
+   * Queues the download of a run. Returns false if too many requests are queued, or if its offsets overlap a cached
+   * run, which can happen after the archive has replaced a pack.
+   */
   #begin(archived: ArchivedRun, demand: Demand): boolean {
     const runs = this.#byPartition.get(archived) ?? [];
     const position = positionOf(runs, archived.from);
@@ -228,7 +235,7 @@ export class ColdRuns {
     this.#count(memoryOf(run));
   }
 
-  /** Evicts runs that were already read, and then unread runs, in least recently used order. */
+  /** Frees cached runs until `bytes` more fit. Runs that were already read go first, least recently used first. */
   #evictToFit(bytes: number): void {
     for (const sparesUnread of [true, false]) {
       for (const run of this.#loaded) {

@@ -7,20 +7,25 @@ import type { Run } from "../sorted/chunk-format.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 
 export interface ColdSource {
-  /** Whether listed and verified packs have all entries between two positions. */
+  /** Whether all entries between two positions are in packs that the archive's catalog lists and that were verified. */
   covers(from: Cursor, to: Cursor): Promise<boolean>;
-  /** Records durably whether the log depends on the archive: before an eviction, and after the last fetch back. */
+  /**
+   * Durably records whether the archive holds the only copy of some entries. Set before a segment is evicted, and
+   * cleared after the last cold segment has been downloaded back to the local disk.
+   */
   setOnlyCopy(isOnlyCopy: boolean): Promise<void>;
   /**
-   * Passes the entries from `fromIndex` to `toIndex` to `take` in order, except those before the first pack. They lack
-   * records that entries up to `requiredCommitIndex` have removed. A skip is never clipped: it can begin before the
-   * range or before the end of the entries already passed, and end after the range. If `isSparse` is set, the entries
-   * are from a sparse pack, and must not be replayed. `memory` is a buffer that payloads may be views of. `take` may
-   * keep it, and detach it after the read.
+   * Passes the entries from `fromIndex` to `toIndex` to `take`, in order. Entries before the archive's first pack are
+   * omitted. The arguments of `take` are:
    *
-   * Throws `UNAVAILABLE`, or `DATA_LOSS` with the first and the last lost entry in the details `from_index` and
-   * `to_index`. An `UNAVAILABLE` error also has these details in two cases: along with `frozen` if the object store
-   * keeps the entries offline, and along with `absent` if the store has no such archive.
+   * - `entries`: a skip entry is passed whole, so it can cover indexes outside the range or already passed.
+   * - `requiredCommitIndex`: records may be missing from `entries` because an entry up to this index removed them.
+   * - `isSparse`: the entries come from a sparse pack, and must not be replayed to rebuild the log state.
+   * - `memory`: a buffer that the payloads may be views of. `take` may keep it, and detach it after the read.
+   *
+   * Throws `UNAVAILABLE` or `DATA_LOSS`. For `DATA_LOSS`, the details `from_index` and `to_index` name the first and
+   * last lost entry. `UNAVAILABLE` has these details too if it has the detail `frozen` (the entries are in an offline
+   * storage class) or `absent` (the store has no such archive).
    */
   read(
     fromIndex: number,
@@ -36,23 +41,32 @@ export interface ColdSource {
   /** Estimates how many bytes a `read` of these entries would download, without a request. Infinity if unknown. */
   bytesIn(range: IndexRange): number;
   readonly runs?: RunSource;
-  /** The records of `default` in each pack, in order, without reading the packs. Throws `UNAVAILABLE`. */
+  /**
+   * Returns the offset range and size of the `default` topic in each pack, in order. Reads no packs. Throws
+   * `UNAVAILABLE`.
+   */
   defaultSpans(): Promise<DefaultSpan[]>;
   /** Returns a predicate that tells whether an erasure's records may still be in the archive. Throws `UNAVAILABLE`. */
   pendingErasures(): Promise<(erasure: KnownErasure) => boolean>;
-  /** The entries that the archive knows to be lost, without reading its packs. Throws `UNAVAILABLE`. */
+  /**
+   * Returns the ranges of entries already known to be missing from the archive. Reads no packs. Throws `UNAVAILABLE`.
+   */
   missing(): Promise<IndexRange[]>;
   /** The state before the first pack, if retention has deleted the pack that contained the entry `index`. */
   startAfter(index: number, signal: AbortSignal): Promise<PrefixMarker | undefined>;
 }
 
-/** The runs in the sorted chunks of packs. */
+/**
+ * Locates runs in sorted packs. Such a pack is divided into chunks, in which each partition's batches are stored
+ * together as runs. A reader can therefore download one partition without the others.
+ */
 export interface RunSource {
   /** Whether an entry is probably in a sorted chunk. This makes no request. */
   mayBeSorted(index: number): boolean;
   /**
-   * The runs that a partition has in the pack with this entry, and the index after that pack. Undefined if the pack
-   * is not sorted. Throws a `ProglogError` if its directory cannot be read.
+   * Finds the pack that contains the entry `index`, and returns the partition's runs in it and the index after the
+   * pack. Returns undefined if the pack is not sorted by partition. Throws a `ProglogError` if the pack's directory of
+   * runs cannot be read.
    */
   runsAt(
     index: number,
@@ -68,7 +82,7 @@ export interface ArchivedRun extends Run {
 export interface RunPack {
   readonly key: string;
   readonly firstIndex: number;
-  /** See `ColdSource.read`. */
+  /** A replica must have committed this index before it serves records from the pack. See `ColdSource.read`. */
   readonly requiredCommitIndex: number;
   /** Reads a byte range of the pack's object with one request. */
   read(from: number, to: number, signal: AbortSignal): Promise<Uint8Array>;
@@ -92,7 +106,7 @@ export function lostRangeOf(error: unknown): IndexRange | undefined {
   return hasCode(error, "DATA_LOSS") ? rangeIn(error) : undefined;
 }
 
-/** The entries that an error of `ColdSource.read` names as frozen. */
+/** If `ColdSource.read` failed because entries are frozen (in an offline storage class), returns their range. */
 export function frozenRangeOf(error: unknown): IndexRange | undefined {
   return hasCode(error, "UNAVAILABLE") && "frozen" in error.details ? rangeIn(error) : undefined;
 }

@@ -20,16 +20,16 @@ import { removedBatches } from "./removed-batches.ts";
 import type { StoredBatch } from "./removed-batches.ts";
 import { ReplayedState } from "./replayed-state.ts";
 
-/** A position in the log, which is approximate if a merge has dropped the entries around it. */
+/** A position in the log. Its offset and time may be inexact if a segment merge has dropped the preceding entry. */
 export interface KnownCursor extends Cursor {
   /**
-   * Set if a skip has replaced the previous entry. The true offset is then between `offsetMin` and `offset`, and the
-   * time is unknown.
+   * Set if a merge has replaced the previous entry with a skip entry. The true offset is then between `offsetMin` and
+   * `offset`, and the append time is unknown.
    */
   readonly offsetMin?: number;
 }
 
-/** `reclaim/sort-policy.ts` implements and describes this. */
+/** Decides whether a segment's batches are sorted by partition. Implemented in `reclaim/sort-policy.ts`. */
 interface Sorting {
   readonly isAllowed: boolean;
   chunkBytesFor(segments: readonly Segment[]): Promise<number | undefined>;
@@ -45,7 +45,7 @@ export class CommittedEntries {
   readonly #reader: LogParts["reader"];
   readonly #sorting: Sorting;
 
-  /** `reader` also reads cold segments. */
+  /** `reader` must be able to read both local and cold segments. */
   constructor(deps: LogParts, reader: LogParts["reader"], sorting: Sorting) {
     this.#sorting = sorting;
     this.#reader = reader;
@@ -58,7 +58,10 @@ export class CommittedEntries {
     return Math.min(commitIndex, syncedIndex);
   }
 
-  /** Keeps the records from this index on, as `Hold` describes. `Infinity` keeps none. */
+  /**
+   * Keeps the entries from `index` on from being deleted from the disk before they are copied, as far as free space
+   * allows (see `Hold`). `Infinity` lifts this protection.
+   */
   hold(index: number): void {
     this.#deps.hold.set(index);
   }
@@ -78,7 +81,10 @@ export class CommittedEntries {
     return later.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) - position;
   }
 
-  /** The chunk size for sorting a copy of the segment that contains `index`; undefined if the copy stays unsorted. */
+  /**
+   * Decides whether a copy of the segment that contains `index` should have its batches sorted by partition. Returns
+   * the size of the chunks within which to sort, or undefined to keep the append order.
+   */
   sortedChunkBytesAt(index: number): Promise<number | undefined> | undefined {
     const segment = this.#deps.segments.forIndex(index);
     if (segment === undefined || !this.#sorting.isAllowed) return undefined;
@@ -96,9 +102,9 @@ export class CommittedEntries {
   }
 
   /**
-   * The state before the entry `index`. `above` is a new state of the component above the log.
-   * Replays a part of one segment, or more if `.side` files are damaged. Throws `OFFSET_OUT_OF_RANGE` inside a
-   * sparse segment.
+   * Returns the log state before the entry `index`, by replaying entries from the nearest intact `.side` file. `above`
+   * must be a fresh `SideState` (such as a producer table), to which the replay applies the entries. Throws
+   * `OFFSET_OUT_OF_RANGE` if `index` is inside a sparse segment.
    */
   async stateAt(index: number, above: SideState, signal?: AbortSignal): Promise<PrefixMarker> {
     const state = await this.knownStateAt(index, above, signal);
@@ -128,9 +134,11 @@ export class CommittedEntries {
   }
 
   /**
-   * If the `entries` just read from `index` come from a sparse segment, they cannot be replayed, and this returns the
-   * state after that segment. Otherwise it returns undefined. The entries are needed because only they show whether the
-   * archive has merged a cold segment.
+   * Checks whether `entries`, just read from `index`, come from a sparse segment. Replaying such entries cannot rebuild
+   * the log state, so this returns the stored state at the end of that segment. Otherwise returns undefined.
+   *
+   * Local metadata is not enough for this check: if the archive has merged the packs of a cold segment, only the skip
+   * entries in the downloaded data show it.
    */
   stateAfterSparse(index: number, entries: readonly Entry[]): Promise<PrefixMarker | undefined> {
     return retryAfterEdits(async () => {
@@ -153,8 +161,8 @@ export class CommittedEntries {
   }
 
   /**
-   * Reads one or more entries from `fromIndex`, without the content of erased records. A skip is never clipped: it can
-   * begin before `fromIndex`, and end after `toIndex`.
+   * Reads one or more entries from `fromIndex`, omitting the content of erased records. A skip entry is returned whole,
+   * so the range that it covers can begin before `fromIndex` and end after `toIndex`.
    */
   async read(fromIndex: number, toIndex: number, maxBytes?: number): Promise<Entry[]> {
     const entries = await this.#read(fromIndex, toIndex, maxBytes);
@@ -172,9 +180,9 @@ export class CommittedEntries {
   }
 
   /**
-   * Lets `read` load entries directly from the segment files. Returns undefined if the files could differ from the
-   * result of `CommittedEntries.read`: the segments are cold, sparse or damaged, may contain erased records, or changed
-   * during the call.
+   * Calls `read` with the locations of the entries in the segment files, so that it can load them directly. Returns
+   * undefined if that could give a different result than `CommittedEntries.read`: if a segment is cold, sparse or
+   * damaged, may contain erased records, or changed during the call.
    */
   async inFiles<T>(
     fromIndex: number,
@@ -248,8 +256,8 @@ export class CommittedEntries {
 
   /** A damaged follower can truncate committed entries during a copy (`LogTruncation.giveUpFrom`). */
   #throwIfTruncated(index: number): void {
-    // Also accept `committed.index`, because an embedded log commits only its topics, and replays entries to repair a
-    // `.side` file.
+    // An embedded log makes entries visible by advancing `committed.index`, without raising the Raft commit index. It
+    // must be able to replay those entries to repair a `.side` file, so accept them too.
     const { appender, committed } = this.#deps;
     if (index <= Math.max(this.lastIndex, Math.min(committed.index, appender.syncedIndex))) return;
     const message = `this server is catching up and does not have committed entry ${index} yet: try again, or use another server`;

@@ -1,4 +1,4 @@
-/** Reads committed entries straight from the files of their segments. This needs no `Log`, so a job can do it. */
+/** Reads committed entries directly from segment files. This needs no `Log`, so it can run in a worker thread. */
 import { ProglogError, throwIfAborted } from "#base";
 import type { Entry } from "#base";
 import { BACKGROUND_FLOW } from "#threads";

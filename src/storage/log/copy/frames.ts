@@ -21,11 +21,16 @@ import type { Cursor } from "../segment/scan.ts";
 export interface Frames {
   readonly bytes: Uint8Array;
   readonly entries: readonly Entry[];
-  /** The position of each entry's frame in `bytes`. The emptied entries of a run share a frame. */
+  /**
+   * The position of each entry's frame in `bytes`. Adjacent entries whose records were all removed can share a frame.
+   */
   readonly positions: readonly number[];
 }
 
-/** Encodes consecutive entries. Emptied ones are stored in runs, as in a rewritten segment. */
+/**
+ * Encodes consecutive entries. Adjacent entries whose records were all removed share one frame, as they do in a
+ * rewritten segment.
+ */
 export function encodeFrames(entries: readonly Entry[]): Frames {
   const frames: Entry[] = [];
   const positions: number[] = [];
@@ -69,7 +74,10 @@ function frameAround(entry: Entry): Uint8Array | undefined {
   return equalBytes(frame.subarray(0, ENTRY_HEADER_BYTES), header) ? frame : undefined;
 }
 
-/** The end of the run that begins at `from`; `from` if that entry is stored on its own. */
+/**
+ * Returns the exclusive end of the consecutive emptied entries, starting at `from`, that can share one frame. Returns
+ * `from` if that entry needs a normal frame.
+ */
 function endOfRun(entries: readonly Entry[], from: number): number {
   const { term } = entries[from] as Entry;
   let bytes = 0;
@@ -106,7 +114,10 @@ export class FrameReader {
   #fragmentBytes = 0;
   #wantedBytes = LENGTH_BYTES;
 
-  /** Without `start`, any entry may be the first. `damaged` creates the error for an invalid frame. */
+  /**
+   * `start` is the expected log position before the first entry; if undefined, that position is not checked. `damaged`
+   * creates the error for an invalid frame.
+   */
   constructor(start: Cursor | undefined, damaged: (why: string) => ProglogError) {
     this.#cursor = start;
     this.#damaged = damaged;

@@ -23,7 +23,7 @@ export interface LogEntriesDeps {
   readonly appender: Pick<Appender, "commitIndex" | "isTruncating" | "syncedIndex" | "written">;
   readonly appendedTopics: TopicTable;
   readonly start: VisibleStart;
-  /** Also reads cold segments. */
+  /** A reader for both local and cold segments. */
   readonly reader: Reader;
   readonly committed: CommittedEntries;
 }
@@ -100,9 +100,9 @@ export class LogEntries {
   }
 
   /**
-   * The terms of the whole log, oldest first, starting with the term of the entry before the first one.
-   * Segment heads show most changes; only segments with a change inside need their index, so the cost
-   * does not depend on the length of the log. See `Indexes.termRuns` for damaged entries.
+   * Returns the index at which each Raft term begins, oldest first, starting with the term of the entry before the
+   * log's first entry. A segment's index file is loaded only if the segment headers show that the term changes in it,
+   * so the I/O does not grow with the length of the log. See `Indexes.termRuns` for damaged entries.
    */
   termRuns(): Promise<TermRun[]> {
     return retryAfterEdits(() => this.#termRuns());
@@ -152,8 +152,8 @@ export class LogEntries {
       });
       if (found !== undefined) return found;
       const side = await segment.readSide();
-      // If the file is damaged or unreadable, search the previous segment, which may have a newer configuration than
-      // the caller knows.
+      // If the `.side` file is damaged or unreadable, scan the previous segment instead. It may contain a configuration
+      // entry after `afterIndex`.
       if (side === undefined && segments.forIndex(segment.firstIndex - 1)?.isCold === false) {
         continue;
       }
@@ -178,9 +178,9 @@ export class LogEntries {
   }
 
   /**
-   * The first prefix marker after the entry `index` at which a sparse snapshot can end. This is the state before a
-   * later segment, and must be committed, intact and complete. Returns undefined if the entry has been deleted. Throws
-   * `DATA_LOSS` if there is no such marker.
+   * Returns the log state with which a sparse snapshot that includes the entry `index` can end. It is taken from the
+   * first later `.side` file that is intact, reflects only committed entries, and has a complete topic table. Returns
+   * undefined if the entry has been deleted. Throws `DATA_LOSS` if there is no such file.
    */
   markerAfter(index: number): Promise<PrefixMarker | undefined> {
     return retryAfterEdits(async () => {
