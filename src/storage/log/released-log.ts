@@ -196,7 +196,10 @@ export class ReleasedLog implements AsyncDisposable {
     this.#log.setCommitIndex(index);
   }
 
-  /** Whether entries are being truncated. `topics` and the state above the log are incomplete then. */
+  /**
+   * Whether a truncation is in progress. Until it ends, `topics` and all other state derived from entries are
+   * incomplete.
+   */
   get isTruncating(): boolean {
     return this.#log.truncation.isRunning;
   }
@@ -295,14 +298,17 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Sets the log start and the topics to those of the committed entries. Opening the log has also applied
-   * uncommitted ones, which may be truncated. Returns the first damaged range that was skipped.
+   * Resets the log start and the topic table that readers see to their state at `commitIndex`. This is needed because
+   * opening the log also applies uncommitted entries, which may later be truncated. Returns the first damaged range
+   * that could not be replayed.
    */
   startAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
     return this.#log.startAsOf(commitIndex);
   }
 
-  /** Call this when the committed topics are known. */
+  /**
+   * Starts reclaiming disk space in the background. Call this only after the committed topic table has been restored.
+   */
   startReclaiming(): void {
     this.#log.retention.reclaim.start();
   }
@@ -319,7 +325,7 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.retention.reclaimStatus;
   }
 
-  /** The state before the first entry; undefined if its file is damaged. */
+  /** A snapshot of the log's state before its first entry; undefined if the first segment's `.side` file is damaged. */
   prefixMarker(): Promise<PrefixMarker | undefined> {
     return this.#log.entries.prefixMarker();
   }
@@ -329,7 +335,10 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.repairs.damage;
   }
 
-  /** Damage in the active segment. The side state lacks the lost entries. */
+  /**
+   * The damaged ranges of the active segment. If recovery or a replay had to skip them, the state that is derived from
+   * the log (`SideState`) does not reflect their entries.
+   */
   get tailDamage(): readonly DamagedRange[] {
     return this.#log.repairs.tailDamage;
   }
@@ -342,13 +351,14 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Repairs the oldest damaged segment with entries from another replica, segments with hidden
-   * damage last. Returns false if there is no damage. In the active segment, everything from the
-   * first damaged entry above `keepIndex` is truncated, and the repaired copy replaces the file
-   * `inTurn`, while nothing is appended.
+   * Repairs the oldest damaged segment with entries from another replica. Segments that are damaged only before the log
+   * start come last. Returns false if there is no damage.
    *
-   * Throws `DATA_LOSS` if the received entries do not fit, `UNAVAILABLE` if the log was truncated
-   * or a new segment was started meanwhile, and errors of the source. The log is then unchanged.
+   * The active segment is truncated at its first damaged entry above `keepIndex`. Its file is replaced inside `inTurn`,
+   * which must block appends.
+   *
+   * Throws `DATA_LOSS` if the received entries do not match the damaged range, and `UNAVAILABLE` if the log was
+   * truncated or rolled meanwhile. Errors from `source` are rethrown. In all these cases the log is unchanged.
    */
   repair(source: EntrySource, keepIndex: number, inTurn?: InTurn): Promise<boolean> {
     return this.#log.repairs.run(source, keepIndex, inTurn);
@@ -359,14 +369,17 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.retention.planLogStart(nowMs, commitIndex);
   }
 
-  /** The times of entries that are certainly older than a limit, even if a clock was wrong. */
+  /**
+   * Returns the range of append timestamps whose entries are certainly more than `limitMs` old, even if a clock was
+   * wrong.
+   */
   olderThan(limitMs: number, nowMs: number): TimeRange {
     return this.#log.retention.olderThan(limitMs, nowMs);
   }
 
   /**
-   * The records of topics to remove by their settings. Also finds out which segments topics still
-   * need, for the next `planRetention`.
+   * Plans the removals that each topic's retention settings require. Also determines which segments still contain live
+   * topic records, so that the next `planRetention` keeps them.
    */
   planTopicRemovals(nowMs: number): Promise<Removal[]> {
     return this.#log.retention.planTopicRemovals(nowMs);
@@ -381,8 +394,9 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * The new lowest offset of `default` according to its retention time; undefined if it does not change. The result
-   * stays within the segment of the current lowest offset, so that a pass deletes no more than `planRetention` allows.
+   * Returns the offset below which the `default` topic's records have exceeded the retention period, or undefined if
+   * there are none to remove. The result never goes beyond the segment that holds the current lowest offset, because
+   * `planRetention` limits how many segments a retention pass deletes.
    */
   planExpiry(nowMs: number, commitIndex?: number): Promise<number | undefined> {
     return this.#log.retention.planExpiry(nowMs, commitIndex);
@@ -393,7 +407,7 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.retention.planTotalCut(rule);
   }
 
-  /** Finds out which segments topics still need, for the next `logStartAt`. */
+  /** Finds the oldest segment that still contains live topic records, so that the next `logStartAt` keeps it. */
   findTopicFront(): Promise<void> {
     return this.#log.retention.topics.findFirstNeededIndex();
   }
@@ -409,9 +423,9 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Applies a committed, durable log start: hides the records below it and deletes segments that
-   * are completely below it, at most a tenth of all per call. Resolves with the number of segments
-   * left to delete, which includes those under a hold.
+   * Applies a committed, durable log start. Records below it become unreadable, and segments entirely below it are
+   * deleted, at most a tenth of all segments per call. Resolves with the number of segments left to delete, including
+   * those that are kept until the archive or a backup has copied them.
    */
   startAt(start: LogStart): Promise<number> {
     return this.#log.retention.startAt(start);
@@ -440,12 +454,17 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.truncation.forgetDeletions();
   }
 
-  /** Replaces the whole log by a prefix marker; the log continues after it. */
+  /**
+   * Replaces the whole log with a Raft snapshot (`PrefixMarker`). The next entry gets the index `marker.firstIndex`.
+   */
   reset(marker: PrefixMarker): Promise<void> {
     return this.#log.truncation.reset(marker);
   }
 
-  /** Like `reset`, for an empty log, with a cold segment for each of the consecutive packs before the marker. */
+  /**
+   * Like `reset`, but the entries before the snapshot stay readable from the archive: each of the consecutive `packs`
+   * becomes a cold segment. The log must be empty.
+   */
   resetCold(packs: ColdPacks, marker: PrefixMarker): Promise<void> {
     return this.#log.truncation.resetCold(packs, marker);
   }

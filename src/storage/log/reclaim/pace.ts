@@ -50,9 +50,8 @@ export class StepSizes {
 }
 
 /**
- * The rate of the rewrites that one pass has found. Only written bytes count: they delay the fsyncs of
- * appends, while removed records are just read. The rate grows with the backlog, so that no rate of
- * appends can outrun it.
+ * Rate-limits the segment rewrites of one pass. Only written bytes count, because writes delay the fsyncs of appends;
+ * removed records are only read. The limit grows with the backlog, so that rewriting keeps up with any append rate.
  */
 export class WriteRate {
   readonly #clock: Clock;

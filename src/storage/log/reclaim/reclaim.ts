@@ -33,20 +33,23 @@ interface SegmentSaving extends Saving {
 }
 
 /**
- * Frees the space of removed records, and rewrites segments with erased ones. All topics share the segments, so a
- * segment is deleted only when no topic has records in it. Until then, it is merged with its neighbours (`sparse/`). If
- * the feature level or the segment's position does not allow that, it is rewritten without its removed records if they
- * are a large part of it. While the disk is filling up, a small part is enough (`shortage.ts`).
+ * Frees the disk space of removed records, and rewrites the segments that contain erased records.
  *
- * Only committed removals count, and only sealed segments are rewritten. Each replica does this independently, because
- * rewritten entries keep everything that other replicas compare or compute.
+ * All topics share the segments, so a segment can be deleted only when no topic has live records in it. Until then,
+ * space is freed by merging the segment with its neighbours (`sparse/`). If the feature level or the segment's position
+ * rules out a merge, the segment is rewritten on its own once a large fraction of it is removed. That threshold is
+ * lower while the disk is filling up (`shortage.ts`).
  *
- * Freeing space and erasing can both take hours, so each has its own loop. Otherwise a large erasure would let the disk
- * fill, and a busy topic would delay erasures. Merges that download have a third loop, because the archive can hang.
- * `SelfRepair` has a fourth, for the damage that the search for removed records finds.
+ * Only committed removals count, and only sealed segments are rewritten. Replicas need no coordination, because a
+ * rewritten entry keeps all fields that replicas compare or derive state from.
+ *
+ * There are four background loops. Freeing space and erasing have one each, because both can take hours: in a shared
+ * loop, a large erasure would let the disk fill, and a busy topic would delay erasures. The third runs merges that
+ * download from the archive, which can hang. The fourth runs `SelfRepair` on damage that is found while searching for
+ * removed records.
  */
 export class Reclaim {
-  /** Whether the committed topics are known. */
+  /** Whether `start` has been called, which implies that the committed topic table has been restored. */
   isStarted: boolean = false;
   readonly sortPolicy: SortPolicy;
   readonly sorter: Sorter;
@@ -61,7 +64,7 @@ export class Reclaim {
   readonly #selfRepair: LocalRepairs;
   readonly #erased: ErasedSegments;
   #reclaimableBytes = 0;
-  /** The results of the last search, and the `#removalCount` at its start. */
+  /** The segments that the last search chose to reclaim early, because the disk is filling up. */
   #urgent: ReadonlySet<Segment> = new Set();
   /** The segments with so many removed records that a merge or a rewrite is due. */
   #crowded: ReadonlySet<Segment> = new Set();
@@ -69,7 +72,10 @@ export class Reclaim {
   #searchedCount: number | undefined;
   /** Until this monotonic time, more removals are expected. */
   #busyUntilMs = -Infinity;
-  /** The state of the erasure rate limiter: a monotonic time that each round advances by `erasingPauseMs`. */
+  /**
+   * Rate-limits `#erase` like a leaky bucket. Each round adds `erasingPauseMs` to this monotonic time, and the next
+   * round is delayed if the time is too far in the future.
+   */
   #erasingPaidAtMs = -Infinity;
 
   constructor(deps: ReclaimDeps, newRepairs: (merger: Merger) => LocalRepairs) {
@@ -95,7 +101,7 @@ export class Reclaim {
     return this.#selfRepair.orphanedSegment;
   }
 
-  /** Whether segments would be merged if the log had `SPARSE_LEVEL`. */
+  /** Whether a segment merge or a repair is waiting for the feature level to be raised to `SPARSE_LEVEL`. */
   get needsSparseLevel(): boolean {
     const isWanted = this.#deps.tiering().needsSparseLevel || this.#selfRepair.needsSparse;
     return this.#merger.needsLevel || (isWanted && !this.allowsSparse);
@@ -106,7 +112,9 @@ export class Reclaim {
     return this.#merger.isAllowed;
   }
 
-  /** Call this when the committed topics are known. */
+  /**
+   * Starts reclaiming disk space in the background. Call this only after the committed topic table has been restored.
+   */
   start(): void {
     this.isStarted = true;
     if (!(this.#deps.options.reclaimBytesPerSecond > 0)) return;
@@ -167,7 +175,8 @@ export class Reclaim {
     for (let rounds = 0; ; rounds++) {
       const { merges } = this.#merger;
       const { hasCold } = this.#deps.segments;
-      // An erasure can wait for a rewrite in the freeing loop, so that loop must skip its pauses from the start.
+      // Run the erasures inside `#freeing.run`, which disables the freeing loop's rate limit. Otherwise an erasure
+      // could have to wait for a throttled rewrite of the same segment.
       await this.#freeing.run(() => this.#erasing.run());
       if (rounds === 0 && this.#selfRepair.isDue) {
         await this.#repairing.run();
@@ -262,7 +271,10 @@ export class Reclaim {
     if (segments.active === active) owners.delay(active, "rewrite", limits.reclaimPauseMs);
   }
 
-  /** A small segment takes more disk calls to replace than to fill, so several are rewritten at a time. */
+  /**
+   * Returns how many segments to rewrite concurrently. Replacing a small segment takes more I/O calls than filling it
+   * did, so rewriting one at a time could fall behind appends.
+   */
   #concurrencyOf(due: readonly RemovedSegment[]): number {
     if (this.#deps.space.isShort) return 1;
     const largestBytes = due.reduce((most, { segment }) => Math.max(most, segment.sizeBytes), 1);
@@ -356,9 +368,11 @@ export class Reclaim {
   }
 
   /**
-   * Runs one round over all pending erasures, rewriting each affected segment once. A round can seal the active segment
-   * and rewrite a large segment for a single record, so after a burst, rounds are rate-limited and erasures are
-   * batched. Resolves with the pause until the next round.
+   * Applies all pending erasures in one *round*, which rewrites each affected segment once. Resolves with the pause
+   * until the next round.
+   *
+   * Erasing even one record can mean sealing the active segment and rewriting a large file. So after an initial burst,
+   * rounds are rate-limited, and the erasures that arrive in between share the next round.
    */
   async #erase(): Promise<number> {
     const { options } = this.#deps;
@@ -387,7 +401,7 @@ export class Reclaim {
     return Math.max(limits.reclaimPauseMs, nextAtMs - options.clock.monotonic());
   }
 
-  /** Returns false if other tasks own all of these segments. */
+  /** Rewrites the segments without their erased records. Returns false if all of them were in use by other tasks. */
   async #eraseIn(found: readonly Segment[]): Promise<boolean> {
     const { segments, options, appended, appender } = this.#deps;
     const loop = this.#erasing;

@@ -7,7 +7,7 @@ import type { TopicRows } from "../segment/side-search.ts";
 import type { Removed } from "../topics/removed.ts";
 import type { Partition, TopicTable } from "../topics/topic-table.ts";
 
-/** A segment and the next one, with the topics before each. */
+/** A segment and its successor, with snapshots of the topic table at the start and at the end of `segment`. */
 export interface SegmentStates {
   readonly segment: Segment;
   readonly before: TopicRows;
@@ -33,7 +33,8 @@ export async function removedBytesIn(
   const { topicBytes: inTopics, defaultBytesHigh: inDefault } = sizesOf(segment, next.head);
   const fraction = fractionBelow(lowestOffset, segment.start.offset, next.start.offset);
   const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics, onKept);
-  // A topic that is missing from an incomplete table may still exist, so its bytes do not count as removed.
+  // The headers of transaction entries are not freed with their records, so exclude them. If the topic table is
+  // incomplete, count only the topics that it lists, because a missing topic may still exist.
   const inHeads = after.transactions.headBytes - before.transactions.headBytes;
   const mayGo = topics.isIncomplete ? knownBytes : inTopics - inHeads;
   return {
@@ -42,14 +43,17 @@ export async function removedBytesIn(
   };
 }
 
-/** The batches of a partition or a copy between two states. */
+/** Describes the batches that were appended to a partition or a compacted copy between two topic table snapshots. */
 export interface PartitionBytes {
   readonly partition: Partition;
   readonly isCopy: boolean;
   readonly bytes: number;
   /** The fraction of their offsets that are removed. */
   readonly removedFraction: number;
-  /** The live bytes according to the partition's `removedBytes`, which can be too low by part of one segment. */
+  /**
+   * The live part of `bytes`, derived from the partition's `removedBytes` counter. That counter can be too low by up to
+   * one segment, so this value can be too high.
+   */
   readonly unremovedBytes: number;
 }
 
@@ -64,7 +68,8 @@ export function topicBytesBetween(
   onKept?: OnKept,
 ): ReturnType<typeof sumBetween> {
   return sumBetween(before, after, topics, (each) => {
-    // The offsets of a copy have large gaps, so they say little about its bytes.
+    // Compaction leaves large gaps in the offsets, so the fraction of removed offsets is a poor estimate for a
+    // compacted copy. Use its byte counters instead.
     const kept = each.isCopy ? each.unremovedBytes : each.bytes * (1 - each.removedFraction);
     if (kept > 0) onKept?.(each.partition, kept < each.bytes);
     return kept;

@@ -20,8 +20,8 @@ export interface RemovedSegment {
   /** Whether the topic tables before and after the segment were computed without skipping damaged entries. */
   readonly isComplete: boolean;
   /**
-   * Whether retention may soon make a rewrite unnecessary: it can delete the whole segment, or is halfway
-   * through a partition's records there.
+   * Whether retention may soon make a rewrite unnecessary. That is the case if neither this segment nor an earlier one
+   * has live records, or if some but not all of a partition's records in this segment have been removed.
    */
   readonly expiresSoon: boolean;
   /** Call this after a rewrite, so that these records no longer count as reclaimable. */
@@ -45,17 +45,19 @@ type RemovedSegmentsDeps = Pick<LogParts, "appender" | "committed" | "segments" 
 
 /** A partition's head: where its live records began when it was last examined. */
 interface PartitionHead extends PartitionId, Pick<Partition, "ownLowestOffset" | "removedBytes"> {
-  /** The first index of the first segment with such records. */
+  /** The `firstIndex` of the oldest segment that contains live records of the partition. */
   index: number;
 }
 
 /**
- * Finds the segments with removed records. One retained record keeps all later segments in the log, so a search must
- * not read the state of every segment. Removals only cut the beginning of a partition. After a removal, only the
- * segments between the partition's previous head (its oldest live record) and its new head are examined again.
+ * Finds the segments that contain removed records.
  *
- * After startup, nothing is cached, and the log can have 100,000 cold segments. So one search reads at most
- * `retentionReadBytesMax` of their states, and leaves the rest to later searches.
+ * A single live record keeps all later segments in the log, so there can be too many to read every `.side` file in each
+ * search. Results are therefore cached per segment. A removal only advances a partition's *head*, its oldest live
+ * record, so only the segments between the old and the new head are examined again.
+ *
+ * After startup, the cache is empty, and the log can have 100,000 cold segments. So one search reads at most
+ * `retentionReadBytesMax` from their `.side` files, and leaves the rest to later searches.
  */
 export class RemovedSegments {
   readonly #deps: RemovedSegmentsDeps;
@@ -63,7 +65,7 @@ export class RemovedSegments {
   readonly #heads = new Map<string, PartitionHead>();
   /** The previous heads of partitions whose new head has not been found yet. */
   readonly #moved = new Map<string, PartitionHead>();
-  /** The `removals` of the committed topics when the partition heads were last compared. */
+  /** The value of the `CommittedTopics.removals` counter at the last search. If it is unchanged, no head has moved. */
   #removals = -1;
   /** Whether the topic table was incomplete when `#looks` was filled; undefined if that cache must be discarded. */
   #wasIncomplete: boolean | undefined;
@@ -92,7 +94,7 @@ export class RemovedSegments {
     const found: RemovedSegment[] = [];
     const { all } = segments;
     let movedIndex = this.#firstMovedIndex();
-    /** The topics before a segment, reused from the previous iteration. */
+    /** The topic table at the start of `segment`, kept from the previous iteration to avoid reading it twice. */
     let known: { readonly segment: Segment; readonly rows: TopicRows | undefined } | undefined;
     let isNeeded = false;
     let leftBytes = limits.retentionReadBytesMax;
@@ -141,7 +143,8 @@ export class RemovedSegments {
         settle,
       });
     }
-    // Any remaining heads are in later segments, which have no cached results to invalidate yet.
+    // If a partition's new head was not found, it lies beyond the segments examined here. Those later segments have no
+    // cached results to invalidate, so stop looking for it.
     this.#moved.clear();
     return found;
   }
@@ -203,7 +206,10 @@ export class RemovedSegments {
     this.#moved.delete(key);
   }
 
-  /** Stops looking for the new head of each partition that has no records in `next` or later segments. */
+  /**
+   * Drops partitions from `#moved` if they have no records in `next` or later segments. The search would never find
+   * their new head, and would needlessly examine all remaining segments again.
+   */
   async #forgetEnded(next: Segment, after: TopicRows): Promise<void> {
     const { table } = this.#deps.committed;
     let looks = 0;
@@ -218,9 +224,11 @@ export class RemovedSegments {
   }
 
   /**
-   * The removed bytes that rewrites have already dropped. After a restart, only the saved space shows them. The saved
-   * space includes entry headers, which are larger than small records, so it is capped at the bytes that are removed at
-   * that time.
+   * Returns how many bytes of the segment's removed records earlier rewrites have already dropped.
+   *
+   * This number is not persisted, so after a restart it is estimated from how much the file has shrunk. That can be too
+   * high, because rewrites also save entry headers, which are larger than small records. The estimate is therefore
+   * capped at the current `removedBytes`, so that later removals still count as reclaimable.
    */
   #settledBytes(segment: Segment, next: Segment, { generation, removedBytes }: Look): number {
     const settled = this.#settled.get(segment);
@@ -231,7 +239,9 @@ export class RemovedSegments {
   }
 }
 
-/** The space that rewriting a segment has freed. The next segment's head stores the original size. */
+/**
+ * The bytes that rewrites have freed in a segment. Its original size is stored in the next segment's `.side` header.
+ */
 export function savedIn(segment: Segment, { head }: Segment): number {
   if (head.previousFirstIndex !== segment.firstIndex) return 0;
   return Math.max(0, head.previousBytes - segment.sizeBytes);

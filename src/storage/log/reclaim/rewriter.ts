@@ -15,7 +15,7 @@ export interface RewriteJob {
   readonly rate: WriteRate;
   /** The expected size of the new file. */
   readonly bytes: number;
-  /** Whether the new file has records from the archive, and so takes space instead of freeing it. */
+  /** Whether the job downloads records from the archive. Such a job consumes disk space instead of freeing it. */
   readonly downloads?: boolean;
   /** Whether the job only speeds up reads. Such a job does not use the reserve, and stops if the disk is filling up. */
   readonly isOptional?: boolean;
@@ -23,7 +23,7 @@ export interface RewriteJob {
   readonly mayStart?: () => boolean;
 }
 
-/** `skipped`: the segment is damaged or cold, would not become smaller, or has failed its proof. */
+/** `skipped` means that the segment is damaged or cold, would not shrink, or that the new file failed verification. */
 export type RewriteResult = "rewritten" | "skipped" | "no-room" | "unavailable";
 
 /** Runs rewrites and merges within the free space and the write rate that they share. */
@@ -51,9 +51,10 @@ export class Rewriter {
       const setup = { ...this.#setupOf(owner, pace), sortedChunkBytes };
       const install = async (file: ProvenFile): Promise<boolean> =>
         (isErasing || file.sizeBytes < segment.sizeBytes) && this.#install(segment, file, owner);
-      // Do not drop the removed records of a held segment, because the archive still needs them.
+      // If the archive has not copied this segment yet, it still needs the removed records, so do not drop them.
       const attempts: Dropping[] = segment.end.index > hold.firstHeld() ? [] : ["all"];
-      // An erasure must complete even if the proof fails, so each further attempt drops less.
+      // An erasure must complete even if the new file fails verification because a live record was dropped. So fall
+      // back to dropping fewer removed records, and finally none.
       if (isErasing) attempts.push("forgotten", "none");
       for (const drops of attempts) {
         try {
@@ -160,7 +161,8 @@ export class Rewriter {
 
   async #replace(segment: Segment, file: ProvenFile, owner: Owner): Promise<true> {
     const { options, appender, editor } = this.#deps;
-    // With relaxed fsync, make the removal entries durable before their records are dropped for good.
+    // With relaxed fsync, the entries that removed these records may not be on disk yet. Fsync them first, or a power
+    // failure could undo the removal after the records are gone.
     if (!options.fsync) await appender.syncWritten();
     await editor.apply({ kind: "rewrite", expects: owner }, (swap) =>
       file.install(swap, () => segment.writeIndexes(appender.control.featureLevel)),

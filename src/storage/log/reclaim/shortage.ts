@@ -37,9 +37,11 @@ interface Space {
 }
 
 /**
- * The savings to make even if they are below `reclaimFractionMin`, cheapest first. The aim is that the free space above
- * the reserve is at least another reserve, and at least the size of the removed records that remain. The second
- * condition scales with the disk, so that reclaiming begins long before appends are rejected.
+ * Selects the segments to reclaim because disk space is low, even if they free less than `reclaimFractionMin` of their
+ * size. Segments that free the largest fraction come first.
+ *
+ * Selection stops once the free space beyond the reserve would reach both `reserveBytes` and the size of the removed
+ * records still on disk. The second target grows with the disk, so reclaiming begins long before appends are rejected.
  */
 export function urgentSavings<T extends Saving>(savings: readonly T[], space: Space): T[] {
   const { freeBytes, reserveBytes } = space;
@@ -50,7 +52,7 @@ export function urgentSavings<T extends Saving>(savings: readonly T[], space: Sp
   let usableBytes = freeBytes - reserveBytes;
   for (const saving of possible) {
     if (usableBytes >= Math.max(reserveBytes, remainingBytes)) break;
-    // Only rejected appends justify copying a segment for a few percent of its size.
+    // Rewriting a segment to free only a few percent of it is worthwhile only while a full disk is rejecting appends.
     const endsOutage = freeBytes < reserveBytes && usableBytes < reserveBytes;
     if (fractionOf(saving) < limits.reclaimShortFractionMin && !endsOutage) break;
     urgent.push(saving);

@@ -58,8 +58,8 @@ export class SortPolicy {
       }
       return undefined;
     } catch (error) {
-      // An erasure or an upload must not fail because of this check. A sort that has just replaced the file is the
-      // likely cause.
+      // The error most likely means that a concurrent sort has just replaced the file. Choose the sorted format, rather
+      // than fail the erasure or upload that called this method.
       if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
       return sortedChunkBytes;
     }
@@ -147,7 +147,8 @@ export class SortPolicy {
     const { retentionMs, retentionBytes } = retentionOf(partition.topic.settings);
     const ageMs = Math.max(0, options.clock.now() - segment.end.appendedAt);
     if (keepsUnfinished(partition.topic.settings)) {
-      // A backlog that has been kept for this long is likely to stay.
+      // This topic retains records until its consumer groups finish them. If they are still unfinished at this age,
+      // assume that they will stay long enough for sorting to pay off.
       if (ageMs >= limits.sortedLifetimeMsMin) return false;
       this.#provisional.add(segment);
     }

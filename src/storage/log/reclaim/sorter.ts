@@ -29,7 +29,10 @@ export class Sorter {
   #hasFoundWork = false;
   /** The segments before this index were sealed before the log was opened. */
   readonly #startIndex: number;
-  /** The first index of the active segment at the last pass, and its size at which the next pass is due. */
+  /**
+   * `#seenIndex` is the first index of the active segment, as last seen by `noteCommit`, and detects a segment roll.
+   * `#dueBytes` is the size at which to check again whether the active segment will be worth sorting.
+   */
   #seenIndex = 0;
   #dueBytes = 0;
   /** When each segment first had to wait for the archive. */
@@ -64,7 +67,8 @@ export class Sorter {
       [this.#seenIndex, this.#dueBytes] = [active.firstIndex, 0];
       this.lookSoon();
     }
-    // The level must be raised before the first segment is sealed, or the archive would get that segment unsorted.
+    // Check whether sorting will pay off while the segment is still active, so that the feature level can be raised
+    // before it is sealed. Otherwise the first segment would be uploaded to the archive unsorted.
     const isDue = active.sizeBytes >= Math.max(this.#dueBytes, this.#deps.policy.segmentBytesMin);
     if (!isDue || this.#hasLevel || this.#hasFoundWork || !this.#isStarted) return;
     this.#dueBytes = 2 * active.sizeBytes;
@@ -97,7 +101,7 @@ export class Sorter {
     if (!this.#deps.policy.isAllowed) return limits.reclaimBusyPauseMs;
     const tried = new Set<Segment>();
     let pauseMs = Infinity;
-    // A segment that is sealed during the pass comes before the older ones.
+    // Refresh the candidates whenever a segment is sealed during the pass, so that the newest segment is sorted next.
     for (let seenIndex = -1, waiting: Segment[] = []; !this.#loop.signal.aborted;) {
       if (seenIndex !== this.#seenIndex) waiting = this.#candidates();
       seenIndex = this.#seenIndex;

@@ -21,9 +21,9 @@ export interface AppendedStateDeps {
 }
 
 /**
- * Tracks whether the side state after the last appended entry is complete, and recomputes it. Entries cannot be undone
- * one by one, so after a truncation or a repair it is computed from the `.side` file of the active segment and the
- * entries in that segment.
+ * Manages the state that is derived from all appended entries, committed or not, such as the topic and producer tables.
+ * It tracks whether damaged entries are missing from that state. Applying an entry cannot be undone, so after a
+ * truncation or a repair, the state is rebuilt by replaying the active segment on top of its `.side` file.
  */
 export class AppendedState {
   readonly topics: TopicTable;
@@ -35,9 +35,10 @@ export class AppendedState {
   }
 
   /**
-   * The topics, unless they lack entries of the active segment. Both conditions are needed: damage
-   * that is found after its entries were applied leaves the topics complete, and once the damage is
-   * not in the active segment, no repair changes them.
+   * The topic table, or undefined if it was built without damaged entries of the active segment.
+   *
+   * Neither condition below is enough alone. If entries were damaged after they were applied, the table is still
+   * correct. If the table is incomplete but the damage is in a sealed segment, no repair would change the table.
    */
   get wholeTopics(): TopicTable | undefined {
     const lacksEntries =
@@ -46,9 +47,9 @@ export class AppendedState {
   }
 
   /**
-   * Whether the state lacks entries that other replicas have. Such a state must not be stored. A new segment would get
-   * it as its `.side` file, and each later replay would begin there, after the missing entries. A closing state would
-   * let the next start skip the scan that finds the damage.
+   * Whether the state was built without damaged entries that other replicas can still supply. Such a state must not be
+   * persisted. If a segment roll wrote it to a `.side` file, later replays would start there, and never apply the
+   * repaired entries. If a shutdown saved it, the next startup would skip the scan that finds the damage.
    */
   get awaitsRepair(): boolean {
     return this.wholeTopics === undefined && this.isShared;
@@ -60,7 +61,9 @@ export class AppendedState {
     return isShared(stateFile.hard.configuration, options);
   }
 
-  /** Computes the state at the end of the active segment, and drops later entries from the committed topics. */
+  /**
+   * Recomputes the state by replaying the active segment. Also discards any truncated entries from `CommittedTopics`.
+   */
   async replay(onReplayed: (control: Control) => void): Promise<void> {
     const { segments, options, committed, topicRetention } = this.#deps;
     const { active } = segments;
@@ -68,7 +71,8 @@ export class AppendedState {
     if (control === undefined) {
       throw new ProglogError("DATA_LOSS", `${active.path("side")} is damaged`);
     }
-    // Only startup makes a replica wait for its repair. A running replica would lead or append with a wrong state.
+    // The replay skipped damaged entries, so the state is wrong. A replica checks only at startup whether it must wait
+    // for a repair. Fail here, or the running replica would go on leading or appending with the wrong state.
     if (this.awaitsRepair) {
       const what = "is damaged: restart the server to repair it from the other servers";
       throw damagedFile(active.path("log"), what);

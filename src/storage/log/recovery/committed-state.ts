@@ -33,7 +33,8 @@ export class CommittedState {
     const { appender, appended, start } = this.#deps;
     const logStart = await this.logStartAsOf(commitIndex);
     if (logStart !== undefined) start.set(logStart);
-    // Opening the log has set the committed topics to the appended ones.
+    // Opening the log initialized the committed topic table from all appended entries. That is already correct if all
+    // of them are committed and none is waiting for a repair.
     const areTopicsExact = commitIndex >= appender.lastIndex && !appended.awaitsRepair;
     return areTopicsExact ? undefined : this.restoreTopics(commitIndex);
   }
@@ -46,9 +47,9 @@ export class CommittedState {
   }
 
   /**
-   * Separates the committed topics from the entries that may still be truncated. Nothing may be appended
-   * meanwhile, because the result replaces the list of these entries. A log without topics needs this too,
-   * because a skipped entry can be a deletion in `default`.
+   * Rebuilds the committed topic table as of `commitIndex`, along with its queue of uncommitted entries. Nothing may be
+   * appended meanwhile, because the new entries would be missing from the rebuilt queue. Call this even if the log has
+   * only the `default` topic, because a damaged entry may have deleted records there.
    */
   async restoreTopics(commitIndex: number): Promise<DamagedRange | undefined> {
     const { appender, appended, committed, segments } = this.#deps;
@@ -59,14 +60,16 @@ export class CommittedState {
       return undefined;
     }
     const past = await topicsBefore(segments, commitIndex);
-    // Without a readable `.side` file, only the appended topics are known. They can include uncommitted entries.
+    // No usable `.side` file exists to replay from. Fall back to the topic table as of the last appended entry,
+    // although it can reflect uncommitted entries.
     if (past === undefined) {
       committed.restore(appended.topics.encode(), commitIndex, { fromIndex: 0 });
     } else {
       committed.restorePast(past);
     }
-    // The appended topics begin at the `.side` file of the active segment, so damage before that is
-    // not missing from them. They are right for readers as soon as `lastIndex` is committed.
+    // The committed topic table could not be fully replayed. The appended table is built from the active segment and
+    // its `.side` file, so damage in earlier segments does not affect it. Switch readers to a copy of the appended
+    // table once `lastIndex` is committed.
     if (past === undefined || past.lacked) {
       committed.completeFrom(appended.wholeTopics, lastIndex, appender.control);
     }
@@ -76,8 +79,9 @@ export class CommittedState {
   }
 
   /**
-   * Reads the topics again if `restoreTopics` has skipped damaged entries of a sealed segment. `repaired`
-   * has these entries, which are still damaged on the disk. Appends may continue.
+   * Rebuilds the committed topic table if `restoreTopics` had to skip damaged entries of a sealed segment. `repaired`
+   * supplies good copies of those entries, because the repaired file is not installed yet. Appends may run
+   * concurrently.
    */
   async completeTopics(repaired: readonly Entry[]): Promise<void> {
     const { committed, segments } = this.#deps;

@@ -15,8 +15,9 @@ import { TopicTable } from "../topics/topic-table.ts";
 import { skipLostTopics } from "./lost-topics.ts";
 
 /**
- * The side and control state at the end of a segment, computed from its `.side` file and entries. Returns undefined if
- * the `.side` file is damaged, or the segment is sparse. Lost entries are noted in the segment.
+ * Restores `state` from the segment's `.side` file, and applies the segment's entries to it. Returns the control state
+ * after the last entry, or undefined if the `.side` file is damaged or the segment is sparse. Damaged entries are
+ * skipped, and recorded in `segment.damage`.
  */
 export async function replay(segment: Segment, state: SideState): Promise<Control | undefined> {
   const side = await segment.readSide();
@@ -62,9 +63,11 @@ export async function lastLogStart(
 }
 
 /**
- * The topics after the entry `upToIndex`, and the first damaged range that was skipped. Reads from the
- * segment with that entry to the end, or from an earlier one if the state before it is damaged.
- * `repaired` has entries that are still damaged on the disk. Undefined if there is no state to start from.
+ * Computes the topic table as of entry `upToIndex`. Also returns the later entries that change the table, and the first
+ * damaged range that had to be skipped.
+ *
+ * The replay starts at the nearest intact `.side` file before that point, and the result is undefined if there is no
+ * usable one. `repaired` supplies good copies of entries that are still damaged on disk.
  */
 export async function topicsBefore(
   segments: SegmentList,
@@ -107,8 +110,8 @@ export async function topicsBefore(
     table.lost([]);
   };
   for (const segment of all.slice(first)) {
-    // The scan reaches a skip only if the state after its segment is damaged. The rest of that segment then counts as
-    // lost.
+    // A sparse segment is scanned only if the `.side` file after it is damaged. Its skip entries cannot be replayed, so
+    // treat everything from the first one to the end of the segment as damaged.
     const untilSkip = (entry: Entry, position: number): boolean => {
       if (isSkip(entry)) {
         const { end, sizeBytes: endPosition } = segment;
@@ -125,9 +128,11 @@ export async function topicsBefore(
 }
 
 /**
- * The commit index that the sealed segments prove, if it is above `known`. Only committed entries are skipped, and
- * recovery must never replay them. The `.side` file after a sparse segment stores the commit index, but that file can
- * be damaged, so the few segments above the commit index are also searched for a skip.
+ * Returns the highest commit index that can be inferred from the sealed segments, and at least `known`.
+ *
+ * Only committed entries are replaced by skip entries, so a sparse segment is committed. The commit index must cover
+ * it, because recovery must never replay it. The next `.side` file normally stores such a commit index. In case that
+ * file is damaged, the few segments above the stored commit index are also scanned for skip entries.
  */
 export async function provenCommitIndex(
   sealed: readonly Segment[],

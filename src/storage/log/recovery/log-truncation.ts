@@ -70,25 +70,31 @@ export class LogTruncation {
   }
 
   /**
-   * Truncates the log at the first damaged entry of a segment that is not applied yet, even if that removes committed
-   * entries. This is safe only for a replica that is durably marked as `damaged`, because it has no influence on the
-   * cluster until it has the entries again.
+   * Truncates the log at the first damaged entry of the segment that contains `fromIndex`, even if that removes
+   * committed entries. The segment must not be applied yet. The replica must already be durably marked as `damaged`,
+   * which keeps it from influencing the cluster until it has received those entries again.
    */
   async giveUpFrom(fromIndex: number): Promise<void> {
     await this.#edit("truncation", async (swap) => {
       const segment = this.#deps.segments.forIndex(fromIndex);
-      // The state is recomputed from the remaining entries of the segment, so truncate at its first damaged entry.
+      // Truncate at the segment's first damaged entry, even if that is before `fromIndex`. The remaining entries are
+      // replayed afterwards to recompute the state, so all of them must be intact.
       const [first] = segment === undefined ? [] : lossesIn(segment);
       if (first !== undefined) await this.#cut(swap, first.fromIndex);
     });
   }
 
-  /** Replaces the whole log by a prefix marker; the log continues after it. */
+  /**
+   * Replaces the whole log with a Raft snapshot (`PrefixMarker`). The next entry gets the index `marker.firstIndex`.
+   */
   async reset(marker: PrefixMarker): Promise<void> {
     await this.#edit("marker", (swap) => this.#replaceAll(swap, marker));
   }
 
-  /** Like `reset`, for an empty log, with a cold segment for each of the consecutive packs before the marker. */
+  /**
+   * Like `reset`, but the entries before the snapshot stay readable from the archive: each of the consecutive `packs`
+   * becomes a cold segment. The log must be empty.
+   */
   async resetCold(packs: ColdPacks, marker: PrefixMarker): Promise<void> {
     const { options, segments, appender } = this.#deps;
     assert(appender.lastIndex === 0, "only an empty log gets cold segments");
@@ -122,13 +128,15 @@ export class LogTruncation {
       if (!segments.has(replaced) || replaced.isCold) throw new SegmentChanged();
       await this.#replaceEnd(swap, snapshot.checked);
     });
-    // The source may have sent records that are already removed or erased, so check for reclaimable space again.
+    // The snapshot may contain records that are already removed or erased. Discard the cached search results, so that
+    // `Reclaim` finds those records and drops them.
     reclaim.lookAgain();
   }
 
   /**
-   * Stores and returns the state for `formerState`. Call this before a truncation that can remove the
-   * entries of deletions. Throws `RESOURCE_EXHAUSTED` if the disk is full.
+   * Saves the log's current state to a file, and returns it. Call this before a truncation that could remove entries
+   * that deleted records, so that the deletions can be reapplied from `formerState`. Throws `RESOURCE_EXHAUSTED` if the
+   * disk is full.
    */
   async saveDeletions(): Promise<PrefixMarker> {
     const { options, segments, appender } = this.#deps;
@@ -140,8 +148,8 @@ export class LogTruncation {
   }
 
   /**
-   * The state saved before a truncation, if its deletions have not been reapplied yet. There is no other copy of this
-   * state, so a damaged file is an error.
+   * Returns the state that `saveDeletions` stored, or undefined if no deletions are waiting to be reapplied. Throws if
+   * the file is damaged, because there is no other record of those deletions.
    */
   async formerState(): Promise<PrefixMarker | undefined> {
     const bytes = await readWhole(this.#deps.options.disk, this.#deletionsPath);
@@ -154,7 +162,10 @@ export class LogTruncation {
     );
   }
 
-  /** Call this after the deletions are reapplied and synced, and before anything else is appended. */
+  /**
+   * Deletes the file that `saveDeletions` wrote. Call this once the saved deletions have been appended again and
+   * synced, before appending anything else.
+   */
   async forgetDeletions(): Promise<void> {
     const { disk, directory, fsync } = this.#deps.options;
     if (!fsync) await this.#deps.appender.syncWritten();
@@ -166,7 +177,10 @@ export class LogTruncation {
     return join(this.#deps.options.directory, DELETIONS_FILE);
   }
 
-  /** Raft cannot continue without its truncation, so every error stops the log unless a retry can succeed. */
+  /**
+   * Runs a truncation while appends are blocked. Raft cannot continue if a truncation fails, so errors are fatal for
+   * the log. The exceptions are a full disk and a concurrent segment change, after which the caller can retry.
+   */
   async #edit(kind: EditKind, work: (swap: RunSwap) => Promise<void>): Promise<void> {
     const { appender, editor } = this.#deps;
     try {
@@ -181,7 +195,7 @@ export class LogTruncation {
     const { options, stateFile, segments, owners, appender, tail, start } = this.#deps;
     const { disk, directory } = options;
     const { first } = segments;
-    // Done first, because it is the only step that needs disk space.
+    // This writes a new `.side` file, which fails on a full disk. Do it first, while the log is still unchanged.
     if (!(await forgetPredecessor(options, first))) {
       const { index = 0 } = (await lastLogStart(segments, fromIndex - 1)) ?? {};
       if (index < first.firstIndex) throw damagedFile(first.path("side"), "cannot be read");
@@ -197,7 +211,8 @@ export class LogTruncation {
     // Sync first, because the synced mark promises that all entries before it are durable.
     if (!options.fsync) await appender.syncWritten();
     const steps = async (): Promise<void> => {
-      // Recovery treats a mark above the end of the log as damage, so the mark is lowered before a file changes.
+      // Lower the synced mark (the durable end of the log, stored in `raft.state`) before changing any segment file. If
+      // the log ended before the mark after a crash, recovery would report the truncated entries as damage.
       const mark = syncedMarkAt(before, segment.firstIndex, position);
       await durably(stateFile.lowerMark({ ...mark, cutting: true }));
       // Delete the segments newest first, each one durably, so that a power failure cannot leave a gap.
@@ -215,7 +230,8 @@ export class LogTruncation {
       segment.useIndexes(indexes);
       segment.shrink(position, before);
       return appender.restart(() => {
-        // A task on an earlier segment may have dropped records whose removal is now truncated.
+        // Cancel background tasks on earlier segments too. The truncation may have undone a removal, so their
+        // unfinished files could be missing records that are live again.
         owners.cancel();
         tail.cut(fromIndex);
         onTruncated?.();

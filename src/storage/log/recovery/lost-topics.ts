@@ -16,11 +16,11 @@ import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 
 /**
- * Advances the next offsets of topics past damaged entries, so that no offset is used a second time and readers learn
- * that records are missing. For `default`, the fences record the next offset.
+ * Advances each partition's next offset past the records in damaged entries, so that offsets are not reused and readers
+ * can tell that records are missing. The `default` topic does not need this, because fences store its next offset.
  *
- * The damaged frames usually still show which partitions they were for. If not, all partitions skip
- * as many offsets as the entries could have had.
+ * The partitions and offsets can usually still be parsed from the damaged frames. Otherwise, every partition is
+ * advanced by the largest number of records that the lost entries could have contained.
  */
 export async function skipLostTopics(
   segment: Segment,
@@ -50,7 +50,8 @@ async function endsIn(segment: Segment, range: DamagedRange): Promise<LostEnd[] 
     if (total === BAD_FRAME || at + total > length) return undefined;
     const type = frameType(bytes, at);
     if (!TYPES.has(type)) return undefined;
-    // A run of emptied entries needs no end offsets: its records are removed, and the removal entry has the offset.
+    // No offsets are needed from emptied entries. Their records were removed, and the entry that removed them also
+    // stores the offset.
     if (type === ENTRY_TYPE.emptied) {
       index += frameRecordCount(bytes, at);
       if (index > range.toIndex + 1) return undefined;

@@ -15,8 +15,9 @@ import { Segment } from "../segment/segment.ts";
 import { isPlaceholder } from "../topics/log-state.ts";
 
 /**
- * Creates an empty `.log` file for a sealed segment that has only lost that file, and for such segments before it.
- * Returns false if the segment's `.side` file is lost too, or if it may be cold.
+ * Creates an empty file in place of a sealed segment's missing `.log` file, and does the same for directly preceding
+ * segments that are missing theirs. Returns false if the segment's `.side` file is lost too, or if the segment may be
+ * cold, in which case it should have no `.log` file.
  */
 export async function replaceSealedFiles(
   options: ResolvedLogOptions,
@@ -38,13 +39,14 @@ export async function replaceSealedFiles(
 }
 
 /**
- * Handles an active segment whose file is missing. Returns whether it has created or changed that file.
+ * Recreates the active segment's `.log` file if it is missing. Returns whether the file was created or changed.
  *
- * After a crash, the synced mark can be a second behind, so nothing shows how many entries the file had. A replica with
- * peers then starts as damaged. A sole voter does not start, because it would reuse offsets without any report.
+ * After a crash, the synced mark can be a second out of date, so the number of lost entries is unknown. A replica with
+ * peers gets an empty file, and is marked as damaged. A sole voter fails to start, because it would otherwise silently
+ * reuse offsets.
  *
- * After a clean stop, the closing `.side` file has the exact state, including deletions and erasures. A sole voter
- * preserves that state by padding the missing or truncated `.log` file with zeros.
+ * A clean shutdown saves the exact state, including deletions and erasures, in a final `.side` file. Recovery uses that
+ * state only if the `.log` file has the expected size, so a sole voter pads a missing or truncated file with zeros.
  */
 export async function replaceActiveFile(
   options: ResolvedLogOptions,
@@ -80,8 +82,9 @@ export async function replaceActiveFile(
 }
 
 /**
- * Moves the mark back to the previous segment if the active one was empty, and is missing or has no readable head. Up
- * to 0.5.0, recovery could delete such a segment after an erasure.
+ * Recovers from the loss of an empty active segment, whose file is missing or whose `.side` header is unreadable. Moves
+ * the synced mark back to the previous segment, which becomes active again. In releases up to 0.5.0, recovery itself
+ * could delete an empty active segment after an erasure.
  */
 export async function forgetEmptyActive(
   options: ResolvedLogOptions,
@@ -91,7 +94,8 @@ export async function forgetEmptyActive(
   const { mark } = state;
   if (mark === undefined || mark.segment !== mark.index + 1) return;
   const active = found.findLast(({ firstIndex }) => firstIndex >= mark.segment);
-  // After a crash the mark can be stale, so only the mark of a clean shutdown proves that a missing file was empty.
+  // The synced mark says that the active segment was empty. If the file is missing, trust that only after a clean
+  // shutdown. After a crash, entries may have been appended since the mark was written.
   const isLost =
     active === undefined
       ? mark.clean
@@ -100,7 +104,8 @@ export async function forgetEmptyActive(
   if (!isLost || previous?.head === undefined || previous.cold !== undefined) return;
   const { firstIndex, head, fileBytes } = previous;
   const last = new Segment(options, head, fileBytes, cursorOfMarker(head));
-  // The state after a sparse segment cannot be computed, and was lost with the empty segment.
+  // The previous segment will become active and be replayed, so give up if it is sparse. A sparse segment cannot be
+  // replayed, and the state after it was stored only in the lost segment's `.side` file.
   const side = await last.readSide();
   if (side === undefined || isPlaceholder(side)) return;
   let isSparse = false as boolean;

@@ -1,4 +1,7 @@
-/** Opens the segments that recovery has found: sealed ones by their sizes, the active one by its closing state or a scan. */
+/**
+ * Opens the segments that recovery has found. For a sealed segment, only its size is determined. The active segment is
+ * scanned, unless a clean shutdown has saved its state.
+ */
 
 import { assert, LAST_COPY_ADVICE, type ProglogError, TOPICS_LEVEL } from "#base";
 import type { Configuration } from "#base";
@@ -61,8 +64,9 @@ export async function sealedSegments(
 }
 
 /**
- * The size of a sealed segment. The next segment's head stores it, but a later rewrite changes it. The file's own size
- * is therefore used if its last fence confirms that the file is complete.
+ * Returns the expected size of a sealed segment. The next segment's `.side` header records the size at sealing. The
+ * file can differ from that because it was rewritten, or because it lost its end. So its actual size is trusted if it
+ * ends with a fence that covers the segment's last entry.
  */
 async function sealedBytes(
   { disk, directory }: ResolvedLogOptions,
@@ -70,7 +74,8 @@ async function sealedBytes(
   next: ChainLink,
 ): Promise<number> {
   const { previousBytes } = next.head;
-  // The original size of a sparse segment can be terabytes. If its file lacks the end, a scan reports that.
+  // For a sparse segment, always use the file size: `previousBytes` is the size before merging, which can be terabytes.
+  // If the file was truncated, a later scan reports the missing entries.
   if (next.guessed || next.head.followsSparse === true || fileBytes === previousBytes) {
     return fileBytes;
   }
@@ -84,7 +89,7 @@ async function sealedBytes(
 interface ActiveOptions {
   readonly mark: SyncedMark | undefined;
   readonly configuration: Configuration;
-  /** Called before an unreadable end is truncated. */
+  /** Called before recovery truncates unreadable bytes at the end of the log. Rejects to prevent the truncation. */
   readonly loseTail: (hole: Hole) => Promise<void>;
 }
 
@@ -130,7 +135,10 @@ export async function openActive(
   }
 }
 
-/** Opens the log after a clean stop, from the closing `.side` file and the indexes. */
+/**
+ * Opens the active segment without scanning it, from the `.side` file and indexes that a clean shutdown wrote. Returns
+ * undefined if any of them is missing or invalid.
+ */
 async function openClean(
   options: ResolvedLogOptions,
   link: ChainLink,
@@ -201,7 +209,8 @@ async function openUnclean(
   indexes.noteDamage(result.damage);
   await skipLostTopics(segment, result.damage, options.state);
   if (result.unreadableTail !== undefined) await loseTail(result.unreadableTail);
-  // Do not repair fences in a sorted file: their positions refer to the restored frames, not to the stored bytes.
+  // Do not repair the fences of a sorted file. The scan reports positions in the original, unsorted layout, so writing
+  // there would overwrite other data.
   await settle(file, segment.isSorted ? { ...result, damage: [] } : result, side.salt);
   segment.useIndexes(indexes);
   segment.shrink(result.endPosition, result.cursor);
@@ -232,7 +241,8 @@ async function settle(file: DiskFile, result: ScanResult, salt: Uint8Array): Pro
     ({ length: read, holes } = await readAround(error, file, bytes, from));
   }
   assert(read === bytes.length, "the scanned bytes can be read again");
-  // Unreadable ranges are not overwritten, because they may become readable again.
+  // Write back only the bytes that could be read. A read error may be transient, so overwriting an unreadable range
+  // could destroy intact data.
   let at = from;
   for (const hole of [...holes, { position: result.endPosition, endPosition: 0 }]) {
     if (hole.position > at) {

@@ -133,9 +133,11 @@ async function recoverFrom(
   const hard = lostHardState(active.control, active.segment.end.term);
   const kept = stateFile ?? (await createState(options, hard));
   const cold = chain.filter((each) => each.cold !== undefined).map((each) => each.firstIndex);
-  // Only committed entries are evicted, but the fence that says so may be lost.
+  // Only committed segments are evicted to the archive, so all entries before `afterCold` are committed. This gives a
+  // lower bound for the commit index, in case the fence that stored it was lost.
   const afterCold = chain.find(({ firstIndex }) => firstIndex > (cold.at(-1) ?? Infinity));
-  // A killed process may have renamed a fetched file without making that durable.
+  // The previous process may have been killed after it renamed a downloaded segment into place, but before it fsynced
+  // the directory. Make the rename durable before deleting leftover files below.
   if (found.names.includes(COLD_FILE)) await durably(disk.syncDirectory(directory));
   await storeRebuiltList(options, chain);
   await sweep(disk, directory, {
@@ -147,8 +149,8 @@ async function recoverFrom(
   if (!active.clean) {
     // The directory entries may not be durable yet, but new entries will depend on them.
     await durably(disk.syncDirectory(directory));
-    // Writes the mark even if it is unchanged: a killed process may have left it only in the page
-    // cache, while the mark on disk still requests a truncation that would delete new entries.
+    // Write the synced mark even if it looks unchanged. A killed process may have cleared its `cutting` flag only in
+    // the page cache. After a power failure, recovery would then repeat that truncation, and delete new entries.
     const { end, firstIndex, sizeBytes } = active.segment;
     await durably(kept.lowerMark(syncedMarkAt(end, firstIndex, sizeBytes)));
   }
@@ -194,14 +196,14 @@ function freshHardState(options: ResolvedLogOptions): HardState {
   return { term: 1, vote, configurationIndex: 0, configuration, installing: 0, damaged: false };
 }
 
-/** The vote is lost, so the replica is marked as damaged. */
+/** Reconstructs a lost `raft.state` from the log. The vote cannot be recovered, so the replica is marked as damaged. */
 function lostHardState(control: Control, lastTerm: number): HardState {
   const { configuration, configurationIndex } = control;
   const term = Math.max(lastTerm, 1);
   return { term, vote: 0, configurationIndex, configuration, installing: 0, damaged: true };
 }
 
-/** Nothing is left, not even the configuration; the leader will send it. */
+/** The Raft state of a replica that has lost all its files. The configuration is empty until the leader sends it. */
 function emptiedHardState(options: ResolvedLogOptions): HardState {
   return { ...freshHardState(options), vote: 0, configuration: NO_MEMBERS, damaged: true };
 }
@@ -255,8 +257,9 @@ async function findChain(
 }
 
 /**
- * Whether a segment is the predecessor of `next`. If the log's first segment was fetched back from the archive, it can
- * begin later than the cold segment that `next` links to.
+ * Whether a segment is the predecessor of `next`. Normally its first index equals `next.previousFirstIndex`. The
+ * exception is the log's first segment: after it is downloaded from the archive, it can begin at a later index than
+ * `next` has recorded.
  */
 function precedes({ firstIndex, previousFirstIndex }: SideHead, next: SideHead): boolean {
   const named = next.previousFirstIndex;
@@ -273,9 +276,11 @@ function isPredecessorMissing({ head, guessed }: ChainLink, { control, damage }:
 }
 
 /**
- * A sole voter may have permanently lost the entry with its log start. Once the damaged segment is sealed, recovery no
- * longer sees that damage, and would report the deleted segments as missing. So this clears the first segment's link to
- * its predecessor.
+ * Clears the first segment's link to its deleted predecessor, for a sole voter whose active segment is damaged.
+ *
+ * The damage may have destroyed the entry that advanced the log start, so recovery tolerates the missing predecessor.
+ * But recovery scans only the active segment. Once the damaged segment is sealed, the next startup would see no damage,
+ * and would fail because of the missing predecessor.
  */
 async function acceptMissingPredecessor(
   options: ResolvedLogOptions,
@@ -290,8 +295,8 @@ async function acceptMissingPredecessor(
 }
 
 /**
- * Removes an empty last segment whose creation was interrupted: its head is missing, or the segment
- * before it continued to grow. Returns true if one was removed.
+ * Deletes an empty last segment that an interrupted roll left behind, and returns whether it did. A roll counts as
+ * interrupted if the new segment has no `.side` header, or if the previous segment grew after that header was written.
  */
 async function dropUnbornSegment(
   { disk, directory }: ResolvedLogOptions,
@@ -300,15 +305,16 @@ async function dropUnbornSegment(
 ): Promise<boolean> {
   const last = found[found.length - 1];
   if (last === undefined || last.fileBytes > 0) return false;
-  // Moving the mark is the last step of a roll, so this roll has completed. The size check below would be wrong,
-  // because an erasure or a repair can enlarge the previous segment afterwards.
+  // If the synced mark points to this segment, the roll has completed, because updating the mark is its last step. Skip
+  // the size check below, because an erasure or a repair may have enlarged the previous segment since then.
   if (mark !== undefined && mark.index > 0 && mark.segment >= last.firstIndex) return false;
   const before = found[found.length - 2];
   if (before?.cold !== undefined || last.head?.followsSparse === true) return false;
   const outgrown = before !== undefined && before.fileBytes > (last.head?.previousBytes ?? 0);
   if (last.head !== undefined && !outgrown) return false;
   if (last.head === undefined && before === undefined && last.firstIndex !== 1) return false;
-  // Without a mark, only the head shows whether the file has the state after a sparse segment, so a read error is fatal.
+  // Without a synced mark, only the `.side` header shows whether this segment follows a sparse one, in which case its
+  // `.side` file is irreplaceable. Read the header again, so that an I/O error fails recovery before the deletion.
   if (mark === undefined) await readHead(disk, segmentPath(directory, last.firstIndex, "side"));
   await removeSegmentFiles(disk, directory, last.firstIndex);
   found.pop();

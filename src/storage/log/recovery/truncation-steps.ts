@@ -42,9 +42,9 @@ import { loadSlice } from "../sorted/restored-frames.ts";
 import { storedBytesOf } from "../sorted/sorted-file.ts";
 
 /**
- * Completes a truncation that was interrupted by a crash. A half-truncated log cannot be checked by
- * its frames, because its remaining fences would report the missing entries as damage. Nothing was
- * appended since the truncation began, so everything after the mark is deleted.
+ * Completes a truncation that a crash interrupted, by deleting everything after the synced mark. That is safe because
+ * nothing was appended after the truncation began. A normal recovery scan would not work: leftover fences state that
+ * the truncated entries were durable, so the scan would report them as damage.
  */
 export async function finishCut(
   { disk, directory, observer }: ResolvedLogOptions,
@@ -75,8 +75,9 @@ export async function truncateFile(disk: Disk, path: string, sizeBytes: number):
 }
 
 /**
- * Replaces a sorted file by its restored frames, because a sorted chunk cannot be truncated. Only the frames after
- * `keptBytes` may be damaged. Nothing has changed after `DATA_LOSS`, or after `RESOURCE_EXHAUSTED` for a full disk.
+ * Converts a sorted segment file back to log order, because a sorted chunk cannot be truncated. Throws `DATA_LOSS` if
+ * the first `keptBytes` contain damaged entries, and `RESOURCE_EXHAUSTED` if the disk is full. In both cases the
+ * segment is unchanged.
  */
 export async function unsort(
   { disk, files }: ResolvedLogOptions,
@@ -134,9 +135,9 @@ async function isIntact(
 }
 
 /**
- * Run before the end of the log is truncated: records in the first segment that no segment precedes
- * it. The truncation may remove the log start entry that explains why the earlier segments are
- * missing. Returns false if the link may remain, because the disk cannot read the file.
+ * Clears the first segment's link to its deleted predecessor, which is stored in its `.side` file. Call this before
+ * truncating the log: the truncation may remove the entry that advanced the log start, and recovery would then report
+ * the predecessor as missing. Returns false if the `.side` file is unreadable, and so may still contain the link.
  */
 export async function forgetPredecessor(
   { disk, directory }: ResolvedLogOptions,
@@ -152,7 +153,7 @@ export async function forgetPredecessor(
   const side = decodeSide(bytes);
   const body = side ?? { configuration: NO_MEMBERS, configurationIndex: 0, state: bytes };
   const alone = { ...body, ...head, ...linkTo(), followsSparse: false };
-  // A damaged body is left out, so the file still counts as damaged.
+  // If the file's body was damaged, write only the header. Otherwise the dummy body above would pass as valid state.
   await writeBeforeCut(
     disk,
     directory,
@@ -204,7 +205,8 @@ export async function commitMarker(
   const { configuration, configurationIndex } =
     marker.configuration.voters.length > 0 ? marker : stateFile.hard;
   const hard = { ...stateFile.hard, configuration, configurationIndex, installing: firstIndex };
-  // A log that is initialized from packs has not learned the term from a leader.
+  // A log that is initialized from the archive has not heard from a leader yet. Raise its current term, which must not
+  // be lower than the term of its last entry.
   if (cold.length > 0 && hard.term < marker.previousTerm) {
     Object.assign(hard, { term: marker.previousTerm, vote: 0 });
   }
@@ -231,8 +233,8 @@ export async function finishInstall(
   const { firstIndexes, names } = await listFiles(disk, directory);
   const keepsCold = names.includes(COLD_FILE) && !(await removeCold(options, first));
   for (const old of [...firstIndexes].reverse()) {
-    // Delete only the `.log` file, because the first cold segment can share its name with the empty segment it
-    // replaces.
+    // When installing cold segments, delete only the old `.log` file. The first cold segment can have the same base
+    // name as the old empty segment, so the other files of that name may now belong to it.
     if (keepsCold) await unlinkIfThere(disk, segmentPath(directory, old, "log"));
     else if (old !== first || isPending) await removeSegmentFiles(disk, directory, old);
   }

@@ -31,7 +31,9 @@ interface Orphans extends PartitionId {
 }
 
 export class IncompleteTopics {
-  /** The segment whose orphans prevented the last attempt from clearing the "incomplete" mark. */
+  /**
+   * The segment in which the last `clear` call found orphaned batches, which keep the topic table marked as incomplete.
+   */
   orphanedSegment: Segment | undefined;
   readonly #deps: IncompleteTopicsDeps;
   /** One search of a segment is enough, because appends are checked against the table, and so add no orphans. */
@@ -71,7 +73,8 @@ export class IncompleteTopics {
     if (marked.includes(active) && !(await this.#isFreeOfOrphans(active, undefined, signal))) {
       return false;
     }
-    // Clear the oldest file first, so that after a crash recovery still finds the mark and the work is repeated.
+    // Clear the mark in the oldest `.side` file first. Recovery reads the newest one, so after a crash partway through,
+    // the table is still marked as incomplete and this work is repeated.
     for (const segment of marked) {
       await editor.apply({ kind: "metadata", expects }, async () => {
         const side = await segment.readSide();
@@ -108,7 +111,10 @@ export class IncompleteTopics {
   }
 }
 
-/** Whether the active segment has lost entries. After a clean restart, only its index records the damage. */
+/**
+ * Whether the active segment has lost entries. Recovery does not scan it after a clean shutdown, so this also checks
+ * the damage that is recorded in the segment's index.
+ */
 export async function lacksEntries(active: Segment): Promise<boolean> {
   return lossesIn(active).length > 0 || (await active.abortedRanges()).lastDamagedIndex > 0;
 }
@@ -136,8 +142,8 @@ async function findOrphans(
   const add = ({ topicId, partition }: PartitionId, endOffset: number, hadTopic: boolean): void =>
     orphans.set({ topicId, partition }, { topicId, partition, endOffset, hadTopic });
   /**
-   * The compacted copy that a lost entry may have switched to. In that case, the copy holds the only intact records of
-   * its partition.
+   * The compacted copy that was still being written when the scan reached damage. A lost entry may have completed that
+   * compaction. The copy would then hold the partition's only intact records, although it looks unfinished.
    */
   let suspectCopy: PartitionId | undefined;
   let isSparse = false as boolean;
@@ -165,14 +171,16 @@ async function findOrphans(
       if (fence === undefined) suspectCopy = table.unfinishedCopy;
     },
   });
-  // A sparse segment has no orphans, because only segments between complete states are merged.
+  // A sparse segment has no orphans, because segments are merged only if the topic tables before and after them are
+  // complete.
   if (isSparse) return [];
   segment.noteDamage(damage);
   if (suspectCopy !== undefined && suspectCopy === table.unfinishedCopy) {
     add(suspectCopy, Infinity, true);
   }
   if (after === undefined) return [...orphans];
-  // The lost entries may have been repaired after the next state was stored without them.
+  // The segment may have been repaired after the next `.side` file was written without the lost entries. Records beyond
+  // the offsets in that file are then orphans too.
   for (const { partitions } of table.all) {
     for (const each of partitions) {
       if (each.nextOffset > (after.find(each)?.nextOffset ?? 0)) {

@@ -20,7 +20,8 @@ export interface IndexScrubDeps extends LogParts {
 export async function scrubColdList(deps: IndexScrubDeps): Promise<void> {
   const { options, segments, editor, tiering } = deps;
   const isIntact = async (): Promise<boolean> => !segments.hasCold || isListIntact(options);
-  // Check again between edits, because an edit can delete the list before it removes the last cold segment.
+  // If the check fails, repeat it while no segment edit is running. An edit can delete `cold.list` just before it
+  // removes the last cold segment, which would look like damage.
   if ((await isIntact()) || (await editor.apply({ kind: "metadata" }, isIntact))) return;
   reportDamage(options.observer, join(options.directory, COLD_FILE));
   tiering.saveListSoon();
@@ -46,13 +47,14 @@ export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Prom
   if (segment.isCold) {
     segment.needsFile ||= isDamaged;
     if (isDamaged) reportDamage(observer, stored.damagedFile);
-    // `.newest` and the indexes of local segments are not fsynced, so a power failure can damage them on a healthy
-    // disk. A search by time works without `.newest`, so that file is not worth a download.
+    // Delete a damaged `.newest` file (the segment's largest timestamps) without reporting it. Like the indexes of
+    // local segments, it is not fsynced, so a power failure can damage it on a healthy disk. Searches by time work
+    // without the file, so it is not worth downloading the segment to rebuild it.
     if (await hasDamagedNewest(disk, segment)) {
       await editor.apply(edit, () => unlinkIfThere(disk, segment.path("newest")));
     }
     const { kept } = segment;
-    // An open descriptor would hide that the file was deleted.
+    // Close the cached file descriptor first. Reads through it would succeed even if the `.kept` file had been deleted.
     await options.files.forget(segment.path("kept"));
     kept?.checkAgain();
     await kept?.load();

@@ -21,13 +21,14 @@ export interface RebuildOptions extends Pick<ReplacementSetup, "options" | "owne
   readonly source: EntrySource;
   /** The copy ends before the first damaged entry above this index. */
   readonly keepIndex: number;
-  /** The received entries are added to this list. */
+  /** If set, the entries that `source` returns are appended to this array for the caller. */
   readonly kept?: Entry[] | undefined;
   /** Whether no state depends on the lost entries, so that skips may take their place. */
   readonly takesSkips: boolean;
   /**
-   * For a sparse segment: the removals as of `committed.index`. The source may still have all entries that the damaged
-   * skips stood for, and those may not fit into a segment. So entries without live records become skips again.
+   * Set when repairing a sparse segment: the records that are removed as of `committed.index`. The other replica may
+   * send all the original entries in place of a damaged skip entry, and they may not fit into one segment. Received
+   * entries without live records are therefore replaced by skip entries again.
    */
   readonly removed: RemovalRules | undefined;
   readonly committed: { readonly index: number };
@@ -39,12 +40,11 @@ interface Gap {
 }
 
 /**
- * Rebuilds a damaged segment in a second file. Intact data is copied, and lost entries come from
- * another replica.
+ * Rebuilds a damaged segment in a temporary file. Intact data is copied, and lost entries come from another replica.
  *
- * The lost range consisted of entries and fences, so the same entries and the same number of fences fill it exactly,
- * and a sealed segment keeps its length. The length changes if the other replica no longer has removed records, or if
- * either replica has merged the range.
+ * A damaged byte range held only entries and fences. Writing the same entries and padding with fences therefore fills
+ * it exactly, and a sealed segment keeps its size. The size changes only if the other replica has already dropped
+ * removed records from those entries, or if either replica has replaced them with skip entries.
  */
 export class Rebuild {
   readonly #segment: Segment;
@@ -62,9 +62,9 @@ export class Rebuild {
   }
 
   /**
-   * Fills all damaged ranges of the segment. Throws `DATA_LOSS` if the received entries do not fit,
-   * and errors of the source. After the first damaged entry above `keepIndex`, everything is
-   * dropped.
+   * Copies the segment to a new file, and fills its damaged ranges with entries from `options.source`. The copy ends
+   * before the first damaged entry above `keepIndex`. Throws `DATA_LOSS` if the received entries do not match a damaged
+   * range, and rethrows errors from the source.
    */
   static async prepare(segment: Segment, options: RebuildOptions): Promise<Rebuild> {
     const rules = { removed: options.removed };
@@ -90,7 +90,7 @@ export class Rebuild {
     return this.#cut;
   }
 
-  /** Whether a gap was filled with skips. The segment is sparse then. */
+  /** Whether skip entries were written in place of damaged entries, which makes the segment sparse. */
   get hasSkips(): boolean {
     return this.#hasSkips;
   }
@@ -99,8 +99,8 @@ export class Rebuild {
   async complete(): Promise<ProvenFile> {
     const { sizeBytes, end } = this.#segment;
     if (this.#cut === undefined) await this.#copyTo(sizeBytes);
-    // The next segment's `.side` file has the original length. Recovery accepts a different length only if the file
-    // ends with a fence that confirms its last entry.
+    // The next segment's `.side` file records this segment's original size. If the size has changed, end the new file
+    // with a fence. Without that fence, recovery would assume that the file is incomplete.
     if (this.#sealed && this.#file.writtenBytes !== sizeBytes) await this.#file.writeFences(end);
     const proven = await this.#file.prove(this.#cut ?? end);
     if (proven === undefined) throw lost(this.#segment, "the copy is incomplete");
@@ -148,7 +148,7 @@ export class Rebuild {
     let cursor: Cursor = before;
     // The timestamp of `before` is good enough here, because a skip's timestamp is only a lower bound.
     const end = { ...before, index: range.toIndex + 1, offset: range.toOffset };
-    /** The start of the dropped entries whose skip is not written yet. */
+    /** The start of the current range of dropped entries. `endSkip` writes one skip entry for the whole range. */
     let dropped: Cursor | undefined;
     const endSkip = async (): Promise<void> => {
       if (dropped === undefined) return;
@@ -197,7 +197,10 @@ export class Rebuild {
   }
 }
 
-/** Always false for a skip, because it can stand for removals that this replica has not seen yet. */
+/**
+ * Whether all of an entry's records are removed. Always false for a skip entry, because the sender may have dropped its
+ * records after removals that this replica has not applied yet.
+ */
 function isAllRemoved(entry: Entry, isRemoved: IsRemoved): boolean {
   if (isSkip(entry)) return false;
   return batchesOf(entry).every((part) => isRemoved(part, offsetsOf(part.batch).to) !== false);

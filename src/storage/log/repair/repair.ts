@@ -27,16 +27,16 @@
  * - **Received entries fill the gap exactly.** Each must continue the one before it, and the last must end at the
  *   offset where the intact entries continue (`Rebuild`). That they are the same entries follows from Raft: the source
  *   returns only committed ones, and all replicas have the same entry at an index.
- * - **Skips fill a gap only if no state depends on its entries.** The source may have merged them. They are then
- *   accepted in a sealed segment that is applied, because the next `.side` file has the state after it. That file is
- *   first marked as following a sparse segment, so that recovery never replays that segment (`sparse/merge.ts`). For
- *   other segments, `cluster/replica/repair.ts` decides what to do.
+ * - **Skip entries fill a gap only if the lost entries never need to be replayed.** The source sends skip entries if it
+ *   has merged that range. They are accepted for a sealed segment that is already applied, because the next `.side`
+ *   file stores the resulting state. That file is first marked as following a sparse segment, so that recovery never
+ *   replays the segment (`sparse/merge.ts`). For other segments, `cluster/replica/repair.ts` decides what to do.
  * - **The repair owns the segment** (`segment/owners.ts`). So it never installs a copy that would bring truncated
  *   entries back or undo a rewrite, and its rename never creates a file for a segment that retention has deleted.
- * - **A state without the lost entries is not stored** while other replicas have them: see
- *   `AppendedState.awaitsRepair`. So a replay of the repaired active segment gives the right state.
- * - **The topics include the repaired entries.** If recovery skips damaged entries, it computes wrong topics, and
- *   `CommittedTopics.lacksEntries` says so. A repair reads them again (`CommittedState`).
+ * - **State that was computed without the lost entries is never persisted** while other replicas can supply them
+ *   (`AppendedState.awaitsRepair`). Replaying the repaired active segment therefore gives the correct state.
+ * - **The topic table reflects the repaired entries.** If recovery skips damaged entries, the table is wrong, and
+ *   `CommittedTopics.lacksEntries` is true. A repair rebuilds the table (`CommittedState`).
  *
  * ## A worked failure
  *
@@ -128,7 +128,10 @@ export class LogRepair {
     return all.flatMap((each) => lossesIn(each, each === active ? 0 : start.index));
   }
 
-  /** Damage in the active segment. If recovery or a replay has skipped it, the side state lacks its entries. */
+  /**
+   * The damaged ranges of the active segment. If recovery or a replay had to skip them, the state that is derived from
+   * the log (`SideState`) does not reflect their entries.
+   */
   get tailDamage(): readonly DamagedRange[] {
     return lossesIn(this.#deps.segments.active);
   }
@@ -141,7 +144,10 @@ export class LogRepair {
     return segments.sealed.flatMap((each) => lossesBefore(each, start.index));
   }
 
-  /** One range for each segment that `run` can repair: oldest first, but segments with only hidden damage last. */
+  /**
+   * The first damaged range of each segment that `run` can repair, oldest first. Segments that are damaged only before
+   * the log start come last, because no reader is affected.
+   */
   get targets(): readonly DamagedRange[] {
     const firsts = new Map<Segment | undefined, DamagedRange>();
     for (const range of [...this.damage, ...this.hiddenDamage]) {
@@ -159,17 +165,20 @@ export class LogRepair {
     ]);
   }
 
-  /** The file with intact records that the topics cannot account for. See `incomplete-topics.ts`. */
+  /**
+   * The path of a segment with intact records whose topic, partition or producer was created by a lost entry. See
+   * `incomplete-topics.ts`.
+   */
   get orphanedFile(): string | undefined {
     return this.#deps.reclaim.orphanedSegment?.path("log");
   }
 
   /**
-   * What must happen before a repair can accept skips for a damaged range.
+   * Returns what must happen before a repair may fill a damaged range with skip entries, which cannot be replayed.
    *
-   * - `nothing`: its segment is sealed and applied.
-   * - `end`: its segment is the active one, but the state has its entries. Call `endSegment`.
-   * - `commit`: the entries of its segment must be applied first. That can need the lost ones.
+   * - `nothing`: the segment is sealed and applied, so it needs no replay.
+   * - `end`: the segment is active, but its entries were applied before they were damaged. Seal it with `endSegment`.
+   * - `commit`: the segment's entries must be applied first, which may require the lost entries themselves.
    */
   awaitedForSkips({ fromIndex }: DamagedRange): "nothing" | "end" | "commit" {
     const { segments, committed, appended } = this.#deps;
@@ -178,13 +187,19 @@ export class LogRepair {
     return segment.end.index <= committed.index + 1 ? "nothing" : "commit";
   }
 
-  /** Seals the active segment, so that the next `.side` file stores a state that includes the damaged entries. */
+  /**
+   * Seals the active segment, provided that its entries were applied before they were damaged. The next `.side` file
+   * then stores their effects, so they never need to be replayed.
+   */
   async endSegment(): Promise<void> {
     const { appended, appender } = this.#deps;
     if (appended.wholeTopics !== undefined) await appender.endSegment();
   }
 
-  /** For a log that continues without the other replicas, after its entry `lastIndex`. See `loseSkips`. */
+  /**
+   * For disaster recovery, in which the log continues after `lastIndex` without the other replicas. Marks skip entries
+   * as lost if they depend on entries after `lastIndex`, which will never arrive. See `loseSkips`.
+   */
   async loseSkipsThatNeedMore(lastIndex: number): Promise<void> {
     const { options, segments, editor } = this.#deps;
     await editor.apply({ kind: "repair" }, async (swap) => {
@@ -226,12 +241,12 @@ export class LogRepair {
   }
 
   /**
-   * Repairs the segment of the target at `fromIndex`, by default of the first one, with entries from `source`.
-   * Returns false if there is no such target. In the active segment, everything from the first damaged
-   * entry above `keepIndex` is truncated. Only one call may run at a time.
+   * Repairs one segment with entries from `source`. `fromIndex` selects a range from `targets`, by default the first.
+   * Returns false if there is no such range. The active segment is truncated at its first damaged entry above
+   * `keepIndex`. Only one call may run at a time.
    *
-   * Throws `DATA_LOSS` if the received entries do not fit, `UNAVAILABLE` if the log was truncated
-   * or a new segment was started meanwhile, and errors of the source. The log is then unchanged.
+   * Throws `DATA_LOSS` if the received entries do not match the damaged range, and `UNAVAILABLE` if the log was
+   * truncated or rolled meanwhile. Errors from `source` are rethrown. In all these cases the log is unchanged.
    */
   async run(
     source: EntrySource,
@@ -271,7 +286,8 @@ export class LogRepair {
       // A sealed segment cannot end early, because the next one continues it.
       keepIndex: sealed ? Number.MAX_SAFE_INTEGER : keepIndex,
       removed: dropsRemoved ? skippableFor(this.#deps) : undefined,
-      // The topic table needs no entries of an applied segment, and the skips there can stand for very many entries.
+      // Collect the received entries in memory only if the committed topic table needs them. It does not if the segment
+      // is already applied (`takesSkips`), and there a damaged skip entry could expand to a huge number of entries.
       kept: committed.awaitsEntries && !takesSkips ? repaired : undefined,
     });
     try {
@@ -311,7 +327,8 @@ export class LogRepair {
     if (active !== owner.segments[0]) throw new SegmentChanged();
     const file = await rebuild.complete();
     await editor.apply({ kind: "repair", expects: owner }, async (swap) => {
-      // Lower the mark before the file shrinks, because recovery treats a mark above the end of the log as damage.
+      // Lower the synced mark before installing the shorter file. If the log ended before the mark after a crash,
+      // recovery would report the truncated entries as damage.
       if (rebuild.cut !== undefined) {
         const mark = syncedMarkAt(rebuild.cut, active.firstIndex, 0);
         await durably(stateFile.lowerMark({ ...mark, cutting: false }));

@@ -12,7 +12,10 @@ import { readWhole, SCRUB_FILE } from "../segment/segment-files.ts";
 const CHECKSUM_AT = 16;
 const FILE_BYTES = 20;
 
-/** The entry indexes at which the scrub's two rounds continue; 0 between rounds. */
+/**
+ * Where the scrub resumes: `entryIndex` for its scan of entries, and `sideIndex` for its check of `.side` files. Both
+ * are entry indexes, and are 0 if no pass is in progress.
+ */
 export interface ScrubPosition {
   readonly entryIndex: number;
   readonly sideIndex: number;

@@ -28,8 +28,9 @@ interface Progress {
 }
 
 /**
- * Continuously reads the sealed segments at a limited rate, so that damage is found while other
- * replicas still have the data. It checks their other files too. Damaged fences are rewritten immediately.
+ * Continuously reads the sealed segments at a limited rate, so that damage is found while other replicas still have the
+ * data. One pass over all segments is called a *round*. The scrub also checks `.side` files and indexes, and rewrites
+ * damaged fences immediately.
  */
 export class Scrub {
   readonly #deps: IndexScrubDeps;
@@ -39,18 +40,21 @@ export class Scrub {
   /** Checks `.side` files in separate rounds, because cold segments and the active segment have them too. */
   readonly #sideLoop: BackgroundLoop;
   readonly #positionFile: ScrubPositionFile;
-  /** The entry index at which the round resumes if `#at` is unset, as after a restart or a failure. */
+  /** The entry index at which the scan resumes if `#at` is unset, for example after a restart or a read failure. */
   #entryIndex = 0;
-  /** A resumed round is followed by a whole one without a pause, because a restart forgets the known damage. */
+  /**
+   * Whether the current round was resumed after a restart. If so, the next round starts without a pause: known damage
+   * is kept only in memory, so any damage before the resume point must be found again.
+   */
   #isResumed = { entries: false, sides: false };
-  /** An index in the segment whose `.side` file is next. */
+  /** An entry index that identifies the segment whose `.side` file is checked next. */
   #sideIndex = 0;
-  /** The end of the log at the last step. */
+  /** The log's end index and the time at the previous step, for measuring the append rate. */
   #last: { readonly index: number; readonly atMs: number };
   /** The number of remaining steps that run on the log's worker threads. */
   #busySteps = 0;
   #at: Progress | undefined;
-  /** Kept only during a round. */
+  /** The read buffer. It is freed while the scrub pauses between rounds. */
   #chunks: Chunks | undefined;
 
   constructor(deps: IndexScrubDeps) {
@@ -77,7 +81,8 @@ export class Scrub {
 
   get #stepMs(): number {
     const usualMs = this.#jobs === sameThread ? limits.scrubStepMs : limits.scrubThreadStepMs;
-    // A step reads a limited size, so a high rate needs more steps.
+    // A step reads at most `threadStepMax.bytes`, so shorten the interval if that is needed to reach the configured
+    // rate.
     const fullStepMs = (1_000 * limits.threadStepMax.bytes) / this.#options.scrubBytesPerSecond;
     return Math.min(usualMs, fullStepMs);
   }
@@ -162,7 +167,10 @@ export class Scrub {
     return this.#at === undefined;
   }
 
-  /** Sets `#at` to `#entryIndex`. A stored file position would not do, because a rewrite moves the entries. */
+  /**
+   * Positions the scan (`#at`) at `#entryIndex`. Progress is saved as an entry index rather than a byte position,
+   * because rewriting a segment changes its byte positions.
+   */
   async #resume(): Promise<void> {
     const index = this.#entryIndex;
     const at = (this.#at = this.#firstFrom(this.#segments.forIndex(index)?.firstIndex ?? 0));
@@ -219,8 +227,9 @@ export class Scrub {
   }
 
   /**
-   * Checks the sorted chunks that begin in a step. A fence in a sorted file cannot be overwritten, so the sorter
-   * repairs damaged fences too.
+   * Verifies the sorted chunks that begin in the byte range just scanned, and flags the file if one is damaged, so that
+   * `Sorter` rewrites it. A damaged fence also flags the file, because fences in a sorted file cannot be fixed in
+   * place.
    */
   async #checkChunks(at: Progress, { endPosition, damage }: ScanResult): Promise<void> {
     const { segment, position } = at;
@@ -277,7 +286,7 @@ export class Scrub {
       if (error instanceof SegmentChanged) return this.#stepMs;
       if (this.#loop.signal.aborted) return Infinity;
       if (this.#at?.expects.holds() === true) noteDamage(this.#at, this.#at.position);
-      // The round continues with the next segment, so that a segment that always fails does not hide the newer ones.
+      // Resume at the next segment. Otherwise a segment that always fails would keep all newer ones from being checked.
       this.#entryIndex =
         this.#firstFrom(this.#at?.segment.end.index ?? Infinity)?.cursor.index ?? 0;
       this.#at = undefined;
@@ -289,7 +298,7 @@ export class Scrub {
   }
 }
 
-/** Passes the damage that a scan has found to its segment. Known damage outside the scanned part stays. */
+/** Records the damage that a scan found in `segment.damage`, keeping known damage outside the scanned byte range. */
 function noteDamage({ segment, startPosition, damage }: Progress, scannedEnd: number): void {
   const last = damage.at(-1);
   if (last === undefined) return;

@@ -17,20 +17,27 @@ export interface SelfRepairDeps extends SideRepairDeps {
 }
 
 /**
- * The repairs that need no other copy of the log. Each keeps damage from affecting more than the records that it hit:
+ * The repairs that need no other copy of the log. They recover no records, but keep damage from affecting the rest of
+ * the log:
  *
  * - A damaged `.side` file is rebuilt (`side-repair.ts`).
- * - An incomplete topic table is declared complete (`incomplete-topics.ts`).
- * - A sole voter merges a damaged segment once all the lost records are removed. Until then, backups and new servers
- *   cannot get past that segment. Replicas with peers repair the entries instead (`repair.ts`).
+ * - The topic table's "incomplete" mark is cleared once that is safe (`incomplete-topics.ts`).
+ * - Once all lost records of a damaged segment have been removed, for example by retention, a sole voter merges the
+ *   segment, which replaces the damage with skip entries. Until then, backups and new servers cannot copy the log
+ *   beyond that segment. Replicas with peers fetch the lost entries instead (`repair.ts`).
  */
 export class SelfRepair implements LocalRepairs {
-  /** Whether the last pass needed sparse segments. */
+  /**
+   * Whether a repair in the last pass needed to make a segment sparse, which requires the feature level `SPARSE_LEVEL`.
+   */
   needsSparse: boolean = false;
   readonly #deps: SelfRepairDeps;
   readonly #merger: Merger;
   readonly #incomplete: IncompleteTopics;
-  /** The offsets of the intact records in damaged segments, keyed by the first input of the merge. */
+  /**
+   * Caches which offsets are still intact in the damaged segments of a planned merge, so that each pass need not scan
+   * them again. Keyed by the first of those segments.
+   */
   readonly #intact = new WeakMap<Segment, { readonly key: string; readonly coverage: Coverage }>();
   /** The segments whose damaged `.side` file was logged. */
   readonly #reported = new WeakSet<Segment>();
@@ -64,7 +71,7 @@ export class SelfRepair implements LocalRepairs {
       if (!loop.signal.aborted && (await loop.attempt(work))) hasChanged = true;
     };
     await attempt(() => this.#sealDamaged());
-    // Oldest first, because each state is computed from the one before it.
+    // Repair the oldest `.side` file first, because rebuilding one requires the previous segment's `.side` file.
     for (const segment of segments.all.filter(hasDamagedSide)) {
       await attempt(() => this.#repairSide(segment, loop));
     }
@@ -80,8 +87,9 @@ export class SelfRepair implements LocalRepairs {
   }
 
   /**
-   * Seals a damaged active segment of a sole voter. A repair restores the side state only while the segment is active,
-   * so this first allows some time for a repair from the archive.
+   * Seals a sole voter's active segment if it is damaged. Once the segment is sealed, repaired entries are no longer
+   * applied to the derived state, such as the topic table. So if there is an archive, this first waits
+   * `archiveRepairWaitMs` for a repair from there.
    */
   async #sealDamaged(): Promise<boolean> {
     const { appended, appender, options, segments, tiering } = this.#deps;
@@ -110,11 +118,12 @@ export class SelfRepair implements LocalRepairs {
     let isRepaired = await recomputeSide(this.#deps, segment, loop.signal);
     if (!isRepaired) {
       const previous = segments.forIndex(segment.firstIndex - 1);
-      // The replay succeeds once the other replicas have repaired that segment.
+      // The previous segment is damaged, but will be repaired from other replicas. Wait for that, and replay it then.
       if (previous !== undefined && lossesIn(previous).length > 0 && this.#deps.appended.isShared) {
         return false;
       }
-      // Both remaining methods rely on the state after the segment.
+      // The `.side` file cannot be recomputed, so write a placeholder or merge the segment with its predecessor. Both
+      // produce a sparse segment, and both need the next `.side` file, so the segment must be sealed first.
       this.needsSparse = true;
       if (!this.#merger.isAllowed) return false;
       if (segment === segments.active) await appender.endSegment();

@@ -26,7 +26,10 @@ export interface SideRepairDeps extends MergeDeps {
   readonly committedEntries: () => Pick<CommittedEntries, "knownStateAt">;
 }
 
-/** Returns false if the entries before the segment cannot be replayed. They must be committed. */
+/**
+ * Rebuilds a segment's `.side` file by replaying the entries before the segment, which must be committed. Returns false
+ * if they cannot be replayed.
+ */
 export async function recomputeSide(
   deps: SideRepairDeps,
   segment: Segment,
@@ -45,14 +48,16 @@ export async function recomputeSide(
     marker = await replayUpTo(deps, segment.firstIndex, options.newState(), signal);
   }
   if (marker === undefined) return false;
-  // A head that was read from the first fence has no link to the previous segment.
+  // If the `.side` header was damaged, recovery reconstructed it from the segment's first fence, which does not
+  // identify the previous segment. Restore that link here.
   const link = segment.head.previousFirstIndex === 0 &&
     previous !== undefined && {
       previousFirstIndex: previous.firstIndex,
       previousBytes: previous.sizeBytes,
       previousDefaultBytes: previous.defaultBytes,
     };
-  // Do not raise the commit index, because an embedded log must still be able to truncate the replayed entries.
+  // Store no commit index above the log's current one. Otherwise the replayed entries would count as committed, and a
+  // program that embeds the log could no longer truncate them.
   const commitIndex = Math.min(marker.commitIndex, appender.commitIndex);
   const side = { ...segment.head, ...marker, ...link, commitIndex };
   await editor.apply({ kind: "metadata", expects }, () => replaceSide(segment, side));
@@ -75,9 +80,12 @@ async function replayUpTo(
 }
 
 /**
- * Gives the first segment a state in which its topics exist and are empty. That is enough for a sparse segment: it is
- * never replayed, so a follower or a restore continues with the state after it. All earlier records are deleted, so 0
- * is a valid lower bound for its offsets. The segment must be committed. Returns false if the next file is damaged too.
+ * Replaces the first segment's damaged `.side` file with a placeholder state, in which the topics exist but are empty.
+ * The segment must be committed. Returns false if the next segment's `.side` file is damaged too.
+ *
+ * The exact state is not needed, because the segment is marked as sparse and so is never replayed: followers and
+ * restores use the state after it. All earlier records are deleted, so the placeholder's offsets of 0 are valid lower
+ * bounds.
  */
 export async function writePlaceholderSide(deps: SideRepairDeps, first: Segment): Promise<boolean> {
   const { options, segments, editor, tiering } = deps;
@@ -99,8 +107,8 @@ export async function writePlaceholderSide(deps: SideRepairDeps, first: Segment)
   const state = withTopics(after.state, (topics) => emptyTopicsBefore(start.index, topics));
   const side = { ...first.head, ...markerAt(start, control, start.index - 1, state) };
   return editor.apply({ kind: "metadata", expects }, async () => {
-    // The segment must first be durably marked as sparse, because a replay from the placeholder would compute a wrong
-    // state.
+    // Durably mark the segment as sparse before writing the placeholder state. Otherwise recovery could replay the
+    // segment on top of the placeholder, and compute a wrong state.
     const isMarked = await markAsFollowingSparse(options, next, tiering());
     if (isMarked) await replaceSide(first, side);
     return isMarked;

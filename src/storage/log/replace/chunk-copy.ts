@@ -1,7 +1,7 @@
 /**
- * Code shared by rewrites and merges, which copy a chunk with two jobs. The first verifies it, and lists its
- * partitions. The event loop then looks up the removals and erasures of those partitions, and the second job writes the
- * new frames.
+ * Rewrites and merges copy a segment in chunks, with two jobs per chunk that can run on worker threads. The first job
+ * (`surveyChunk`) verifies the chunk and lists the partitions in it. The main thread then looks up the removals and
+ * erasures of those partitions. The second job encodes the new frames without the affected records.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { sameThread } from "#base";
@@ -35,7 +35,10 @@ export interface ChunkToSurvey extends ChunkToScan {
   readonly later?: Float64Array | undefined;
 }
 
-/** Encodes stretches for a job. Each begins at a row of the offset index, and ends before the entry index `to`. */
+/**
+ * Encodes ranges of entries (stretches) as a flat array for a worker thread. Each range begins at the entry that `row`
+ * of the offset index points to, and ends before the entry with index `to`.
+ */
 export function stretchRows(stretches: readonly { row: IndexRow; to: number }[]): Float64Array {
   const rows = new Float64Array(stretches.length * STRETCH_FIELDS);
   stretches.forEach(({ row, to }, n) =>
@@ -45,14 +48,14 @@ export function stretchRows(stretches: readonly { row: IndexRow; to: number }[])
 }
 const STRETCH_FIELDS = 5;
 
-/** Splits a chunk into its stretches. The bytes of each stretch extend to the start of the next. */
+/** Splits a chunk into one slice per stretch (range of entries to copy). Each slice ends where the next one starts. */
 function* stretchesIn(chunk: ChunkToSurvey): Generator<ChunkToSurvey> {
   const { bytes, later = new Float64Array(0) } = chunk;
   const { sizeBytes, salt, position: first } = chunk.start;
   let { start, wanted } = chunk;
   for (let at = 0; at < later.length; at += STRETCH_FIELDS) {
     const [position = 0, index = 0, offset = 0, term = 0, to = 0] = later.subarray(at);
-    // This stretch overlaps the one before, and would repeat entries. It begins the next chunk instead.
+    // If this stretch overlaps the previous one, some entries would be copied twice. Leave it for the next chunk.
     if (position <= start.position || index < wanted.to) break;
     yield { bytes: bytes.subarray(start.position - first, position - first), start, wanted };
     start = { sizeBytes, salt, position, cursor: { index, offset, term, appendedAt: 0 } };
@@ -62,8 +65,8 @@ function* stretchesIn(chunk: ChunkToSurvey): Generator<ChunkToSurvey> {
 }
 
 /**
- * Verifies the stretches of a chunk, packs their frames together, and trims the chunk to them. Stops early at an
- * incomplete or damaged stretch, so the next chunk begins with that stretch.
+ * The first job. Verifies the ranges of entries to copy (stretches), moves their frames to the front of the buffer, and
+ * discards the other bytes. It stops at an incomplete or damaged stretch, and leaves that for the next chunk.
  */
 export const surveyChunk: Job<ChunkToSurvey, Survey> = {
   name: "log.survey-chunk",
@@ -93,8 +96,9 @@ export const surveyChunk: Job<ChunkToSurvey, Survey> = {
       length += scanned.bytes.length;
       result = scanned.result;
       to = wanted.to;
-      // Stop if a run of emptied entries extends beyond `to`, where nothing was surveyed, or if unpacking such runs has
-      // outgrown the chunk.
+      // One frame can hold many emptied entries. Stop if such a frame extends beyond `to`, because continuing would
+      // make the second job copy entries that were not examined here. Also stop if the unpacked entries are already
+      // larger than the chunk.
       if (result.cursor.index !== to || unpackedBytes > chunk.bytes.length) break;
     }
     return {
@@ -116,20 +120,22 @@ function isIn(entry: Entry, { from, to }: IndexRange): boolean {
 export interface ChunkToCopy<Task> extends Chunk {
   readonly wanted: IndexRange;
   readonly excerpt: TableExcerpt;
-  /** Whether the job runs on the event loop although the chunk may be large. */
+  /**
+   * True if the job runs on the main thread. It must then yield regularly, or a large chunk would block the event loop.
+   */
   readonly mustYield: boolean;
   readonly task: Task;
 }
 
 interface ChunkCopy<Task, Output> {
   readonly job: Job<ChunkToCopy<Task>, Output>;
-  /** Called after the excerpt was made. */
+  /** Returns the job's `task` input. It is called after the topic table excerpt has been built. */
   readonly taskOf: () => Task;
   readonly removed: RemovalRules;
   readonly file: Replacement;
 }
 
-/** Runs the second job on an intact chunk, and appends its result to the file. */
+/** Runs the copy job on a chunk that `surveyChunk` has verified, and appends the resulting frames to the new file. */
 export async function copyChunk<Task, Output extends Chunk>(
   chunks: Chunks,
   { wanted, extents, coverage, hasCompressed }: Survey,
@@ -137,7 +143,8 @@ export async function copyChunk<Task, Output extends Chunk>(
 ): Promise<Output> {
   await file.proof.source.addRows(coverage);
   const excerpt = await excerptOf(removed, extents);
-  // An erasure decompresses its batch, so it runs on the main thread, where the memory for decompression is limited.
+  // Erasing a record from a compressed batch requires decompressing it. Run such a job on the main thread, because that
+  // is where the memory limit for decompression is enforced.
   const mustYield = hasCompressed && excerpt.ranges.length > 0;
   const inputOf = (bytes: Uint8Array): ChunkToCopy<Task> => {
     return { bytes, wanted, excerpt, mustYield, task: taskOf() };

@@ -6,12 +6,15 @@ import { isRemovedIn, type RemovalRules } from "../topics/removed.ts";
 import { Coverage } from "./coverage.ts";
 import { Proof, type Proven } from "./proof.ts";
 
-/** The rules for which records a copy omits. Empty rules keep everything. */
+/** Specifies which records to omit when entries are copied. If no field is set, all records are kept. */
 export interface CopyRules {
   readonly removed?: RemovalRules | undefined;
   /** Entries from this index on keep their removed records. */
   readonly keepRemovedFromIndex?: number;
-  /** Keeps the removed records, except for those that may have erased content. See `topics/forgetting.ts`. */
+  /**
+   * Drops removed records only if they may still contain erased data whose exact erasure range is no longer recorded
+   * (see `topics/forgetting.ts`). All other removed records are kept.
+   */
   readonly dropsOnlyForgotten?: boolean;
   /**
    * The erasures to apply. A batch that cannot be encoded without the erased records stays unchanged. Reads still hide
@@ -39,7 +42,7 @@ export function copyEntry(entry: Entry, rules: CopyRules): Entry | Promise<Entry
   });
 }
 
-/** Copies entries in memory, and proves the result. Throws `ProofFailed`. */
+/** Copies entries in memory according to `rules`. Throws `ProofFailed` if the result is missing a live record. */
 export async function copyEntries(
   entries: readonly Entry[],
   rules: CopyRules,

@@ -8,14 +8,17 @@ import { inSlices } from "../turns.ts";
 export interface PartitionRange extends PartitionId, OffsetRange {}
 
 /**
- * A range of offsets without records. `cause` is the kind of loss between the surrounding batches. Holes occur only in
- * a salvage.
+ * A range of missing offsets. `cause` states what lies between the batches on either side: a hole (lost entries of a
+ * cold segment that is being salvaged, see `tiering/remains.ts`), a skip entry that is marked as lost, or neither.
  */
 export interface OffsetGap extends PartitionRange {
   readonly cause: "hole" | "lost-skip" | "nothing";
 }
 
-/** The numbers of lost skips, and of entries in holes, before some position. */
+/**
+ * Running counts of the skip entries marked as lost, and of the entries in holes (see `OffsetGap`). If a count differs
+ * between two batches, data was lost between them.
+ */
 interface Losses {
   readonly lostSkips: number;
   readonly holes: number;
@@ -33,9 +36,12 @@ export interface CoverageRows {
 }
 const RUN_FIELDS = 5;
 
-/** The set of offsets for which the added entries contain records. */
+/** Tracks which offsets of each partition are present in a set of entries. Emptied batches do not count. */
 export class Coverage {
-  /** Sorted by `from`. Removals cut only the beginning of a partition, so most partitions have one run. */
+  /**
+   * Each partition's ranges of consecutive offsets, sorted by `from`. Most partitions have only one, because records
+   * are removed only from the start of a partition.
+   */
   readonly #runs = new PartitionMap<Run[]>();
   readonly #isWanted: (range: PartitionRange) => boolean;
   readonly #losses = { lostSkips: 0, holes: 0 };
@@ -44,7 +50,7 @@ export class Coverage {
     this.#isWanted = isWanted;
   }
 
-  /** The causes of gaps are correct only if entries are added in order. */
+  /** Adds the offsets of an entry's batches. Add entries in log order, or `gapsIn` can report the wrong `cause`. */
   add(entry: Entry, isInHole = false): void {
     if (isInHole) this.#losses.holes += 1;
     else if (isSkip(entry) && decodeSkip(entry).isLost) this.#losses.lostSkips += 1;

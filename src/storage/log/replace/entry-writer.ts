@@ -18,7 +18,10 @@ export interface EntryWriterState {
   readonly cursor: Cursor;
 }
 
-/** Writes entries with fences between them, and packs runs of emptied ones. */
+/**
+ * Writes entries as frames, with periodic fences. Consecutive entries whose records were dropped (emptied entries) are
+ * combined into one frame.
+ */
 export class EntryWriter {
   readonly #file: FrameSink;
   #frames: (Uint8Array | Promise<Uint8Array>)[] = [];
@@ -66,7 +69,7 @@ export class EntryWriter {
     if (this.#completeBytes >= limits.replacementStepBytes) await this.end();
   }
 
-  /** Writes everything, and a fence that confirms it. */
+  /** Writes all buffered entries, followed by a fence that marks them as durable. */
   async end(): Promise<void> {
     this.#endRun();
     await this.#completeFrames();

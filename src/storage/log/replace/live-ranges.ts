@@ -1,6 +1,6 @@
 /**
- * Determines which offsets are live. Proofs rely on this file, so it must not use `isRemovedIn`, which chooses what to
- * drop.
+ * Determines which offsets are live, that is, not removed. `proof.ts` uses the result to check that no live record was
+ * dropped. Do not use `isRemovedIn` here: it selects the records to drop, so the check would share its bugs.
  */
 import { DEFAULT_TOPIC_ID } from "#base";
 import { DEFAULT_PARTITION, type PartitionId } from "../format/topic-entry.ts";
@@ -10,7 +10,7 @@ import type { RemovalRules } from "../topics/removed.ts";
 import { inSlices } from "../turns.ts";
 import type { PartitionRange } from "./coverage.ts";
 
-/** Consecutive segments or packs, with the topics before the first one and after the last one. */
+/** A range of consecutive segments or packs, with snapshots of the topic table at its start and at its end. */
 export interface LogSpan extends Pick<Segment, "start" | "end"> {
   readonly before: TopicRows;
   readonly after: TopicRows;
@@ -18,13 +18,15 @@ export interface LogSpan extends Pick<Segment, "start" | "end"> {
 
 export function firstLiveOffset({ topics, lowestOffset }: RemovalRules, id: PartitionId): number {
   if (id.topicId === DEFAULT_TOPIC_ID) return lowestOffset;
-  // A topic or a copy that the table lacks is deleted, unless the entry that created it is damaged.
+  // A partition that is not in the topic table was deleted, so none of its offsets are live. But if the table is
+  // incomplete, the entry that created the partition may just be damaged, so treat all its offsets as live.
   return topics.partition(id)?.ownLowestOffset ?? (topics.isIncomplete ? 0 : Infinity);
 }
 
 /**
- * The offsets that were appended in a span, and are not removed. This uses only the two states, and neither an index
- * nor an entry. The result can include offsets that are removed during the call.
+ * Returns the offsets that were appended within `span` and have not been removed. They are computed from the topic
+ * tables before and after the span, without reading indexes or entries. The result can include offsets that are removed
+ * during the call.
  */
 export async function liveRanges(span: LogSpan, removed: RemovalRules): Promise<PartitionRange[]> {
   const { start, end, before, after } = span;

@@ -1,10 +1,12 @@
 /**
- * All servers drop records by the same rules, so one bug could delete every copy of a record. New data therefore
- * replaces stored data only after a *proof* that it has each live offset of its source.
+ * All servers drop records by the same rules, so one bug could delete every copy of a record. Before rewritten data
+ * replaces the original, it is therefore checked to contain every live (not removed) offset of the original. This check
+ * is called the *proof*.
  *
- * The proof compares offsets, and shares only the committed topics with the code that drops records. It needs no
- * `.side` file and accepts batches that were already empty, so it also works after damage and on a replica that is behind.
- * It does not compare content, so it cannot detect an erasure of the wrong record inside a batch.
+ * The proof is independent of the code that drops records: they share only the committed topic table. It needs no
+ * `.side` file, so it works after damage. It accepts batches that were already emptied in the original, so it works on
+ * a replica that has not applied their removal yet. It compares only offsets, so it cannot detect that the wrong record
+ * was erased inside a batch.
  */
 import { type Fields, NOT_RETRYABLE, type Observer, ProglogError } from "#base";
 import type { RemovalRules } from "../topics/removed.ts";
@@ -15,18 +17,27 @@ import { firstLiveOffset } from "./live-ranges.ts";
 declare const PROVEN: unique symbol;
 
 /**
- * Only `Proof.check` creates values of this type, which `Replacement`, the archive's `Cleaner` and a restore require.
+ * Data that has passed `Proof.check`, the only function that returns this type. `Replacement`, the archive's `Cleaner`
+ * and restores require it, so the compiler rejects code that skips the check.
  */
 export type Proven<T> = T & { readonly [PROVEN]: true };
 
-/** The live offsets according to the states before and after the source, for a writer that reads only part of it. */
+/**
+ * The live offsets that the new data must contain, computed from the topic tables before and after the original. This
+ * is needed if the writer reads only part of the original, because `Proof.source` covers only what was read.
+ */
 export interface Expected {
   readonly ranges: readonly PartitionRange[];
-  /** Which gaps at a lost skip are allowed. Default: all, because an operator has given those records up. */
+  /**
+   * Decides whether to tolerate missing offsets at a skip entry that is marked as lost. By default they are all
+   * tolerated, because an operator has accepted the loss of those records.
+   */
   readonly isGivenUp?: (gap: PartitionRange) => boolean;
 }
 
-/** A copy lacks live records. The stored data is unchanged, so the code is not `DATA_LOSS`. */
+/**
+ * Thrown if rewritten data is missing live records. The original is unchanged, so the error code is not `DATA_LOSS`.
+ */
 export class ProofFailed extends ProglogError {
   readonly missing: PartitionRange;
   /** True if the writer read the missing records, which indicates a bug. If false, its source may lack them. */
@@ -48,7 +59,10 @@ export class ProofFailed extends ProglogError {
   }
 }
 
-/** The event and metric names mention only merges and are released, but the alert covers all writers. */
+/**
+ * Logs and counts a failed proof for any kind of rewrite. The event and metric names say "merge", but are already
+ * released and so cannot change.
+ */
 export function alertFailedProof(
   observer: Observer,
   component: "log" | "archive",
@@ -60,7 +74,9 @@ export function alertFailedProof(
 }
 
 export class Proof {
-  /** The writer adds each entry as it was read, before anything is dropped. */
+  /**
+   * The live offsets of the original data. The writer must add each entry that it reads, before dropping any records.
+   */
   readonly source: Coverage = new Coverage((range) => range.to > this.#firstLive(range));
   readonly #removed: RemovalRules | undefined;
 
@@ -69,7 +85,9 @@ export class Proof {
     this.#removed = removed;
   }
 
-  /** `found` is the coverage of `result`. Throws `ProofFailed`. */
+  /**
+   * Verifies that `result` contains every live offset, or throws `ProofFailed`. `found` lists the offsets in `result`.
+   */
   async check<T>(result: T, found: Coverage, expected?: Expected): Promise<Proven<T>> {
     const dropped = await this.firstGap(found, {
       ranges: this.source.runs,
@@ -80,7 +98,10 @@ export class Proof {
     return result as Proven<T>;
   }
 
-  /** Ignores the records that have been removed since the ranges were computed. */
+  /**
+   * Returns the first offsets in `ranges` that are missing from `found`. Records that have been removed since `ranges`
+   * was computed do not count as missing.
+   */
   async firstGap(found: Coverage, { ranges, isGivenUp }: Expected): Promise<OffsetGap | undefined> {
     let missing: OffsetGap | undefined;
     await inSlices(ranges.length, (first, end) => {

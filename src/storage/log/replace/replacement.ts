@@ -20,7 +20,10 @@ import type { CoverageRows } from "./coverage.ts";
 import { EntryWriter, fenceBytes } from "./entry-writer.ts";
 import { alertFailedProof, type Expected, Proof, ProofFailed, type Proven } from "./proof.ts";
 
-/** A new file that is durable, and has every live record. Nothing else can rename a `Replacement`. */
+/**
+ * A replacement file that is fsynced and verified to contain every live record. Only this type has methods to rename
+ * the file, so an unverified file cannot be installed.
+ */
 export type ProvenFile = Proven<CheckedFile>;
 
 type ReadBack = NewFile & { readonly result: ScanResult };
@@ -110,7 +113,10 @@ export class Replacement {
     );
   }
 
-  /** Runs `work` with a file that has its first fence, and then drops the file. */
+  /**
+   * Creates a replacement file, writes its opening fence, and runs `work`. Deletes the file afterwards, unless `work`
+   * has installed it.
+   */
   static async with<T>(
     segment: Segment,
     setup: ReplacementSetup,
@@ -186,7 +192,8 @@ export class Replacement {
     try {
       return await this.proof.check({ ...read, install, renameTo }, found, expected);
     } catch (error) {
-      // A truncation can undo removals, so the failure of a cancelled task is not a bug.
+      // Do not alert if the task was cancelled. A truncation cancels it and can undo removals, so records that were
+      // correctly dropped may be live again.
       owner?.signal.throwIfAborted();
       if (error instanceof ProofFailed && error.wasRead) {
         error.alert(options.observer, "log", { file: segment.path("log"), writer: purpose });
@@ -255,8 +262,8 @@ export interface IndexedChunk extends ScannedChunk {
 }
 
 /**
- * Indexes a chunk. This job receives only the bytes of the new file, and nothing from the jobs that wrote them. The
- * proof relies on this independence.
+ * Builds the index rows and the offset coverage for a chunk of the new file. The job uses only bytes that were read
+ * back from the file, so that a bug in the jobs that wrote it cannot also affect its verification (`proof.ts`).
  */
 export const indexChunk: Job<ChunkToScan & { readonly before: IndexesEnd }, IndexedChunk> = {
   name: "log.index-chunk",

@@ -13,7 +13,10 @@ import type { EntryWriterState } from "./entry-writer.ts";
 import { type Pace, type ProvenFile, Replacement, type ReplacementSetup } from "./replacement.ts";
 import { removedIn } from "./table-excerpt.ts";
 
-/** The removed records that a rewrite drops. Erasures are always applied. See `CopyRules` for `forgotten`. */
+/**
+ * Which removed records a rewrite drops. `forgotten` drops only those that may still contain erased data (see
+ * `CopyRules.dropsOnlyForgotten`). Erasures are applied in all three modes.
+ */
 export type Dropping = "all" | "forgotten" | "none";
 
 export interface RewriteSetup extends Pick<
@@ -61,7 +64,8 @@ async function copy(segment: Segment, file: Replacement, setup: RewriteSetup): P
     await segment.withFile((old) => chunks.load(old, start, bytesMax));
     const survey = await chunks.run(surveyChunk, (bytes) => ({ bytes, start, wanted }));
     if (survey.result === undefined) {
-      // If only a fence is damaged, the rewrite continues.
+      // The chunk failed verification, so fall back to a scan that can read past damage. If only fences are damaged,
+      // all entries are still copied, and the rewrite succeeds.
       const onEntry = (entry: Entry): void => file.copy(entry);
       const scan = { position, cursor, bytesMax, chunkBytes: limits.replacementStepBytes, onEntry };
       return segment.scan(scan);

@@ -13,7 +13,10 @@ import { inSlices } from "../turns.ts";
 export type ExtentRows = Float64Array;
 const EXTENT_FIELDS = 4;
 
-/** The offset range of each partition that the added entries refer to, as the owner or the origin of a batch. */
+/**
+ * Collects, for each partition, the range of offsets that the added entries contain. A batch of a compacted copy counts
+ * both for the copy and for the partition that was compacted.
+ */
 export class Extents {
   hasCompressed: boolean = false;
   readonly #all = new PartitionMap<{ -readonly [Key in keyof Erasure]: Erasure[Key] }>();
@@ -45,11 +48,11 @@ export class Extents {
   }
 }
 
-/** Mostly flat numbers, because they are much faster to send to a worker thread than objects. */
+/** The topic state for one chunk. It is mostly a typed array, which is much faster to send to a thread than objects. */
 export interface TableExcerpt {
   /**
-   * For each partition: topic id, partition, 1 if the table has a topic with that id, and its two lowest offsets,
-   * which are −1 if the table lacks the partition.
+   * Five numbers per partition: topic id, partition number, 1 if the topic exists (otherwise 0), `lowestOffset` and
+   * `ownLowestOffset`. Both offsets are −1 if the partition is not in the topic table.
    */
   readonly rows: Float64Array;
   readonly isIncomplete: boolean;
@@ -60,8 +63,9 @@ export interface TableExcerpt {
 const ROW_FIELDS = 5;
 
 /**
- * Builds the excerpt in slices, between which entries can be committed. That is safe because a committed removal is
- * final: a stale row only keeps more records, as any excerpt does if a removal is committed while its job runs.
+ * Extracts the topic state for the partitions in `extents`. This yields to the event loop, so a removal can be
+ * committed partway through, or later while the copy job runs. A stale excerpt is safe: committed removals are never
+ * undone, so the job at worst keeps records that it could have dropped.
  */
 export async function excerptOf(
   { topics, lowestOffset }: RemovalRules,

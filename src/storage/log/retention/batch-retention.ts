@@ -21,11 +21,13 @@ import type { TimeRange } from "./segment-ages.ts";
 import { SegmentChanged } from "../segment/segment-changed.ts";
 import { deletableEnd, type FinishedOffsets, keepsAll } from "./unfinished.ts";
 
-/** Reads begin with one batch, because often no more is due, and grow to this size. */
+/**
+ * The maximum size of one read. Reads start at a single batch and then grow, because often only one batch has expired.
+ */
 const READ_BYTES_MAX = 128 * 1024;
 
 export interface BatchRetentionPass {
-  /** The times of entries that are older than a limit. */
+  /** Returns the range of append timestamps whose entries are more than `limitMs` old. */
   readonly olderThan: (limitMs: number) => TimeRange;
   /** Returns false to stop the pass early, for example at shutdown. */
   readonly mayContinue: () => boolean;
@@ -52,7 +54,10 @@ interface PartitionHead {
   first?: Pick<FoundBatch, "appendedAt" | "formerBytes" | "to"> | undefined;
   /** The exact size of all batches below `lowestOffset`. The value in the topic table can be too small. */
   removedBytes?: number | undefined;
-  /** While `removedBytes` is being computed: a later position with a known size, and the batches counted so far. */
+  /**
+   * The progress of `#countRemoved`. It adds up the batch sizes from `lowestOffset` to `end`, where the partition's
+   * cumulative size is known. Subtracting the sum from that size gives `removedBytes`.
+   */
   count?: { readonly end: TopicRow; nextOffset: number; bytes: number } | undefined;
   /** The number of the next pass that may read, after a failure. */
   pausedUntil?: number;
@@ -74,12 +79,12 @@ interface Rule extends TopicRetentionRule {
 const NEVER: TimeRange = { from: 0, to: -Infinity };
 
 /**
- * Finds the batches of topics that exceed the time or size limit, by reading partitions from their start. A partition
- * is read only if its oldest batch is unknown or overdue. A pass reads about `limits.retentionReadBytesMax`, and the
- * next one continues with the next partition.
+ * Finds the batches that exceed their topic's retention time or size, by reading each partition from its start. A
+ * partition is read only if its oldest batch is not cached yet or is due for removal. A retention pass stops after
+ * about `limits.retentionReadBytesMax`, and the next pass continues with the following partition.
  *
- * The copy of a compacted partition and its own batches are looked at separately. The copy is older,
- * so removing the first of the partition's own batches removes the whole copy.
+ * A compacted partition has two parts, which are checked separately: the compacted copy, and the newer batches that are
+ * not compacted yet (its "own" batches). Removing any of the newer batches also removes the whole copy.
  */
 export class BatchRetention {
   readonly #segments: SegmentList;
@@ -138,13 +143,15 @@ export class BatchRetention {
         break topics;
       }
     }
-    // An operator may have raised a limit during the reads, or compaction may have shrunk a partition.
+    // Discard removals that became outdated during the reads, because they could delete too much: an operator may have
+    // raised a retention limit, or compaction may have shrunk the partition.
     return planned.filter((each) => each.isCurrent()).map((each) => each.removal);
   }
 
   /**
-   * Picks a random partition from `first` on. The scan position is not persisted, so it jumps ahead once after each
-   * startup. Without that, a server that restarts often would never reach the last partitions.
+   * Picks a random partition at or after `first`. Once per process, retention resumes after this partition instead of
+   * where it stopped. The resume position is not persisted, so a server that restarts often would otherwise never reach
+   * the last partitions.
    */
   #randomFrom(first: PartitionId): PartitionId {
     const all = [...this.#committed.table.all].flatMap(({ partitions }) => partitions);
@@ -200,7 +207,8 @@ export class BatchRetention {
         this.#pause(head, error, pass),
       );
     }
-    // The partition's own batches count only if their exact size is known. An estimate could remove too many records.
+    // Count the uncompacted batches toward the size limit only if their exact size is known. An overestimate would
+    // remove too many records from the compacted copy.
     const removal = await this.#plan(
       copy,
       ruleWith(own.removedBytes ?? origin.appendedBytes),
@@ -212,15 +220,16 @@ export class BatchRetention {
   /** Backs off after a failed read. Damage is reported elsewhere, and must not stop retention in other partitions. */
   #pause(head: PartitionHead, error: unknown, pass: Pass): void {
     if (!(error instanceof ProglogError)) throw error;
-    // After an edit, the next pass can read immediately.
+    // The read failed only because the segment was modified concurrently, so no backoff is needed.
     if (error instanceof SegmentChanged) return;
     head.pausedUntil = this.#passes + limits.retentionFailedPasses;
     pass.leftBytes -= limits.retentionReadBytesMin;
   }
 
   /**
-   * Walks over the removable batches, up to the first batch that must stay or cannot be read. A time before `old.from`
-   * may come from a wrong clock, so such a batch is removed only together with a later batch that has expired.
+   * Reads a partition's oldest batches until one must be retained or cannot be read, and returns the resulting removal.
+   * A timestamp before `rule.old.from` may come from a wrong clock, so it does not show that its batch has expired.
+   * Such a batch expires only when a later batch does.
    */
   async #walk(
     partition: Partition,
@@ -289,7 +298,10 @@ export class BatchRetention {
     if (count.nextOffset === end.nextOffset) head.removedBytes = end.appendedBytes - count.bytes;
   }
 
-  /** The first position from `offset` on for which the size of all earlier batches is stored. */
+  /**
+   * Finds the nearest offset at or after `offset` at which the partition's cumulative size is known. That is either a
+   * segment boundary or the end of the partition.
+   */
   async #knownPosition(partition: Partition, offset: number, pass: Pass): Promise<TopicRow> {
     const { nextOffset, appendedBytes } = partition;
     const segment = await this.#finder.segmentWith(partition, offset);
@@ -342,8 +354,9 @@ function canRead({ leftBytes, mayContinue }: Pass): boolean {
 function ruleOf(settings: TopicSettings, { olderThan }: Pass): Rule | undefined {
   const { retentionMs, retentionBytes } = retentionOf(settings);
   if (retentionMs < 0 && retentionBytes < 0) return undefined;
-  // The slack is capped by the segment settings, because Kafka's retention is late by at most one segment. The other
-  // protocols accept any string for these settings, so the value may not be a number.
+  // The slack is how far a partition may exceed a limit before retention acts. Kafka exceeds a limit by at most one
+  // segment, so `segment.ms` and `segment.bytes` cap the slack. Clients of other protocols can set these to any string,
+  // so ignore values that are not positive numbers.
   const segmentOf = (name: string): number =>
     Number(settings[name]) > 0 ? Number(settings[name]) : Infinity;
   const slackBytes = retentionBytes * limits.retentionSlackBytesFraction;
@@ -378,8 +391,8 @@ interface DefaultRecords {
 }
 
 /**
- * The offset after the expired records of `default` below `limitOffset`; undefined if none is overdue.
- * `default` has an index by time, so this reads only a few entries.
+ * Returns the offset after the last expired record of the `default` topic, at most `limitOffset`, or undefined if no
+ * record is due for removal. That topic has a time index, so only a few entries are read.
  */
 export async function expiredEnd(
   records: DefaultRecords,
