@@ -4,17 +4,18 @@ import type { Segment } from "../segment/segment.ts";
 
 /** The facts about a segment that retention uses. */
 export interface SegmentFacts extends Pick<Segment, "end"> {
-  /** The counted size of its batches of `default`. */
+  /** The size of the `default` topic's batches in the segment, as far as `DefaultSize` has measured them. */
   readonly sizeBytes: number;
 }
 
 /**
- * The new log start, or undefined if nothing needs to be deleted. Whole segments are deleted from the head of the log,
- * as long as at least `retentionBytes` remain, or if they are older than `retentionMs`. One pass deletes at most
- * `passCountMax` of them, and nothing above `commitIndex`.
+ * Applies the `default` topic's retention settings, and returns the new log start, or undefined if it is unchanged.
+ * Whole segments are deleted, oldest first. A segment is deleted if it is older than `retentionMs`, or if at least
+ * `retentionBytes` remain without it. One pass deletes at most `passCountMax` segments, and nothing above
+ * `commitIndex`.
  *
- * Segments with records of other topics are kept: the log start's index stops at `firstNeededIndex`, while the lowest
- * offset of `default` can advance further.
+ * Segments with records of other topics must stay on the disk, so the log start's index stops at `firstNeededIndex`.
+ * The lowest offset of `default` can still advance further.
  */
 export function planRetention(
   segments: readonly SegmentFacts[],
@@ -23,7 +24,7 @@ export function planRetention(
     /** The ages of all closed segments, oldest first. */
     readonly agesMs: readonly number[];
     readonly commitIndex: number;
-    /** The first index that a topic needs. */
+    /** The entry index from which the log must be kept, because it may contain live records of named topics. */
     readonly firstNeededIndex: number;
   },
 ): LogStart | undefined {
@@ -36,14 +37,14 @@ export function planRetention(
   for (const [at, segment] of droppable.entries()) {
     if (segment.end.index - 1 > now.commitIndex) break;
     const index = Math.max(start.index, Math.min(segment.end.index, now.firstNeededIndex));
-    // Only segments with readable records of `default` count against the pass limit. In other segments, a wrong setting
-    // cannot lose data.
+    // The per-pass limit bounds the data lost to a wrong retention setting. It therefore counts only segments that
+    // still have readable records of the `default` topic.
     if (isLeft(segment) && segment.end.offset > (segments[at - 1]?.end.offset ?? 0)) {
       droppedMax ||= passCountMax(segments, at);
       if (++dropped > droppedMax) break;
     }
-    // The segment's records of `default` are already deleted, and only topics have kept it. The lowest offset must not
-    // decrease.
+    // The `default` topic's records in this segment are already deleted, and the segment was kept only for named
+    // topics. Advance only the index: using the segment's end offset could move the lowest offset backwards.
     if (!isLeft(segment)) {
       next = { ...start, index };
       continue;
@@ -60,10 +61,12 @@ export function planRetention(
 
 /**
  * How many segments one retention pass may delete, starting at `first`. The base limit is a tenth of all segments, so
- * that a wrong setting can be noticed before the log is empty. With that limit alone, the log would grow to ten times
- * the appends between passes, whatever its retention. So a pass may also delete as many segments as were filled within
- * `retentionCatchUpMs`. They are counted around `first`, because time-based retention must keep up with the past append
- * rate, and at the end of the log, because size-based retention must keep up with the current rate.
+ * that an operator can notice a wrong setting before the log is empty.
+ *
+ * With that limit alone, deletion would keep up only once the log had grown to ten times the data appended between two
+ * passes. So a pass may also delete as many segments as were filled within `retentionCatchUpMs`. That number is
+ * measured in two places. Around `first`, it reflects the past append rate, at which records now expire. At the end of
+ * the log, it reflects the current rate, which size-based retention must match.
  */
 export function passCountMax(segments: readonly Pick<Segment, "end">[], first: number): number {
   const countAround = (at: number): number => {

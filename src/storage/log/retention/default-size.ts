@@ -1,10 +1,10 @@
 /**
- * The size of `default` for its size limit. Only counted bytes are used, so a missing count only keeps records longer,
- * and never deletes them early.
+ * Measures the `default` topic for size-based retention. A segment that has not been measured counts as empty, so a
+ * missing size can only delay a deletion, and never causes one.
  *
- * A segment is counted while it is written, and the next `.side` file stores the result. The count is missing for
- * segments of releases up to 0.5.0, after a truncation or a join, and for sparse segments after a restart. A local
- * segment is then read. For a cold one, the archive's catalog has the counts of the packs.
+ * A segment is measured while it is written, and the next segment's `.side` file stores the result. The size is unknown
+ * for segments written by releases up to 0.5.0, after a truncation or a join, and for sparse segments after a restart.
+ * A local segment is then measured by reading it. A cold one uses the pack sizes in the archive's catalog.
  */
 import { batchEndOffset, firstIndexWhere, originalBatchBytes, hasCode, ProglogError } from "#base";
 import type { DefaultSpan } from "../cold/source.ts";
@@ -18,7 +18,7 @@ import type { SegmentFacts } from "./default-retention.ts";
 
 export interface DefaultSizeDeps {
   readonly segments: SegmentList;
-  /** Reads no cold segment. */
+  /** This reader reads only local segments, and never downloads from the archive. */
   readonly reader: Pick<Reader, "batches">;
   readonly tiering: Pick<Tiering, "defaultSpans">;
 }
@@ -32,7 +32,8 @@ export class DefaultSize {
   }
 
   /**
-   * The retention facts of all segments. The sum of the sizes from any of them to the end is never above the true size.
+   * The end of each segment, and the size of the `default` topic in it. A single size can be inexact, but the sum from
+   * any segment to the end of the log is never too high, so retention never deletes too much.
    */
   get facts(): SegmentFacts[] {
     const { all } = this.#deps.segments;
@@ -47,12 +48,12 @@ export class DefaultSize {
   }
 
   /**
-   * Counts the segments that decide whether the limit is exceeded, newest first. One call reads about
-   * `retentionCountBytesMax`, and the next one continues.
+   * Measures segments whose size is unknown, newest first, until the total reaches the size limit. One call reads about
+   * `retentionCountBytesMax`, and the next call continues with the remaining segments.
    */
   async count({ offset, retentionBytes }: LogStart, mayContinue: () => boolean): Promise<void> {
     if (retentionBytes === 0) return;
-    // Only the later segments decide whether the oldest one can be deleted.
+    // The oldest segment can be deleted if the later ones alone reach the size limit, so its own size is not needed.
     const later = this.#deps.segments.all.filter(({ head }) => head.nextOffset > offset);
     const bytesMax = later.reduce((sum, each) => sum + (each.defaultBytes ?? each.sizeBytes), 0);
     if (bytesMax < retentionBytes) return;
@@ -77,7 +78,7 @@ export class DefaultSize {
   async #read(segment: Segment, mayContinue: () => boolean): Promise<void> {
     const { generation } = segment;
     let bytes = 0;
-    // The active segment can grow during the reads, until it is full.
+    // The active segment can grow during the reads. The loop still ends, at the latest when the segment is full.
     for (let next = segment.head.nextOffset; next < segment.end.offset;) {
       const options = { maxBytes: limits.retentionCountStepBytes, limitOffset: segment.end.offset };
       const read = (): Promise<Uint8Array[]> => this.#deps.reader.batches(next, options);
@@ -88,7 +89,7 @@ export class DefaultSize {
         for (const batch of batches) bytes += originalBatchBytes(batch);
         next = batchEndOffset(last);
       } catch (error) {
-        // Damaged records count as empty, so that they do not hide the rest of the segment.
+        // Count damaged records as 0 bytes and continue after them, so that the rest of the segment is still measured.
         const lostEnd = hasCode(error, "DATA_LOSS") ? Number(error.details["to_offset"] ?? 0) : 0;
         if (lostEnd <= next) throw error;
         next = lostEnd;
@@ -98,7 +99,10 @@ export class DefaultSize {
     segment.defaultBytes = bytes;
   }
 
-  /** Only the packs of cold segments are known to match this log. */
+  /**
+   * Loads the size of the `default` topic in each archive pack. Packs after the cold segments are ignored, because they
+   * are not known to contain the same entries as this log.
+   */
   async #listPacks(coldEndOffset: number): Promise<void> {
     const spans = await this.#deps.tiering.defaultSpans();
     this.#packs = spans.filter(({ from, to }) => from < to && from < coldEndOffset);
@@ -111,8 +115,9 @@ function leaveUncounted(error: unknown): void {
 }
 
 /**
- * Returns a function for the size of all records from an offset on. Packs and segments have different boundaries, so
- * it takes the largest sum of spans that do not overlap (weighted interval scheduling).
+ * Returns a function that gives a lower bound on the size of all records from an offset on. The offset ranges of
+ * archive packs and of segments can overlap. To count no record twice, it picks the non-overlapping ranges with the
+ * largest total size (weighted interval scheduling).
  */
 function lowerBoundOf(spans: DefaultSpan[]): (offset: number) => number {
   spans.sort((a, b) => a.from - b.from);

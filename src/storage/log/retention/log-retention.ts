@@ -35,8 +35,8 @@ export interface LogRetentionDeps extends LogParts {
  */
 export class LogRetention {
   /**
-   * Call `findFirstNeededIndex` before `logStartAt`, so that the log start advances past the segments that topics no
-   * longer need.
+   * Retention of named topics. Call `findFirstNeededIndex` before `logStartAt`. Otherwise `logStartAt` uses an outdated
+   * result, and keeps segments that no longer contain live records.
    */
   readonly topics: Pick<TopicRetention, "findFirstNeededIndex" | "removalBefore">;
   readonly reclaim: Pick<
@@ -73,7 +73,10 @@ export class LogRetention {
     return this.#ages.olderThan(this.#deps.appender.appended.appendedAt, nowMs, limitMs);
   }
 
-  /** Counts the bytes of `default` that `planLogStart` does not know yet. It can read records, and list the archive. */
+  /**
+   * Measures the size of the `default` topic in segments where it is unknown, so that `planLogStart` can enforce the
+   * topic's size limit. This may read records and list the archive's packs.
+   */
   countDefault(mayContinue: () => boolean = () => true): Promise<void> {
     return this.#defaultSize.count(this.#deps.appender.control.logStart, mayContinue);
   }
@@ -92,8 +95,8 @@ export class LogRetention {
   }
 
   /**
-   * The records of topics to remove by their settings. Also finds out which segments topics still
-   * need, for the next `planLogStart`.
+   * Plans the removals that the retention settings of named topics require. Also updates `firstNeededIndex`, which
+   * tells the next `planLogStart` call which segments still contain live records of those topics.
    */
   async planTopicRemovals(
     nowMs: number,
@@ -114,8 +117,9 @@ export class LogRetention {
   }
 
   /**
-   * Like `planTopicRemovals`, but for batches inside segments. It reads records, so call it only if you will apply the
-   * result, and only after the removals of `planTopicRemovals` are committed.
+   * Like `planTopicRemovals`, but a removal can end at any batch instead of at a segment boundary. This has to read
+   * records, so call it only if you will apply the result, and only after the removals of `planTopicRemovals` are
+   * committed.
    */
   planBatchRemovals(
     nowMs: number,
@@ -139,8 +143,9 @@ export class LogRetention {
   }
 
   /**
-   * The new lowest offset of `default` according to its retention time; undefined if it does not change. The result
-   * stays within the segment of the current lowest offset, so that a pass deletes no more than `planLogStart` allows.
+   * Returns the offset below which the `default` topic's records are older than its retention period; undefined if no
+   * more have expired. Only the segment that contains the current lowest offset is examined. Going further would bypass
+   * the limit that `planLogStart` puts on the deletions of one retention pass.
    */
   async planExpiry(
     nowMs: number,
@@ -154,7 +159,10 @@ export class LogRetention {
     return expiredEnd(records, old, { retentionMs, limitOffset, commitIndex });
   }
 
-  /** Plans removals across all topics that bring the counted size of the segments down to `rule.bytesMax`. */
+  /**
+   * Plans the removal of the oldest records across all topics, so that the log's size, as `TotalSize` measures it,
+   * falls to `rule.bytesMax`.
+   */
   planTotalCut(rule: TotalRule): Promise<TotalCut | undefined> {
     const { segments, committed, appender, start, appendedTopics, space } = this.#deps;
     const sized = { control: appender.control, start, topics: appendedTopics, space };
@@ -167,15 +175,17 @@ export class LogRetention {
     const segment = segments.forOffset(offset) ?? segments.first;
     const { logStart } = appender.control;
     const needed = Math.min(segment.firstIndex, this.#firstNeededIndex);
-    // Another leader may have had other segment boundaries, and its log start may be higher.
+    // Never lower the log start's index. Segment boundaries differ between servers, so a previous leader may have set
+    // it to the middle of this segment.
     return { ...logStart, index: Math.max(needed, logStart.index), offset };
   }
 
   /**
-   * Applies a committed, durable log start: hides the records below it and deletes segments that
-   * are completely below it, at most a tenth of all per call. Resolves with the number of segments
-   * left to delete, which includes those under a hold. Throws `UNAVAILABLE` if the disk rejects a
-   * deletion; a later call retries it.
+   * Applies a committed, durable log start. Records below it become unreadable, and segments that are entirely below it
+   * are deleted. One call deletes at most a tenth of the log's segments.
+   *
+   * Returns the number of segments still to be deleted, including those that are kept until they are copied (see
+   * `Hold`). Throws `UNAVAILABLE` if a deletion fails with a disk error; a later call retries it.
    */
   async startAt(logStart: LogStart): Promise<number> {
     const { options, segments, appender, start, editor } = this.#deps;
@@ -200,22 +210,26 @@ export class LogRetention {
     return segments.sealed.filter(isBelow).length;
   }
 
-  /** Returns false if the first segment must be kept. A segment under a hold is deleted in a later pass. */
+  /**
+   * Deletes the first segment if it is entirely below `index`, and returns whether it did. A segment that must still be
+   * copied (see `Hold`) is left for a later retention pass.
+   */
   async #deleteFirstBelow(swap: RunSwap, index: number): Promise<boolean> {
     const { segments, start, hold } = this.#deps;
     const { first } = segments;
-    // A truncation may have lowered the log start.
+    // Check the current log start too, because a truncation may have lowered it since the caller read `index`.
     if (first === segments.active || first.end.index > Math.min(index, start.index)) return false;
     if (!first.isCold && first.end.index > hold.firstHeld()) return false;
-    // No reader needs a local segment below the log start, so its deletion can be retried even after `EIO`.
-    // A cold segment loses its `.side` file first, so it cannot stay in the log after an error.
+    // If deleting a local segment fails, even with `EIO`, the log can continue and retry later, because nothing reads
+    // below the log start. For a cold segment, a failure must stop the log: its `.side` file is deleted first, and the
+    // segment cannot stay in the list without that file.
     const isAtomic = !first.isCold;
     await swap({ inputs: [first], outputs: [], isAtomic, steps: () => first.removeEntries() });
     await first.removeOtherFiles();
     return true;
   }
 
-  /** The first index that a topic needs. */
+  /** The entry index from which the log must be kept, because it may contain live records of named topics. */
   get #firstNeededIndex(): number {
     const { appender, topicRetention } = this.#deps;
     const hasTopics = appender.control.featureLevel >= TOPICS_LEVEL;

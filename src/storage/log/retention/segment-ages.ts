@@ -3,11 +3,12 @@ import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 
 /**
- * The `appendedAt` of the next entry: the clock's time, but at least that of the previous entry,
- * because records are searched by time. Exception: if the previous entry was stamped by a clock
- * that was years ahead, the time decreases, so that later entries do not keep that wrong time.
+ * Returns the `appendedAt` timestamp for the next entry. Records are searched by time, so it is normally no earlier
+ * than the previous entry's timestamp, `lastMs`.
  *
- * A clock with an impossible time does not prove that the previous entry is wrong.
+ * If `lastMs` is more than `clockErrorMsMin` in the future, it is assumed to be wrong and the clock's time is used.
+ * Otherwise all later entries would repeat the wrong time. This exception does not apply if the clock itself is
+ * obviously wrong (before `clockMsMin`).
  */
 export function nextAppendedAt(clockMs: number, lastMs: number): number {
   const isLastWrong = lastMs - clockMs > limits.clockErrorMsMin && clockMs >= limits.clockMsMin;
@@ -51,7 +52,10 @@ export class SegmentAges {
     this.#idleMs = clock.now() - lastAppendedAt;
   }
 
-  /** The ages of all closed segments, oldest first. An age above `limitMs` is reliable. */
+  /**
+   * Returns the minimum age of each sealed segment, oldest first. If an age exceeds the retention period `limitMs`, it
+   * is safe to treat the segment as expired.
+   */
   of(segments: readonly Timed[], nowMs: number, limitMs: number): number[] {
     const times = segments.map(({ end }) => end.appendedAt);
     const latestMs = times.reduce((a, b) => Math.max(a, b), 0);
@@ -73,7 +77,9 @@ export class SegmentAges {
     const isPlausible = nowMs - latestMs <= limits.clockErrorMsMin + skippedMs;
     const isKnown = isPlausible && this.#trusts(latestMs, limitMs);
     const yearAgoMs = latestMs - limits.clockErrorMsMin - skippedMs;
-    // With a limit above half a year, records are kept for that long, so their times are plausible.
+    // A timestamp more than a year before the latest one is normally attributed to a wrong clock. With a retention
+    // period above half a year, such old records are plausible, so accept timestamps up to half a year beyond the
+    // period.
     const keptFromMs = latestMs - limitMs - limits.clockErrorMsMin / 2;
     const from = Math.min(yearAgoMs, Math.max(limits.clockMsMin, keptFromMs));
     return { from, to: isKnown ? nowMs - limitMs : -Infinity };
@@ -113,7 +119,7 @@ function elapsedMs(clock: Clock): number {
   return clock.monotonic() + (clock.skippedMs?.() ?? 0);
 }
 
-/** Compares the wall clock with the monotonic clock and with the log, and reports errors. */
+/** Logs a warning if the wall clock jumps relative to the monotonic clock, or is behind the log's timestamps. */
 class ClockJumps {
   readonly #clock: Clock;
   readonly #observer: Observer;

@@ -16,19 +16,22 @@ import { deletableEnd, type FinishedOffsets, keepsAll } from "./unfinished.ts";
 export const REMOVALS_MAX = 10_000;
 
 /**
- * Finds the old records of topics that can be removed, and the segments that still contain records of a topic. The
- * state before each segment shows each partition's next offset at that point.
+ * Plans retention for named topics: finds the records that can be removed, and the segments that still contain live
+ * records. It works from the `.side` files, which store each partition's next offset at the start of a segment.
  */
 export class TopicRetention {
   readonly #segments: SegmentList;
   readonly #committed: CommittedTopics;
   #firstNeededIndex = 0;
-  /** A partition or a copy with records in the first segment that is needed. */
+  /**
+   * A partition or compacted copy whose live records stop `#firstNeededIndex` from advancing. The search need not be
+   * repeated until that partition is deleted or its `ownLowestOffset` changes.
+   */
   #holder: { readonly partition: Partition; readonly ownLowestOffset: number } | undefined;
   #looks = 0;
   /**
-   * The newest segment and the settings version at which no partition was over its size limit. Removals end at segment
-   * boundaries, so the search finds nothing new until a segment is added or a setting changes.
+   * Identifies the newest segment and the settings version at the last check that found no partition to trim. Size
+   * checks are skipped while both are unchanged: removals end at segment boundaries, so the result would be the same.
    */
   #withoutExcess = "";
   /** The first index of the segment at which the last pass ran out of its read budget. */
@@ -40,8 +43,9 @@ export class TopicRetention {
   }
 
   /**
-   * The first index that topics need, as far as `findFirstNeededIndex` has found out. Entries that are not
-   * committed yet may contain records of topics that the committed state does not show.
+   * The entry index from which the log must be kept for named topics, according to the latest `findFirstNeededIndex`
+   * call. It never exceeds the first uncommitted index, because uncommitted entries may contain records that the
+   * committed topic table does not show.
    */
   get firstNeededIndex(): number {
     const { table, index } = this.#committed;
@@ -49,15 +53,18 @@ export class TopicRetention {
   }
 
   /**
-   * Call this after a truncation or a replacement of the log: new entries can be before the index
-   * that was found.
+   * Resets the cached `firstNeededIndex`. Call this after the log is truncated or replaced: new records can then be
+   * appended below the cached index, and their segments would wrongly count as unneeded.
    */
   forgetFirstNeededIndex(): void {
     this.#firstNeededIndex = 0;
     this.#holder = undefined;
   }
 
-  /** Looks for the first segment with a record of a topic, within `retentionReadBytesMax`. The next call continues. */
+  /**
+   * Advances `firstNeededIndex` to the first segment with a live record of a named topic. Stops after reading
+   * `retentionReadBytesMax`; the next call resumes from there.
+   */
   findFirstNeededIndex(): Promise<void> {
     return retryAfterEdits(() => this.#findFirstNeededIndex());
   }
@@ -87,7 +94,8 @@ export class TopicRetention {
   }
 
   /**
-   * The first partition or copy that still has records older than the state `before`, neither removed nor compacted.
+   * Returns the first partition or compacted copy that still has live records (neither removed nor compacted) before a
+   * segment. `before` is the topic table as of the start of that segment.
    */
   async #firstWithRecords(before: TopicRows): Promise<Partition | undefined> {
     const { table } = this.#committed;
@@ -120,7 +128,7 @@ export class TopicRetention {
     { agesMs, olderThan, term }: TopicAges,
     finished: FinishedOffsets,
   ): Promise<Removal[]> {
-    // Ages and cuts are matched by their positions, so both must come from the same list.
+    // Use one snapshot of the segment list throughout, because ages are matched to segments by array index.
     const segments = [...this.#segments.all];
     const all = segments.filter((segment) => this.#isCommittedBefore(segment));
     const oldEndOf = cached(
@@ -169,8 +177,9 @@ export class TopicRetention {
   }
 
   /**
-   * Adds a removal for each cut. Reads the segments' states up to `retentionReadBytesMax`; the next pass begins with
-   * the remaining segments, so that no partition is left out forever. Returns false if the next pass can find more.
+   * Turns `cuts` into removals, and adds them to `removals`. This needs the `.side` file of each segment, and stops
+   * after reading `retentionReadBytesMax`. The next retention pass resumes with the remaining segments, so that every
+   * partition is eventually handled. Returns false if work is left for the next pass.
    */
   async #planCuts(
     cuts: ReadonlyMap<Segment, readonly Cut[]>,
@@ -196,14 +205,16 @@ export class TopicRetention {
         if (this.#committed.table.withId(partition.topicId)?.settings !== settings) continue;
         const row = before?.find(partition);
         if (row === undefined || row.nextOffset <= partition.lowestOffset) continue;
-        // The row does not describe the batches of a compacted copy, so leave them to `BatchRetention`.
+        // This offset lies within the partition's compacted copy, to which the row's byte count does not apply.
+        // `BatchRetention` removes those records instead.
         if (row.nextOffset < partition.ownLowestOffset) continue;
         // These records are not visible to readers yet, so leave them for the next pass.
         if (row.nextOffset > partition.stableOffset) {
           isComplete = false;
           continue;
         }
-        // Check the size again, because the binary search has read rows without verifying their checksum.
+        // Confirm that enough bytes remain after the removal. `lastWithBytesAfter` chose this segment from data that it
+        // read without verifying the checksum.
         if (partition.appendedBytes - row.appendedBytes < keptBytesMin) continue;
         if (row.nextOffset > endOffset) {
           removals.push(await this.#removalBefore(partition, endOffset));
@@ -219,8 +230,8 @@ export class TopicRetention {
   }
 
   /**
-   * The removal of all records below `offset`. If `offset` is inside the compacted copy, `removedBytes` refers to that
-   * copy.
+   * Builds the `Removal` for all records below `offset`. If `offset` is inside the partition's compacted copy,
+   * `removedBytes` counts bytes of that copy, not of the partition.
    */
   removalBefore(partition: Partition, offset: number): Promise<Removal> {
     return retryAfterEdits(() => this.#removalBefore(partition, offset));
@@ -230,7 +241,8 @@ export class TopicRetention {
     const { topicId, partition: number } = partition;
     const stored = offset < partition.ownLowestOffset ? (partition.copy ?? partition) : partition;
     let { removedBytes } = stored;
-    // Binary search over the segments that began after the topic was created, skipping damaged states.
+    // Estimate `removedBytes` by binary search for the last segment that starts at or before `offset`. Only segments
+    // that began after the topic was created have a row for it. Segments with a damaged `.side` file are ignored.
     const left = this.#segments.all.filter(({ firstIndex }) => firstIndex > stored.topicId);
     const hint = {};
     while (left.length > 0) {
@@ -249,23 +261,25 @@ export class TopicRetention {
   }
 }
 
-/** A partition whose records before a segment can be removed, by these settings of its topic. */
+/**
+ * A candidate removal of a partition's records before a segment. It is valid only while the topic still has `settings`.
+ */
 interface Cut {
   readonly partition: Partition;
   readonly settings: TopicSettings;
   readonly keptBytesMin: number;
-  /** See `deletableEnd`. */
+  /** Only records below this offset may be removed (see `deletableEnd`). */
   readonly endOffset: number;
 }
 
-/** The bytes that reading a state is charged against `retentionReadBytesMax`. */
+/** How much of the read budget, `retentionReadBytesMax`, is used up by reading this topic table from a `.side` file. */
 function readBytesOf(state: TopicRows | undefined): number {
   return Math.max(state?.encoded.length ?? 0, limits.retentionReadBytesMin);
 }
 
 /** The inputs of time-based retention. */
 export interface TopicAges {
-  /** The term of the leader, for an `Expiry`. */
+  /** The current leader's term. A topic's `Expiry` takes effect only if it was confirmed in this term. */
   readonly term: number;
   /** The ages of all closed segments, oldest first. */
   readonly agesMs: (segments: readonly Segment[], limitMs: number) => readonly number[];
@@ -286,7 +300,7 @@ export function removalOfAll({
   return { topicId, partition, offset: nextOffset, removedBytes: appendedBytes };
 }
 
-/** Up to `topicsEmptiedMax` topics whose records are all removed, and whose settings then require their deletion. */
+/** Returns up to `topicsEmptiedMax` topics that are due for automatic deletion (see `isEmptied`). */
 export async function emptiedTopics({ all }: TopicTable): Promise<StoredTopic[]> {
   const emptied: StoredTopic[] = [];
   let looks = 0;
@@ -298,7 +312,10 @@ export async function emptiedTopics({ all }: TopicTable): Promise<StoredTopic[]>
   return emptied;
 }
 
-/** Whether a topic had records that are all removed, and its settings then delete it. */
+/**
+ * Whether a topic is due for automatic deletion: it once had records, all of them have been removed, and it is set to
+ * expire or to be deleted when empty.
+ */
 export function isEmptied(topic: StoredTopic): boolean {
   return (
     (isDeletedWhenEmpty(topic.settings) || expiryOf(topic.settings) !== undefined) &&
@@ -308,7 +325,8 @@ export function isEmptied(topic: StoredTopic): boolean {
 }
 
 /**
- * The position of the last segment that, with all later ones, holds at least `bytes` of a partition; 0 if none does.
+ * Returns the array index of the newest segment such that deleting everything before it leaves at least `bytes` of the
+ * partition; 0 if there is no such segment.
  */
 async function lastWithBytesAfter(
   all: readonly Segment[],

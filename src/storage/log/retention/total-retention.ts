@@ -13,32 +13,35 @@ import { deletableEnd, type FinishedOffsets, NOTHING_FINISHED } from "./unfinish
 
 export interface TotalRule {
   readonly bytesMax: number;
-  /** The index of the last cut that was carried out; 0 if it is not known. */
+  /** The `index` of the last `TotalCut` that was applied; 0 if it is not known. */
   readonly cutIndex: number;
   readonly finished?: FinishedOffsets;
 }
 
 /** The removal of all records before a segment, except those of consumer groups and compacted topics. */
 export interface TotalCut {
-  /** The first entry index of the first segment to keep, and its first offset of `default`. */
+  /** The start of the first segment to keep, as an entry index and as an offset of the `default` topic. */
   readonly index: number;
   readonly offset: number;
-  /** The time of the last append before the cut, in ms since 1970. */
+  /** The time of the last append before `index`, in ms since 1970. */
   readonly appendedAt: number;
-  /** Undefined if the state before the segment is damaged. Nothing may be removed then. */
+  /** Undefined if the `.side` file of the first segment to keep is damaged. Nothing may be removed then. */
   readonly removals: readonly Removal[] | undefined;
-  /** The internal topics that have records before the cut, which keep their segments on the disk. */
+  /** The internal topics with records before `index`. Those records are not removed, so their segments stay on disk. */
   readonly internalTopics: readonly string[];
-  /** The partitions of compacted topics without `delete` in their policy that have records before the cut. */
+  /** The partitions whose records before `index` are kept because their topic is compact-only (see `keepsEveryKey`). */
   readonly compacted: readonly Partition[];
-  /** The partitions that keep unfinished records before the cut. They have no removals. */
+  /** The partitions that must keep unfinished records before `index`. Nothing is removed from them. */
   readonly held?: readonly Partition[];
 }
 
 /**
- * The position of the first segment to keep: the newest segments stay, as many as fit into the limit, and always the
- * active one. Segments before the last cut do not count, so that no further records are removed while they await
- * deletion. A cut advances by at most `passCountMax`. Undefined if there is nothing to cut.
+ * Returns the array index of the first segment to keep, or undefined if nothing needs to be removed. The active segment
+ * is always kept, along with as many of the newest segments as fit into the limit. One retention pass removes at most
+ * `passCountMax` segments.
+ *
+ * Segments before `cutIndex` are not counted. They are already awaiting deletion, and counting them would remove more
+ * records than necessary.
  */
 export async function firstKept(
   segments: readonly Pick<Segment, "firstIndex" | "end">[],
@@ -56,14 +59,14 @@ export async function firstKept(
   return kept > done ? kept : undefined;
 }
 
-/** Reads the states before some segments, and no records. Undefined if the log is within the limit. */
+/** Plans the removals for the total size limit; undefined if the log is within it. Reads only `.side` files. */
 export async function planTotalCut(
   segments: readonly Segment[],
   committed: CommittedTopics,
   log: SizedLog,
   rule: TotalRule,
 ): Promise<TotalCut | undefined> {
-  // An open transaction keeps its segments, so that no cut passes a stable offset.
+  // Keep all segments from the oldest open transaction on, so that no removal goes past a last stable offset.
   const open = committed.table.transactions.oldestOpenIndex ?? Infinity;
   const size = new TotalSize(segments, log, committed.table);
   const kept = await firstKept(segments, size, rule, Math.min(committed.index, open - 1));
@@ -83,8 +86,8 @@ export async function planTotalCut(
     const row = before.at(at);
     const found = committed.table.partition(row);
     if (found === undefined || row.nextOffset <= found.ownLowestOffset) continue;
-    // Ignore the unfinished copy: its offsets are also in the current copy or in the partition's own batches, which are
-    // older.
+    // Ignore the copy that compaction is still writing. The records that it was made from are earlier in the log, in
+    // the current compacted copy or in the partition itself, so the rows for those cover the same offsets.
     if (found === committed.table.unfinishedCopy) continue;
     const origin = committed.table.copyWithId(row.topicId)?.origin ?? found;
     const { topicId, partition } = origin;
@@ -96,7 +99,8 @@ export async function planTotalCut(
     } else if (nextOffset > deletableEnd(origin, rule.finished ?? NOTHING_FINISHED)) {
       held.add(origin);
     }
-    // The row of a copy is after that of its origin, whose removal includes the whole copy.
+    // A partition's row comes before the row of its compacted copy. If the partition already has a removal, that
+    // removal covers the whole copy, so do not overwrite it.
     else if (!removals.has(origin) && !held.has(origin)) {
       removals.set(origin, { topicId, partition, offset: nextOffset, removedBytes });
     }

@@ -1,9 +1,11 @@
 /**
- * How much each segment counts against the total size limit. Removed records must not push out live ones, so they count
- * only where they will stay on the disk: in local segments that `Reclaim` does not rewrite.
+ * Computes how much each segment counts against the total size limit. Records that are removed but still stored must
+ * not cause the deletion of live records. They therefore count only if their space will not be freed, which is the case
+ * in local segments that `Reclaim` does not rewrite.
  *
- * The computation is stateless, so a leader that has just started or joined gets the same result. The states at both
- * ends of consecutive segments show how many of their bytes are live, however many segments are between them.
+ * The computation is stateless, so a leader that has just started or joined gets the same result. Each `.side` file
+ * stores how many bytes each partition had received by the start of its segment. Comparing two such files therefore
+ * gives the live bytes of all segments between them, without reading those segments.
  */
 import { BATCH_OVERHEAD_BYTES } from "#base";
 import type { Control } from "../format/control-entries.ts";
@@ -17,10 +19,14 @@ import { TopicRows } from "../segment/side-search.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 
 /**
- * The maximum number of spans into which one search step divides its segments. Each span costs one `.side` file read.
+ * Each step of the search divides its segments into at most this many *spans* (groups of consecutive segments).
+ * Measuring a span costs one `.side` file read.
  */
 const SPANS_MAX = 32;
-/** With many partitions, a step has fewer spans, so that it compares about this many rows. */
+/**
+ * Measuring a span compares one topic table row per partition. With many partitions, a search step uses fewer spans, so
+ * that it compares only about this many rows in total.
+ */
 const STEP_ROWS_MAX = 100_000;
 /** The highest ratio of file size to batch size: the smallest batch, with its entry header and fences. */
 const FRAMED_RATIO_MAX = 1 + (ENTRY_HEADER_BYTES + FENCES_BYTES_MAX) / BATCH_OVERHEAD_BYTES;
@@ -40,7 +46,7 @@ export interface SizedLog {
   readonly space: { readonly freeBytes: number };
 }
 
-/** The position of a segment in the list, and the topics before it. */
+/** A segment boundary: the segment's array index, and the topic table as of the start of that segment. */
 interface Border {
   readonly at: number;
   readonly rows: TopicRows;
@@ -51,7 +57,7 @@ export class TotalSize {
   readonly #segments: readonly SizedSegment[];
   readonly #log: SizedLog;
   readonly #table: TopicTable;
-  /** The `topicBytes` at the end of the last segment. */
+  /** The running total of bytes appended to named topics, as of the end of the last segment. */
   readonly #endTopicBytes: number;
   #leftBytes = 0;
 
@@ -63,20 +69,22 @@ export class TotalSize {
     this.#endTopicBytes = log.control.topicBytes ?? 0;
   }
 
-  /** The position of the oldest segment, from `from` on, that fits into `bytesMax` with all later ones. */
+  /** Returns the lowest array index, at least `from`, such that the segments from there on fit into `bytesMax`. */
   async firstFitting(from: number, bytesMax: number): Promise<number> {
     const end = this.#segments.length;
     if (this.#fileBytes(from, end) <= bytesMax) return from;
     this.#leftBytes = bytesMax;
     const last = { at: end, rows: new TopicRows(this.#log.topics.encode()) };
-    // If the first state is unreadable, the live records before `from` are counted too.
+    // If the `.side` file at `from` is unreadable, start from an empty topic table. This overestimates the size,
+    // because live records before `from` are then counted too.
     const first = (await this.#borderAt(from)) ?? { at: from, rows: NO_ROWS };
     return (await this.#search(first, last)) ?? from;
   }
 
   /**
-   * Subtracts spans from `#leftBytes`, newest first, and divides the one that does not fit. Returns the position of the
-   * first segment to keep, or undefined if all spans fit.
+   * Goes through the spans from newest to oldest, and subtracts the size of each from the budget, `#leftBytes`. A span
+   * that exceeds the budget is searched recursively. Returns the array index of the first segment to keep, or undefined
+   * if all spans fit.
    */
   async #search(first: Border, last: Border): Promise<number | undefined> {
     let end = last;
@@ -87,7 +95,7 @@ export class TotalSize {
       if (bytes <= this.#leftBytes) {
         this.#leftBytes -= bytes;
       }
-      // The span cannot be divided: it is a single segment, or the states inside it are damaged.
+      // The span cannot be divided further: it is a single segment, or the `.side` files inside it are damaged.
       else if (end.at - start.at === 1 || (start === first && end === last)) {
         return start.at + 1;
       } else {
@@ -99,7 +107,10 @@ export class TotalSize {
     return undefined;
   }
 
-  /** The starts of spans with files of about equal size, newest first, without `from`. */
+  /**
+   * Divides the segments into spans of about equal file size. Returns the array index at which each span starts, newest
+   * first, except for the oldest span, which starts at `from`.
+   */
   #divide(from: number, to: number): number[] {
     const affordable = Math.floor(STEP_ROWS_MAX / (this.#table.partitionCount + 1));
     const spanBytes = this.#fileBytes(from, to) / Math.max(2, Math.min(SPANS_MAX, affordable));
@@ -113,7 +124,7 @@ export class TotalSize {
     return starts;
   }
 
-  /** If the state at `at` is damaged, the next one takes its place. */
+  /** Reads the border at `at`. If that segment's `.side` file is damaged, tries the next segment instead. */
   async #innerBorder(at: number, endAt: number): Promise<Border | undefined> {
     return (await this.#borderAt(at)) ?? (at + 1 < endAt ? this.#borderAt(at + 1) : undefined);
   }
@@ -127,20 +138,22 @@ export class TotalSize {
     const sums = this.#sums(start.at, end.at);
     const { knownBytes, keptBytes } = await topicBytes(start, end, this.#table);
     const inHeads = end.rows.transactions.headBytes - start.rows.transactions.headBytes;
-    // Topics that are missing from an incomplete table may exist.
+    // Batches of topics that are not in the topic table normally count as removed. If damage has left the table
+    // incomplete, those topics may still exist, so only batches of known topics can count as removed.
     const mayGo = this.#table.isIncomplete ? knownBytes : sums.topicBytes - inHeads;
     const removedBytes = sums.removedDefaultBytes + Math.max(0, mayGo - keptBytes);
-    // The states do not show which batches the headers and fences belong to, so as many as possible are attributed to
-    // the removed batches.
+    // The topic tables do not show how the overhead of entry headers and fences is split between live and removed
+    // batches. Attribute as much as possible to the removed batches, so that the live size is not overestimated.
     const liveBytes = Math.max(
       keptBytes + sums.keptDefaultBytes,
       sums.originalBytes - removedBytes * FRAMED_RATIO_MAX,
     );
-    // This mirrors the threshold of `Reclaim`. Once `Reclaim` has no work left, no span is due, so the files themselves
-    // fit the limit.
+    // `Reclaim` rewrites a segment only if that frees this fraction of the file. Using the same threshold here means
+    // that, once `Reclaim` has finished, local spans count with their full file size, so the files really fit the
+    // limit.
     const dueBytes = sums.fileBytes * limits.reclaimFractionMin;
-    // This mirrors the estimate of `Merger`. The space that a sparse segment has saved says nothing about later
-    // removals.
+    // For a sparse segment, `savedBytes` does not show whether records were removed after it was merged. So estimate
+    // the file size after another merge from the live bytes, as `Merger` does.
     const framedBytes = (keptBytes + sums.keptDefaultBytes) * limits.mergeFramedRatioMax;
     const isMergeDue = sums.hasSparse && sums.fileBytes - framedBytes >= dueBytes;
     const isDue =
@@ -150,7 +163,7 @@ export class TotalSize {
     return Math.min(sums.fileBytes, liveBytes + sums.damagedBytes);
   }
 
-  /** Sums the sizes from the segments' heads, which are in memory. */
+  /** Sums the sizes of the segments from `from` up to but not including `to`. Uses only metadata that is in memory. */
   #sums(from: number, to: number) {
     const { lowestOffset } = this.#log.start;
     const sums = {
@@ -175,8 +188,8 @@ export class TotalSize {
       sums.topicBytes += inTopics;
       sums.hasCold ||= isCold;
       if (damage.length > 0) sums.damagedBytes += sizeBytes;
-      // Cap the savings of a sparse segment. They can include years of entry headers, which would mask the removed
-      // records of neighbouring segments.
+      // Count at most the original size of a sparse segment's batches as freed space. Merges may also have dropped
+      // years of entry headers. Counting those would make removed records in neighbouring segments look already freed.
       const isSparse = next?.followsSparse === true;
       sums.hasSparse ||= isSparse;
       const savedBytesMax = isSparse ? inTopics + defaultBytesHigh : Infinity;
@@ -200,14 +213,16 @@ export class TotalSize {
 }
 
 /**
- * The size of the batches between two borders: of all present topics and copies, and of those that are not
- * removed. An unfinished copy does not count as kept, because either it or its originals will be removed.
+ * Sums the batches between two borders. `knownBytes` covers all topics and compacted copies that still exist, and
+ * `keptBytes` only their live batches. A copy that compaction is still writing is left out of `keptBytes`: either the
+ * copy or the original records will be removed, so the records must count only once.
  */
 function topicBytes(start: Border, end: Border, table: TopicTable): ReturnType<typeof sumBetween> {
   return sumBetween(start.rows, end.rows, table, (each) => {
     const { bytes, removedFraction, unremovedBytes } = each;
     if (removedFraction === 1 || each.partition === table.unfinishedCopy) return 0;
-    // Within one segment, offsets reveal removals that `unremovedBytes` can miss. Across many, they are too imprecise.
+    // `unremovedBytes` can miss a removal that ends inside a segment. For a single segment, correct it with the
+    // fraction of offsets that are removed. Across several segments, that fraction is too imprecise a measure of bytes.
     const isInOne = end.at - start.at === 1 && !each.isCopy;
     return isInOne ? Math.min(unremovedBytes, bytes * (1 - removedFraction)) : unremovedBytes;
   });

@@ -3,8 +3,8 @@ import { keepsUnfinished } from "#base";
 import type { Partition } from "../topics/topic-table.ts";
 
 /**
- * For partitions of such topics: the offset below which all groups have finished. A partition that is not in the map
- * keeps all records.
+ * For each partition of a topic with `retention.unfinished=keep`, the offset below which all consumer groups have
+ * finished every record. Retention deletes nothing from such a partition if it is missing from the map.
  */
 export type FinishedOffsets = ReadonlyMap<Partition, number>;
 
@@ -15,7 +15,10 @@ export function deletableEnd(partition: Partition, finished: FinishedOffsets): n
   return keepsUnfinished(partition.topic.settings) ? (finished.get(partition) ?? 0) : Infinity;
 }
 
-/** Whether a planner can skip the topic. */
+/**
+ * Whether retention can delete nothing from the topic, because the topic keeps unfinished records and `finished` has no
+ * offset for any of its partitions.
+ */
 export function keepsAll(
   { settings, partitions }: Partition["topic"],
   finished: FinishedOffsets,

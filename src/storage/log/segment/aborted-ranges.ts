@@ -9,7 +9,10 @@ import { abortedIn } from "../format/transaction-entry.ts";
 import type { AbortedRange } from "../format/transaction-entry.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 
-/** topic id u64 · partition u32 · position u32 · producer id u64 · first offset u64 · marker's offset u64 */
+/**
+ * The size of one aborted range in a file: topic id u64 · partition u32 · position u32 · producer id u64 · first offset
+ * u64 · offset of the abort marker u64.
+ */
 export const ABORTED_ROW_BYTES = 40;
 
 /** A row in memory is four numbers. */
@@ -17,23 +20,30 @@ const FIELD = { position: 0, producerId: 1, from: 2, to: 3 } as const;
 const FIELDS = 4;
 const PARTITION_MEMORY_BYTES = 160;
 
-/** Pseudo-partitions that store the rows for skips. They cannot collide, because `default` has only partition 0. */
+/**
+ * Information about skip entries is stored under these made-up partitions of the `default` topic. They cannot collide
+ * with real partitions, because `default` has only partition 0.
+ */
 const GIVEN_UP: PartitionId = { ...DEFAULT_PARTITION, partition: 1 };
 const REQUIRED_COMMIT: PartitionId = { ...DEFAULT_PARTITION, partition: 2 };
 
 interface PartitionRows extends PartitionId {
-  /** In the order of their entries, and so of their markers. */
+  /** The rows, flattened as `FIELD` describes. They are in log order, and so sorted by the abort marker's offset. */
   readonly numbers: number[];
   /** The length of the longest range, which lets a search stop early. */
   longest: number;
 }
 
 /**
- * The transactions that the entries of a segment abort. Their batches can be in earlier segments.
+ * An index of the transactions that are aborted by entries in one segment. Their batches can be in earlier segments.
  *
- * Entries that were damaged when this index was built may have been aborts too. They and lost skips are stored as rows
- * of `default`, which has no transactions, with entry indexes in place of offsets. Other skips drop an abort only with
- * its records, so one number is enough for them: `requiredCommitIndex`.
+ * The index also lists the entries whose content is unknown, because they may have been aborts. These are entries that
+ * were damaged when the index was built, and entries replaced by a *lost skip* (a skip entry for data whose loss an
+ * operator has accepted). They are stored under the `default` topic, which has no transactions, with entry indexes in
+ * place of offsets.
+ *
+ * Ordinary skip entries need no rows, because they drop an abort only together with the aborted records. Only their
+ * highest `requiredCommitIndex` is stored.
  */
 export class AbortedRanges {
   readonly #partitions = new PartitionMap<PartitionRows>();
@@ -44,7 +54,10 @@ export class AbortedRanges {
     return this.#rows;
   }
 
-  /** The highest `requiredCommitIndex` of the segment's skips; 0 if it has none, and so is not sparse. */
+  /**
+   * The commit index at which all records dropped by the segment's skip entries have been removed: the highest
+   * `requiredCommitIndex` of those entries. 0 if the segment has no skip entry, and so is not sparse.
+   */
   get requiredCommitIndex(): number {
     return this.#requiredCommitIndex;
   }
@@ -53,17 +66,20 @@ export class AbortedRanges {
     return this.#rows * FIELDS * 8 + this.#partitions.size * PARTITION_MEMORY_BYTES;
   }
 
-  /** The index of the last entry that was damaged or is in a lost skip; 0 if there is none. */
+  /** The index of the last entry that was damaged, or whose loss an operator has accepted; 0 if there is none. */
   get lastLostIndex(): number {
     return Math.max(this.lastDamagedIndex, (this.givenUp.at(-1)?.to ?? 1) - 1);
   }
 
-  /** Like `lastLostIndex`, but ignores lost skips. */
+  /** The index of the last entry that was damaged when this index was built; 0 if there is none. */
   get lastDamagedIndex(): number {
     return this.#partitions.get(DEFAULT_PARTITION)?.numbers.at(FIELD.to - FIELDS) ?? 0;
   }
 
-  /** The lost skips: their entries from `from` up to but not including `to`, and their positions. */
+  /**
+   * The entries whose loss an operator has accepted. Each range has the entry indexes from `from` up to but not
+   * including `to`, and the file position of the skip entry that replaces them.
+   */
   get givenUp(): (OffsetRange & { readonly position: number })[] {
     const numbers = this.#partitions.get(GIVEN_UP)?.numbers ?? [];
     return Array.from({ length: numbers.length / FIELDS }, (_, row) => ({
@@ -93,7 +109,7 @@ export class AbortedRanges {
     }
   }
 
-  /** The ranges of a partition that overlap `wanted`, in the order of their markers. */
+  /** The aborted offset ranges of a partition that overlap `wanted`, ordered by the offset of their abort marker. */
   within(id: PartitionId, wanted: OffsetRange): AbortedRange[] {
     const rows = this.#partitions.get(id);
     if (rows === undefined) return [];
@@ -170,7 +186,7 @@ export class AbortedRanges {
   }
 }
 
-/** The position of the first row whose marker is after an offset. */
+/** The index in `numbers` of the first row whose abort marker is after `offset`. */
 function firstEndingAfter(numbers: readonly number[], offset: number): number {
   const endsAfter = (row: number): boolean => (numbers[row * FIELDS + FIELD.to] as number) > offset;
   return firstIndexWhere(numbers.length / FIELDS, endsAfter) * FIELDS;

@@ -22,7 +22,10 @@ export interface Chunk {
   readonly bytes: Uint8Array;
 }
 
-/** The chunks of one task, one at a time, all in the same memory. `reusedMemory` says why. */
+/**
+ * Loads the chunks of one task one at a time, into the same buffer. Allocating a buffer per chunk would cause page
+ * faults and full garbage collections.
+ */
 export class Chunks {
   readonly #jobs: JobRunner;
   #runner: JobRunner = sameThread;
@@ -73,7 +76,8 @@ export interface ChunkToScan extends Chunk {
 
 export interface ScannedChunk extends Chunk {
   /**
-   * Undefined unless `bytes` are intact frames that continue the segment. `bytes` can be shorter than the loaded chunk.
+   * The scan result, or undefined if the chunk's frames are damaged or do not follow on from the previous entry. If it
+   * is set, `bytes` is trimmed to the verified frames, and so can be shorter than the loaded chunk.
    */
   readonly result: ScanResult | undefined;
 }
@@ -93,7 +97,7 @@ export async function scanChunk(
     allocate: () => frames,
     chunkBytes: frames.length,
     sizeBytes: position + frames.length,
-    // Runs of emptied entries count with their unpacked size.
+    // Packed emptied entries count against this limit with their unpacked size, so the scan can stop early.
     bytesMax: Math.max(frames.length, limits.replacementStepBytes),
     salt,
     position,

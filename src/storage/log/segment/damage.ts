@@ -12,20 +12,23 @@ export function isShared(configuration: Configuration, { replicaId }: ResolvedLo
 }
 
 /**
- * The damage in a segment that must be repaired. Damaged fences contain no data. Entries before the
- * log start, `fromIndex`, are not needed, and other replicas may have deleted them. In the active
- * segment all entries are needed, because the log's state is computed from them.
+ * Returns the damaged ranges of a segment that must be repaired. Damaged fences are excluded, because they contain no
+ * data. So are entries before `fromIndex`, the log start: they are not needed, and other replicas may have deleted
+ * them. Omit `fromIndex` for the active segment, because the log's state is computed from all its entries.
  */
 export function lossesIn({ damage }: Segment, fromIndex = 0): readonly DamagedRange[] {
   return damage.filter(({ fence, toIndex }) => fence === undefined && toIndex >= fromIndex);
 }
 
-/** The damage before the log start `index`. It affects only servers that copy the whole segment. */
+/** The damaged entries before the log start `index`. They matter only if another server copies the whole segment. */
 export function lossesBefore({ damage }: Segment, index: number): readonly DamagedRange[] {
   return damage.filter(({ fence, toIndex }) => fence === undefined && toIndex < index);
 }
 
-/** Overwrites damaged fences, whose content follows from the frames around them. The caller fsyncs. */
+/**
+ * Repairs damaged fences in place, with the content that the scan has reconstructed from the neighbouring frames. The
+ * caller must fsync the file.
+ */
 export async function rewriteFences(
   file: DiskFile,
   damage: readonly DamagedRange[],

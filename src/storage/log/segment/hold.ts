@@ -3,9 +3,9 @@ import type { SpaceGuard } from "../free-space.ts";
 import type { SegmentList } from "./segment-list.ts";
 
 /**
- * Keeps deleted records on the disk until they are copied. Readers do not see them, and erasure
- * continues. Appends come first: the hold has no effect while the held segments are larger than the
- * free space above the reserve.
+ * Delays the deletion of segment files until their entries have been copied. Deleted records in them stay invisible to
+ * readers, and erasures are still applied. So that appends do not run out of disk space, the hold is ignored while the
+ * held segments are larger than the free space minus the reserve.
  */
 export class Hold {
   readonly #segments: SegmentList;
@@ -24,7 +24,10 @@ export class Hold {
     this.#index = index;
   }
 
-  /** The first index whose records must be kept; `Infinity` if no hold is in effect. */
+  /**
+   * The first entry index that must stay on the disk; `Infinity` if none is set, or if free space is too low to keep
+   * it.
+   */
   firstHeld(): number {
     if (this.#index === Number.POSITIVE_INFINITY) return this.#index;
     let heldBytes = 0;

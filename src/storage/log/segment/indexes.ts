@@ -25,7 +25,10 @@ interface StoredIndexes {
   readonly parts?: PartsIndex | undefined;
 }
 
-/** The state that determines which of the next entries get index rows, as plain data. */
+/**
+ * The state needed to continue indexing a segment, which determines where the next index rows are placed. Plain data,
+ * so that it can be sent to a worker thread.
+ */
 export interface IndexesEnd {
   readonly termBase: number;
   readonly lastPosition: number;
@@ -36,12 +39,12 @@ export interface IndexesEnd {
   readonly parts: PartsTail;
 }
 
-/** The rows for a part of a segment, as plain data. */
+/** The index rows that a job has built for a range of a segment. Plain data, so that a worker thread can return it. */
 export interface AddedRows {
   readonly offsets: OffsetColumns;
   readonly times: TimeColumns;
   readonly aborted: Uint8Array;
-  /** `end.parts` contains all new rows of the parts index. */
+  /** The indexing state after these rows. Its `parts` field also carries all new rows of the parts index. */
   readonly end: IndexesEnd;
 }
 
@@ -92,7 +95,7 @@ export class Indexes {
     this.#parts = undefined;
   }
 
-  /** Called before entries are added to a segment again. */
+  /** Restores the in-memory parts index, which is required before entries can be appended to the segment again. */
   useParts(parts: PartsIndex): void {
     this.#parts = parts;
   }
@@ -104,15 +107,16 @@ export class Indexes {
   /** Adds an entry at its position. Entries must be added in order. */
   note(entry: Entry, position: number): void {
     this.parts?.note(entry, position);
-    // Reads start at frame boundaries, so only the first entry of a packed run of emptied entries can have a row.
+    // Consecutive entries whose records were removed (emptied entries) can be packed into one frame. A read can start
+    // only at a frame boundary, so index only the first entry of a frame.
     if (position === this.#framePosition) return;
     this.#framePosition = position;
     // Also limit the number of entries between rows, because thousands of emptied entries can be packed into a few KiB.
     const isNear =
       position - this.#lastPosition < baseLimits.indexIntervalBytes &&
       entry.index - this.#lastIndex < limits.indexIntervalEntries;
-    // The archive can still have the entries of a skip, and even a single entry can be large. With rows around the
-    // skip, a cold read can leave them out.
+    // Always index a skip entry and the entry after it. The archive may still have the entries that the skip entry
+    // replaced, and even one of them can be large. These two rows let a read from the archive avoid downloading them.
     const isSkip = entry.type === ENTRY_TYPE.skip;
     const isAtSkip = isSkip || this.#followsSkip;
     this.#followsSkip = isSkip;
@@ -132,9 +136,12 @@ export class Indexes {
   }
 
   /**
-   * The terms of a segment that ends at `end`. Damaged entries get the next known term, which cannot cause a false
-   * match in Raft: a replica that has an entry of that term at such an index got it from the leader that wrote the
-   * later entry. The term before the damage could match the uncommitted entries of a deposed leader.
+   * Returns the index at which each Raft term begins in a segment that ends at `end`.
+   *
+   * The term of a damaged entry is unknown, so it is assumed to be the next known term. This is safe for Raft's log
+   * matching: if another replica has an entry with that index and term, it came from the same leader as our later
+   * entry, so the logs do agree. Assuming the term before the damage would be unsafe, because it could match the
+   * uncommitted entries of a deposed leader.
    */
   termRuns(end: Cursor): TermRun[] {
     const runs = this.offsets.termRuns();
@@ -149,7 +156,7 @@ export class Indexes {
     }));
   }
 
-  /** Whether a term may begin in damaged entries. */
+  /** Whether `termRuns` has to guess where a term begins, because the term may have changed within damaged entries. */
   assumesTerms(end: Cursor): boolean {
     if (this.#gaps.length === 0) return false;
     return this.termRuns(end).some(
@@ -159,8 +166,9 @@ export class Indexes {
   }
 
   /**
-   * The state that lets a job index the entries from `position` on. The job calls `after`, `note` and `rowsFrom`, and
-   * returns the rows for `addRows`. The result is the same as if this object had indexed the entries itself.
+   * Exports the state that a job, possibly on a worker thread, needs to index the entries from `position` on. The job
+   * creates its own indexes with `Indexes.after`, calls `note` for each entry, and returns `rowsFrom`. Passing that
+   * result to `addRows` has the same effect as indexing the entries here.
    */
   endAt(position: number): IndexesEnd {
     return this.#end(position - baseLimits.indexIntervalBytes);
@@ -240,14 +248,13 @@ export class Indexes {
 }
 
 /**
- * The sparse index of entry positions in a segment: one row about every 4 KiB, and one at every
- * change of term, so that term runs can be read from it. It is a cache: it is rebuilt from the
- * segment if it is missing or does not match, and the entry header at an indexed position is
- * verified at each use.
+ * The sparse index of entry positions in a segment. It has a row about every 4 KiB, and one at every term change, so
+ * that it also gives the term of each entry. It is only a cache, and is rebuilt if it is missing or does not match the
+ * segment. Each use verifies the entry header at the indexed position.
  *
- * File format, 24 bytes per row, little-endian: index u64 · base offset u64 · position u32 · term
- * delta u32 (relative to the term before the segment); then a trailer. The highest bit of the delta says that
- * the row has only a skip.
+ * File format, 24 bytes per row, little-endian: index u64 · base offset u64 · position u32 · term delta u32 (relative
+ * to the term before the segment); then a trailer. The highest bit of the term delta is set if the row covers a single
+ * skip entry.
  */
 const OFFSET_ROW_BYTES = 24;
 const SKIP_ROW = 2 ** 31;
@@ -295,7 +302,7 @@ export class OffsetIndex {
     return this.#index.length * OFFSET_ROW_BYTES;
   }
 
-  /** Whether any row has only a skip. */
+  /** Whether any index row points to a skip entry. Such a row covers no other entries. */
   get hasSkips(): boolean {
     return this.#hasSkips;
   }
@@ -364,7 +371,7 @@ export class OffsetIndex {
     return this.row(lastAtMost(this.#index, this.#rows, index));
   }
 
-  /** The terms of the entries, each with its first index here. */
+  /** The Raft terms that occur in this segment, each with the index of its first entry in the segment. */
   termRuns(): TermRun[] {
     const runs: TermRun[] = [];
     for (let at = 0; at < this.#rows; at++) {
@@ -523,8 +530,8 @@ export class TimeIndex {
 }
 
 /**
- * The trailer of both files: the length of the segment, u64, and a CRC-32 of everything before it,
- * u32.
+ * The `.index` and `.time` files both end with this trailer: the length of the segment (u64), and a CRC-32 of all
+ * preceding bytes of the file (u32).
  */
 const TRAILER_BYTES = 12;
 

@@ -1,7 +1,10 @@
 /**
- * The `.kept` file of a cold segment has its live batches of internal topics, so that groups, schemas and delayed
- * records neither depend on the archive nor pin a whole segment on the disk. It has a frame for each batch, and then
- * the size of the frames, u64. If it is damaged, reads use the archive until it is rebuilt.
+ * When a segment becomes cold (stored only in the archive), its live batches of internal topics stay on the local disk
+ * in a `.kept` file. Consumer groups, schemas and delayed records thus work without the archive, and do not force the
+ * whole segment to stay local.
+ *
+ * The file has one frame per batch, followed by the total size of the frames (u64). If it is damaged, reads use the
+ * archive until it is rebuilt.
  */
 import { concatBytes, getU64, isInternalTopic, putU64 } from "#base";
 import type { Entry } from "#base";
@@ -53,8 +56,8 @@ export class KeptFile {
   readonly #files: FilePool;
   readonly #path: string;
   /**
-   * The erasures up to this index are applied. The file does not store the index, so after a restart it is 0, and a
-   * file with offsets of any known erasure is rewritten.
+   * The file reflects all erasures up to this entry index. The index is kept only in memory, and is 0 after a restart.
+   * The file is then rewritten if its offsets overlap any known erasure range, even one that was already applied.
    */
   readonly #erasedIndex: number;
   #content: Content | undefined;

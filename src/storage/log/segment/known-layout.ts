@@ -6,7 +6,10 @@ import { type Layout, SortedFile } from "../sorted/sorted-file.ts";
 export class KnownLayout {
   readonly #cache: ChunkCache;
   #layout: Layout | undefined;
-  /** Whether the next use must read the layout again. Until then, writers must still treat a sorted file as sorted. */
+  /**
+   * Whether the layout must be read again on the next use of the file. The old layout is kept until then, because
+   * writers must not mistake a sorted file for an unsorted one.
+   */
   #isStale = false;
   #finding: Promise<Layout> | undefined;
 
@@ -45,7 +48,7 @@ export class KnownLayout {
     try {
       const found = await finding;
       if (this.#finding !== finding) return found.sorted;
-      // A read error can hide all chunks, so an uncertain result without chunks keeps the previous layout.
+      // After a read error, a sorted file can appear to have no sorted chunks. Keep the previous layout in that case.
       this.#layout = found.isCertain ? found : { ...found, sorted: found.sorted ?? this.sorted };
       this.#isStale = false;
       return this.sorted;

@@ -2,14 +2,16 @@
  * Decides which task may replace the files of a segment, and when each task may try again.
  *
  * A segment has at most one *owner*. The owner prepares the new files without a lock, because that can take minutes,
- * and then installs them in an edit (`segment-editor.ts`). Any other swap of the segment cancels the owner.
+ * and then installs them in an edit (`segment-editor.ts`). If another edit changes the segment's files first, the
+ * owner is cancelled. The table shows what a new task does if the segment already has an owner:
  *
  * | task               | if a rewrite or a merge owns the segment | if a move or a repair owns it |
  * | ------------------ | ---------------------------------------- | ----------------------------- |
  * | `rewrite`, `merge` | waits                                    | gives up                      |
  * | `move`, `repair`   | cancels it                               | waits                         |
  *
- * Moves and repairs can be blocked on the network, so the tasks that free space or erase must not wait for them.
+ * Moves and repairs can block on the network. Rewrites and merges give up instead of waiting for them, so that a slow
+ * network does not stall freeing disk space and erasing records.
  */
 import { hasCode } from "#base";
 import type { Clock } from "#base";
@@ -17,11 +19,17 @@ import { SegmentChanged } from "./segment-changed.ts";
 import type { Expectation, SegmentList } from "./segment-list.ts";
 import type { Segment } from "./segment.ts";
 
-/** A `move` is any tiering task: an eviction, a fetch back, a salvage, or the rewrite of a `.kept` file. */
+/**
+ * A `move` is any tiered storage task: evicting a segment from the local disk, downloading it again, salvaging it, or
+ * rewriting its `.kept` file.
+ */
 export const TASKS = ["rewrite", "merge", "move", "repair"] as const;
 export type Task = (typeof TASKS)[number];
 
-/** A task's ownership of segments. `holds` is true until the task is cancelled, or one of the segments changes. */
+/**
+ * A task's exclusive right to replace the files of some segments. `holds()` returns false once the task is cancelled or
+ * one of the segments has changed.
+ */
 export interface Owner extends Expectation {
   readonly task: Task;
   readonly segments: readonly Segment[];
@@ -32,17 +40,18 @@ export interface Owner extends Expectation {
 }
 
 /**
- * Why a segment waits: a retry backoff (the tasks, `sort`, `salvage`, `peer-copy`), a grace period for retention (`expiry`,
- * `cold-expiry`), or replication lag (`catch-up`).
+ * The reason why work on a segment is postponed. `expiry` and `cold-expiry` wait for records that will expire soon,
+ * which can make the work unnecessary. `catch-up` gives a lagging replica time to catch up. All other kinds are the
+ * retry backoff of the operation with that name.
  */
 export type DelayKind =
   Task | "sort" | "salvage" | "peer-copy" | "expiry" | "cold-expiry" | "catch-up";
 
 interface Delay {
   readonly dueAtMs: number;
-  /** Ends the delay early. */
+  /** If this returns true, the delay ends before `dueAtMs`. */
   readonly until?: () => boolean;
-  /** For `peer-copy`: the server that has a part of the lost entries. */
+  /** For `peer-copy`: a server that was found to still have some of the entries that the archive has lost. */
   readonly server?: string | undefined;
 }
 

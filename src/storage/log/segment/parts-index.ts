@@ -18,14 +18,14 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import { ABORTED_ROW_BYTES, AbortedRanges } from "./aborted-ranges.ts";
 
-/** Where the batches of a partition are in a segment, from an offset on. */
+/** A row of the parts index: maps an offset of a partition to the file position from which to scan for it. */
 export interface PartRow {
   readonly offset: number;
   /** The position of an entry's frame in the segment, in bytes. */
   readonly position: number;
 }
 
-/** The last rows of an index, as plain data. */
+/** The last rows of a `PartsIndex`. Plain data, so that it can be sent to and from a worker thread. */
 export interface PartsTail {
   /** For each row: topic id, partition, offset, position. */
   readonly rows: Float64Array;
@@ -35,18 +35,18 @@ export const TAIL_FIELDS = 4;
 
 /** Marks a row that is the first of its partition. */
 const NONE = 0xffff_ffff;
-/** Memory for one row, and for the last row of a partition in a `Map`. */
+/** The estimated memory use of one index row, and of the `Map` entry that points to a partition's last row. */
 const ROW_MEMORY_BYTES = 32;
 const PARTITION_MEMORY_BYTES = 48;
 const ROWS_INITIAL = 64;
 
 /**
- * The batches of topics in a segment, in memory. Each partition has one row about every 4 KiB of the segment in which
- * it has batches, so a small topic is found without reading the others. All its batches that begin less than
- * `indexIntervalBytes` after a row belong to that row, unless a skip is between them.
+ * The in-memory index from a partition's offsets to file positions in a segment. It lets a reader find a small topic
+ * without reading the other topics. The index is sparse: a batch gets no row of its own if it begins less than
+ * `indexIntervalBytes` (4 KiB) after its partition's previous row, unless a skip entry lies between them.
  *
- * Rows are in the order of their positions, and each links to the previous row of the same partition. A segment can
- * have rows of 100,000 partitions, so one object per partition would need too much memory.
+ * All partitions share the same arrays, because a segment can contain 100,000 partitions, and one object for each would
+ * need too much memory. Rows are ordered by file position, and each links to its partition's previous row.
  */
 export class PartsIndex {
   #rows = 0;
@@ -55,11 +55,14 @@ export class PartsIndex {
   #offset = new Float64Array(ROWS_INITIAL);
   #position = new Uint32Array(ROWS_INITIAL);
   #before = new Uint32Array(ROWS_INITIAL);
-  /** The last row of partition 0 of each topic, and of the other partitions. */
+  /**
+   * The number of each partition's last row. `#last` covers partition 0, by topic id. `#lastOfOthers` covers all other
+   * partitions.
+   */
   readonly #last = new Map<number, number>();
   readonly #lastOfOthers = new Map<number, Map<number, number>>();
   #aborted = new AbortedRanges();
-  /** The position of the last skip. */
+  /** The file position of the last skip entry; −1 if there is none. */
   #skipPosition = -1;
 
   get aborted(): AbortedRanges {
@@ -329,7 +332,7 @@ function rowsByPosition(rows: Uint8Array): Uint32Array {
   if (count <= PAGE_ROWS) return order.sort((a, b) => positionOf(a) - positionOf(b));
   for (const shift of [0, 16]) {
     const digitOf = (row: number): number => (positionOf(row) >>> shift) & 0xffff;
-    // The position of the next row with each digit.
+    // For each digit, the index in `sorted` at which the next row with that digit goes.
     const positions = new Uint32Array(0x1_0001);
     for (const row of order) {
       positions[digitOf(row) + 1] = (positions[digitOf(row) + 1] as number) + 1;
@@ -381,7 +384,7 @@ function rowsIn(page: Uint8Array): number {
 
 export type Readable = Pick<DiskFile, "read" | "size">;
 
-/** The directory of a `.parts` file, in memory. The rows are read from the file when needed. */
+/** Reads a `.parts` file. Only its directory (the first key of each page) is in memory; pages are read on demand. */
 export class PartsFile {
   readonly #directory: Uint8Array;
   readonly pages: number;
@@ -397,7 +400,8 @@ export class PartsFile {
   /** Returns undefined if the file is damaged or belongs to a segment of another length. */
   static async open(file: Readable, segmentBytes: number): Promise<PartsFile | undefined> {
     const size = await file.size();
-    // All other sections are multiples of 8 bytes, so the size shows which trailer the file has.
+    // The trailer is 24 bytes with aborted ranges, and 12 without. All other sections are multiples of 8 bytes, so the
+    // file size is a multiple of 8 only if there are aborted ranges.
     const hasAborted = size % 8 === 0 && size > TRAILER_BYTES + ABORTED_TRAILER_BYTES;
     const trailerBytes = TRAILER_BYTES + (hasAborted ? ABORTED_TRAILER_BYTES : 0);
     const count = new Uint8Array(8);
@@ -471,7 +475,8 @@ export class PartsFile {
     for (let page = 0; page < this.pages; page++) {
       const at = page * ROW_BYTES;
       ids.add(getU64(directory, at));
-      // The rows are sorted, so a page has only one topic if the next page begins with the same topic.
+      // Rows are sorted by topic. If the next page begins with the same topic as this one, this page contains no other
+      // topic and need not be read.
       const isLast = page === this.pages - 1;
       if (!isLast && getU64(directory, at) === getU64(directory, at + ROW_BYTES)) continue;
       const bytes = await this.page(file, page);

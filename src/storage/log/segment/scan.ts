@@ -120,7 +120,10 @@ class Scan {
   #lastFencePosition = 0;
   #commitIndex = 0;
   #stopped = false;
-  /** The size of the emptied entries that were unpacked, in this turn of the event loop and before. */
+  /**
+   * The unpacked size of the emptied entries scanned since the last yield to the event loop. `#unpackedBefore` is the
+   * total before that yield.
+   */
   #unpackedBytes = 0;
   #unpackedBefore = 0;
 
@@ -177,7 +180,10 @@ class Scan {
     return true;
   }
 
-  /** The unpacked size also ends a step, because a packed run has hundreds of times more entries per byte. */
+  /**
+   * Whether `#step` must return. A frame of packed emptied entries has hundreds of times more entries per byte than
+   * other frames, so their unpacked size is limited to avoid blocking the event loop.
+   */
   get #mustStop(): boolean {
     return this.#stopped || this.#unpackedBytes >= limits.emptiedRunBytesMax;
   }
@@ -271,8 +277,8 @@ class Scan {
     const wholeButForSalt =
       !hasSalt && isFence(frame, 0, FENCE_BYTES) && frameIsIntact(frame, 0, FENCE_BYTES);
     if (!hasSalt && !wholeButForSalt) return false;
-    // Require an intact frame next, because half a fence followed by the start of a valid one also looks like a damaged
-    // fence.
+    // Half a fence followed by the start of a valid fence can also pass the checks above. To rule that out, require an
+    // intact frame right after the supposed fence.
     if (!(await this.#isIntactAt(this.#position + FENCE_BYTES))) return false;
     this.#report({
       fromIndex: this.#cursor.index,
@@ -322,8 +328,9 @@ class Scan {
   }
 
   /**
-   * Reports only the invalid frame as lost, if consecutive intact frames follow it up to `endPosition`, and end with
-   * the entry `last`. Returns false otherwise, and if a term may begin in the invalid frame.
+   * Tries to limit the reported damage to the invalid frame at the current position. This requires consecutive intact
+   * frames from its end to `endPosition`, ending with the entry `last`. The entries before and after the invalid frame
+   * must also have the same term, or the lost entries' term would be unknown. Returns whether it succeeded.
    */
   async #loseOneFrame(
     last: Pick<Fence, "index" | "nextOffset">,
@@ -369,7 +376,7 @@ class Scan {
     return fence.index >= this.#cursor.index || nothingBetween;
   }
 
-  /** Reports missing entries up to `durable` as damage. */
+  /** If the scan ended before the last entry known to be durable, reports the missing entries as damage. */
   #loseWhatWasDurable(): void {
     const { durable, sizeBytes } = this.#options;
     if (durable === undefined || durable.index < this.#cursor.index) return;

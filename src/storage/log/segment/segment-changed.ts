@@ -28,7 +28,10 @@ export class SegmentChanged extends ProglogError {
   }
 }
 
-/** Runs a read, and repeats it after each edit that interrupts it. An edit must not call this during its own swap. */
+/**
+ * Runs a read, and retries it if an edit changes a segment during the read. A retry waits for the edit's swap to
+ * finish, so an edit that called this during its own swap could deadlock.
+ */
 export async function retryAfterEdits<T>(read: () => Promise<T>): Promise<T> {
   let last: SwapProgress | undefined;
   for (let attempts = 0; ;) {

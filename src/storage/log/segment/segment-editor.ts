@@ -1,12 +1,13 @@
 /**
- * The commit point of a log. An *edit* is any change of the segment list, or of the files of a sealed segment. Edits
- * run one at a time. A task does its long work first, in a temporary file, because a roll waits for the running edit.
+ * Serialises changes to a log's segments. An *edit* is any change to the segment list, or to the files of a sealed
+ * segment. Edits run one at a time, so a slow edit would delay the next segment roll, and with it appends. A task
+ * therefore does its slow work in a temporary file before it starts its edit.
  *
- * An edit makes the changes that readers could notice in a *swap*:
+ * The part of an edit that affects readers is a *swap*, which replaces input segments with output segments:
  *
- * 1. The other owners of its inputs are cancelled, and their readers are interrupted. The swap waits only for a
- *    running write of an index file.
- * 2. The durable steps run. An error stops the log, and the next start completes or undoes the steps.
+ * 1. Other tasks that own the inputs are cancelled, and running reads of the inputs fail. The swap waits for neither,
+ *    only for an index file write that is in progress.
+ * 2. `Swap.steps` changes the files. An error stops the log, and recovery completes or undoes the change on restart.
  * 3. The outputs replace the inputs in the list, and the log's state in memory is updated.
  * 4. The readers retry (`retryAfterEdits`).
  *
@@ -19,9 +20,12 @@ import { SegmentChanged, type SwapProgress } from "./segment-changed.ts";
 import type { Expectation, SegmentList } from "./segment-list.ts";
 import type { Segment } from "./segment.ts";
 
-/** Appends or Raft wait for these edits, so they go to the head of the queue. */
+/**
+ * Appends or Raft wait for these edits, so they go to the front of the queue. `marker` installs a prefix marker (a Raft
+ * snapshot), and `piece` installs a sparse snapshot.
+ */
 const URGENT_KINDS = ["roll", "truncation", "marker", "piece"] as const;
-/** A `metadata` edit moves no entry. It changes indexes, fences, `.side` files or `cold.list`. */
+/** A `metadata` edit changes only indexes, fences, `.side` files or `cold.list`. Entries keep their file positions. */
 const BACKGROUND_KINDS = ["deletion", "rewrite", "merge", "move", "repair", "metadata"] as const;
 
 export type EditKind = (typeof URGENT_KINDS)[number] | (typeof BACKGROUND_KINDS)[number];
@@ -29,7 +33,7 @@ export const EDIT_KINDS: readonly EditKind[] = [...URGENT_KINDS, ...BACKGROUND_K
 
 export interface Edit {
   readonly kind: EditKind;
-  /** The edit is rejected with `SegmentChanged` unless this still holds when its turn comes. */
+  /** A precondition that is checked just before the edit runs. If it is false, the edit fails with `SegmentChanged`. */
   readonly expects?: Expectation;
 }
 
@@ -41,7 +45,10 @@ export interface Swap {
   readonly steps?: () => Promise<void>;
   /** True if an error from `steps`, other than `STORAGE_FAILED`, means that nothing has changed. */
   readonly isAtomic?: boolean;
-  /** Starts in the same tick as the list changes. It can scan the outputs, but cannot use `Segment.reading`. */
+  /**
+   * Updates the log's in-memory state, starting in the same tick in which the segment list changes. It may scan the
+   * output segments, but not through `Segment.reading`, which rejects until the swap has ended.
+   */
   readonly publish?: (() => Promise<void>) | undefined;
 }
 
@@ -66,7 +73,10 @@ export class SegmentEditor {
     this.#deps = deps;
   }
 
-  /** Runs `work` while no other edit runs. Outside its swap, only a `STORAGE_FAILED` error stops the log. */
+  /**
+   * Runs `work` while no other edit runs. If `work` throws outside its call of `swap`, only this edit fails, unless the
+   * error is `STORAGE_FAILED`, which stops the whole log.
+   */
   async apply<T>(edit: Edit, work: (swap: RunSwap) => Promise<T>): Promise<T> {
     const isUrgent = URGENT_KINDS.some((kind) => kind === edit.kind);
     const endExpediting = isUrgent && this.#isBusy ? this.#deps.disk.expedite?.() : undefined;

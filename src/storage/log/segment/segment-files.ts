@@ -27,9 +27,12 @@ export function segmentPath(
 }
 
 export const STATE_FILE = "raft.state";
-/** A prefix marker during its installation, before it is renamed to a segment's `.side` file. */
+/** Holds a prefix marker (a Raft snapshot) while it is being installed. It then becomes a segment's `.side` file. */
 export const INSTALL_FILE = "install.side";
-/** Stores an embedded log's deletions while its tail is truncated, so that they can be reapplied. */
+/**
+ * A truncation of an embedded log (`openLog`) can drop entries that deleted records. This file saves the log start and
+ * the topic table beforehand, so that those deletions can be reapplied, even after a crash.
+ */
 export const DELETIONS_FILE = "deletions.side";
 export const COLD_FILE = "cold.list";
 export const SCRUB_FILE = "scrub.position";
@@ -49,11 +52,11 @@ export interface FoundSegment {
    * damaged.
    */
   readonly head: SideHead | undefined;
-  /** Whether the head comes from the fence, which does not name the previous segment. */
+  /** Whether `head` was reconstructed from the first fence. It then lacks the reference to the previous segment. */
   readonly guessed: boolean;
   readonly fileBytes: number;
   readonly cold?: ColdRow;
-  /** Whether `cold` was rebuilt, because `cold.list` is lost. */
+  /** Whether `cold` had to be reconstructed because the `cold.list` file was lost. */
   readonly isUnlisted?: boolean;
 }
 
@@ -127,7 +130,7 @@ function headFromFence(bytes: Uint8Array, firstIndex: number): SideHead | undefi
   };
 }
 
-/** The fence at the end of a segment's file; undefined if there is none with its salt. */
+/** Reads the fence at the end of a segment file. Undefined unless the file ends in an intact fence with `salt`. */
 export async function lastFence(
   disk: Disk,
   path: string,
@@ -151,7 +154,7 @@ export async function sweep(
     readonly firstIndexes: readonly number[];
     readonly cold: ReadonlySet<number>;
     readonly closingSide: number | undefined;
-    /** A segment that was scanned. Its index files may be outdated. */
+    /** The first index of a segment that recovery has scanned. Its index files may be outdated, so they are deleted. */
     readonly scanned: number | undefined;
   },
 ): Promise<void> {
@@ -189,10 +192,10 @@ export function damagedFile(file: string, what: string): ProglogError {
 }
 
 export class MissingSegment extends ProglogError {
-  /** Undefined for the active segment. */
+  /** The first index of the missing segment; undefined if the active segment is the one that is missing. */
   readonly sealedFirstIndex: number | undefined;
 
-  /** `before` is an index after the segment. */
+  /** `before` is an entry index that lies after the missing segment. The message uses it to locate the gap. */
   constructor(directory: string, before: number, sealedFirstIndex?: number) {
     super(
       "DATA_LOSS",

@@ -48,7 +48,9 @@ export class SegmentList {
     return this.forIndex(segment.firstIndex) === segment;
   }
 
-  /** Holds while the list has these segments, and their files and heads are unchanged. */
+  /**
+   * Returns a condition that is true as long as these segments are in the list, with their files and `head` unchanged.
+   */
   expect(segments: readonly Segment[]): Expectation {
     const generations = segments.map(({ generation }) => generation);
     const isUnchanged = (segment: Segment, at: number): boolean =>
@@ -81,8 +83,9 @@ export class SegmentList {
   }
 
   /**
-   * Whether a segment may lack entries, in which case its remaining entries must not be appended or replayed. For a
-   * cold segment, only a read reveals that the archive has merged its entries.
+   * Whether entries of a segment may have been replaced by skip entries. The remaining entries are then an incomplete
+   * history, and must not be appended to a log or replayed. For a cold segment, the archive can drop entries by merging
+   * packs, which this server detects only when it reads them.
    */
   isSparse(segment: Segment): boolean {
     const next = this.forIndex(segment.end.index);

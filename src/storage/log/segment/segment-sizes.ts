@@ -16,14 +16,15 @@ export function defaultBytesOf({ type, payload }: Entry): number {
   return type === ENTRY_TYPE.records ? originalBatchBytes(payload) : 0;
 }
 
-/** The sizes in a segment before any rewrite or merge. */
+/** The sizes of a segment and its contents as originally written, before any rewrite or merge shrank the file. */
 export interface SegmentSizes {
   readonly originalBytes: number;
-  /** The payloads of the entries with batches of named topics. */
+  /** The total payload size of the entries that contain batches of named topics. */
   readonly topicBytes: number;
   /**
-   * A low and a high estimate of the size of `default`. Both are exact if the segment is counted. Otherwise they
-   * include control entries, so the size limit of `default` must not use them.
+   * A low and a high estimate of the size of the `default` topic's batches. Both are exact if `Segment.defaultBytes` is
+   * known. Otherwise they also include control entries, so size-based retention of `default` must not use them: it
+   * would delete records too early.
    */
   readonly defaultBytesLow: number;
   readonly defaultBytesHigh: number;
@@ -37,7 +38,8 @@ export function sizesOf(
   const { head, end, sizeBytes } = segment;
   const isLinked = after.previousFirstIndex === head.firstIndex;
   const originalBytes = Math.max(sizeBytes, isLinked ? (after.previousBytes ?? 0) : 0);
-  // Clamped, because each server counts `topicBytes` independently, and a join can use packs from several servers.
+  // The difference can be out of range, so it is clamped. Each server keeps its own `topicBytes` total, and a server
+  // that joined from the archive may have taken these two values from packs written by different servers.
   const countedBytes = (after.topicBytes ?? 0) - (head.topicBytes ?? 0);
   const topicBytes = Math.max(0, Math.min(originalBytes, countedBytes));
   const records = end.offset - head.nextOffset;

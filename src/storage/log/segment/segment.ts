@@ -47,23 +47,24 @@ export interface NewFile {
  * grows.
  */
 export class Segment {
-  /** Only its link to the previous segment changes. */
+  /** The header of the segment's `.side` file. Only the fields that describe the previous segment ever change. */
   head: SideHead;
   readonly directory: string;
   /** Set while the segment is cold, that is, while only the archive has its entries. */
   cold: ColdRow | undefined;
   kept: KeptFile | undefined;
-  /** Whether the segment is cold, and must be fetched back for a read or for the repair of its other files. */
+  /** Whether this cold segment's `.log` file must be downloaded, to serve a read or to repair its other files. */
   needsFile: boolean;
   /**
-   * Whether a read has fetched entries of this segment from a sparse pack. The local indexes may still have no skip.
+   * Whether a read of this segment has found that its archive pack is sparse (has dropped entries). The local indexes
+   * may not show any skip entry in that case.
    */
   hasSparsePack: boolean = false;
-  /** The size of its batches of `default`, as `segment-sizes.ts` defines it; undefined until they are counted. */
+  /** The size of the `default` topic's batches in this segment (see `segment-sizes.ts`); undefined until measured. */
   defaultBytes: number | undefined;
   /**
-   * The problem found by the last read of the `.side` file. `incomplete` means that damaged entries were skipped when
-   * its topics were computed.
+   * The problem found by the last read of the `.side` file. `incomplete` means that the file is intact, but its topic
+   * table was computed without some damaged entries, so topics may be missing from it.
    */
   sideFault: "damaged" | "incomplete" | undefined;
   readonly #disk: Disk;
@@ -75,7 +76,7 @@ export class Segment {
   #indexes: Indexes | undefined;
   #loading: Promise<Indexes> | undefined;
   #rebuildingParts: Promise<PartsIndex> | undefined;
-  /** The directory of the `.parts` file, if it was read. */
+  /** The page directory of the `.parts` file, cached after the first read. */
   #partsFile: PartsFile | undefined;
   /** Incremented when the `.parts` file is replaced or deleted. */
   #partsGeneration = 0;
@@ -85,7 +86,10 @@ export class Segment {
   /** The last swap that had this segment as an input or an output. */
   #swap: SwapProgress | undefined;
   #isRemoved = false;
-  /** The last write of a cache file. Readers write them too, outside any edit. */
+  /**
+   * The latest `writeCache` call, which the next one waits for. The edit queue cannot serialise these writes, because
+   * readers also write cache files.
+   */
   #cacheWrite = Promise.resolve(true);
 
   /** `end` is the position after its last entry. */
@@ -153,7 +157,7 @@ export class Segment {
     return this.#cacheWrite;
   }
 
-  /** Incremented by each swap and each new head, which makes earlier reads obsolete. */
+  /** Incremented by each swap and each change of `head`. A task compares it to detect that what it read is outdated. */
   get generation(): number {
     return this.#generation;
   }
@@ -216,8 +220,8 @@ export class Segment {
   }
 
   /**
-   * Throws if a swap overlaps `work`. This overrides any error from `work`, because a file that changes during a read
-   * looks damaged.
+   * Runs `work`, and throws `SegmentChanged` if a swap of this segment overlaps it. That error replaces any error from
+   * `work`, because a file that changes during a read would otherwise be reported as damaged.
    */
   async #unlessSwapped<T>(work: () => Promise<T>): Promise<T> {
     const swap = this.#swap;
@@ -231,7 +235,8 @@ export class Segment {
   }
 
   /**
-   * Guards reads of the `.side` file. They fail only on removal, because an in-place swap does not change that file.
+   * Runs a read of the `.side` file, and throws if the segment is removed before the read finishes. Swaps that keep the
+   * segment do not change that file, so they need not interrupt the read.
    */
   async #unlessRemoved<T>(work: () => Promise<T>): Promise<T> {
     this.throwIfRemoved();
@@ -242,7 +247,10 @@ export class Segment {
     return this.#swap?.failure ?? new SegmentChanged(this.#swap);
   }
 
-  /** For `SegmentEditor`: interrupts the readers, and closes the files, because new files may take their names. */
+  /**
+   * Called by `SegmentEditor` when a swap begins. Makes running reads fail, and closes the cached file handles, which
+   * would keep pointing to the old files after those are replaced.
+   */
   async beginSwap(swap: SwapProgress, isRemoved: boolean): Promise<void> {
     this.#swap = swap;
     this.#isRemoved = isRemoved;
@@ -264,7 +272,9 @@ export class Segment {
     if (isRemoved) this.cold = this.kept = undefined;
   }
 
-  /** Adopts the head of a new `.side` file. An edit that was prepared with the previous head is then rejected. */
+  /**
+   * Updates `head` after the `.side` file was rewritten. Edits that were prepared before this call are then rejected.
+   */
   relink(head: SideHead): void {
     this.head = head;
     this.cold &&= { ...this.cold, head };
@@ -279,7 +289,10 @@ export class Segment {
     this.sideFault = undefined;
   }
 
-  /** The steps of an atomic swap that replaces the file by a proven one (`ProvenFile.install`). */
+  /**
+   * Replaces the `.log` file with a new, verified file. `ProvenFile.install` runs this as the `steps` of an atomic
+   * swap.
+   */
   replaceFile(file: NewFile, renameTo: (path: string) => Promise<void>): Promise<void> {
     return this.#files.removing(this.path("log"), async () => {
       await this.removeIndexes();
@@ -292,7 +305,10 @@ export class Segment {
     });
   }
 
-  /** The steps of an atomic swap: `installKept` replaces the `.kept` file, and then any `.log` file is deleted. */
+  /**
+   * Makes the segment cold: calls `installKept` to replace the `.kept` file, and then deletes the local `.log` file, if
+   * there is one. Run this as the `steps` of an atomic swap.
+   */
   makeCold(
     row: ColdRow,
     kept: KeptFile | undefined,
@@ -379,7 +395,7 @@ export class Segment {
     ...options
   }: Partial<ScanOptions> & { flow?: IoFlow | undefined }): Promise<ScanResult> {
     const { sizeBytes, end } = this;
-    // A whole scan decides what is damaged, so it must not rely on earlier reads.
+    // A full scan determines what is damaged, so drop cached data to make it read what is on the disk now.
     if ((options.position ?? 0) === 0 && options.enough === undefined) this.#layout.refresh();
     return this.withFile(
       (file) =>
@@ -464,7 +480,8 @@ export class Segment {
   async readSide(): Promise<Side | undefined> {
     const bytes = await this.#unlessRemoved(() => readReplaceable(this.#disk, this.path("side")));
     const side = bytes === undefined ? undefined : decodeSide(bytes);
-    // Not damage for a cold segment without indexes: a server that joined while a pack was lost never had that state.
+    // A server that joined while an archive pack was lost has a cold segment without indexes, and never had the state
+    // for its `.side` file. Do not report that as damage.
     if (side === undefined) {
       this.sideFault = this.cold?.indexBytes === 0 ? undefined : "damaged";
     } else {
@@ -499,7 +516,7 @@ export class Segment {
     return this.#inPartsFile((parts, file) => parts.rowsFrom(file, id, offset, count), flow);
   }
 
-  /** The topics that have batches in this segment that are not emptied. */
+  /** The ids of the topics with batches in this segment, ignoring batches whose records a rewrite has dropped. */
   async topicIds(): Promise<number[]> {
     const known =
       this.#indexes?.parts?.topicIds() ??
@@ -573,8 +590,9 @@ export class Segment {
   }
 
   /**
-   * The offsets of a partition before this segment; undefined if it did not exist then, or if they
-   * cannot be read. They are read without a checksum, so callers must verify what they find.
+   * Reads a partition's next offset and byte count as of the start of this segment. Returns undefined if its topic did
+   * not exist then, or if the `.side` file is unreadable. The row is read without a checksum, so callers must verify
+   * it.
    */
   async rowBefore(id: PartitionId, hint: RowHint = {}): Promise<TopicRow | undefined> {
     try {
@@ -587,7 +605,10 @@ export class Segment {
     }
   }
 
-  /** The verified topics before this segment; undefined if they are damaged. */
+  /**
+   * Reads the topic table as of the start of this segment from the `.side` file, and verifies its checksum. Returns
+   * undefined if the file is damaged.
+   */
   async topicsBefore(): Promise<TopicRows | undefined> {
     const side = await this.readSide();
     return side && new TopicRows(topicsIn(side.state));
@@ -609,8 +630,8 @@ export class Segment {
   }
 
   /**
-   * Returns whether the file was written. Logs without topics have no such file, as in released
-   * versions.
+   * Writes the `.parts` file, and returns whether it did. A log that does not use named topics gets no such file, so
+   * that it has the same files as in earlier releases.
    */
   async #writeParts(parts: PartsIndex, featureLevel: number): Promise<boolean> {
     if (parts.isEmpty && featureLevel < TOPICS_LEVEL) return false;
@@ -635,8 +656,8 @@ export class Segment {
     }
     await this.#files.removing(this.path("log"), async () => {
       await unlinkIfThere(this.#disk, this.path("log")).catch(async (error: unknown) => {
-        // The unlink can report an I/O error after deleting the file. Ignore it then, so that the segment leaves the
-        // list.
+        // The unlink can report an I/O error even though it deleted the file. Treat that as success, or the segment
+        // would stay in the segment list without its file.
         const names = await this.#disk.list(this.directory);
         if (names.includes(segmentPath("", this.firstIndex, "log"))) throw error;
       });
@@ -654,9 +675,9 @@ export class Segment {
   }
 
   /**
-   * Deletes the index files before entries are replaced. Index files are matched to a segment only
-   * by its length, which could become the same again. The next fsync of the directory makes the
-   * deletion durable.
+   * Deletes the index files before entries are replaced. An index file is validated only against the segment's length,
+   * so a stale one would be accepted if the segment reached the same length again. The next fsync of the directory
+   * makes the deletion durable.
    */
   async removeIndexes(): Promise<void> {
     for (const extension of INDEX_FILES) await unlinkIfThere(this.#disk, this.path(extension));
@@ -675,13 +696,16 @@ export class Segment {
     return loaded;
   }
 
-  /** Returns whether the file was written. A swap waits for this, so the write cannot hit a later segment's file. */
+  /**
+   * Writes a file that can be rebuilt, such as an index, and returns whether that succeeded. A swap waits for the write
+   * to finish. Otherwise the write could overwrite the file of a replacement segment with the same name.
+   */
   writeCache(
     extension: (typeof INDEX_FILES)[number] | "newest",
     write: (file: DiskFile) => Promise<void>,
   ): Promise<boolean> {
     const replace = async (): Promise<boolean> => {
-      // A read can outlast its log, whose directory may have another owner by now.
+      // A read can finish after the log was closed. Write nothing then, because the directory may have been reopened.
       if (this.#files.isClosed) return false;
       try {
         if (extension === "parts") await this.#forgetParts();
@@ -716,7 +740,7 @@ export function headOnly(head: SideHead): SideHead {
   };
 }
 
-/** The error of a reader that cannot use the archive. `toOffset` is where it can continue. */
+/** The error for reading a cold segment without access to the archive. The caller can resume reading at `toOffset`. */
 export function notLocal(segment: Segment, toOffset?: number): ProglogError {
   const advice = segment.needsFile
     ? "they are being fetched; try again"
@@ -766,8 +790,8 @@ export async function createSegment(
     await unlinkIfThere(disk, logPath);
     await unlinkIfThere(disk, sidePath);
     await unlinkIfThere(disk, `${sidePath}.tmp`);
-    // If these names reappeared after a power failure, the previous segment would seem to end too
-    // early.
+    // Make the deletions durable. Appends may continue in the previous segment, and if these files reappeared after a
+    // power failure, recovery would take their first index as the end of that segment.
     await durably(disk.syncDirectory(directory));
     throw error;
   }

@@ -16,17 +16,17 @@ const CONFIGURATION_BYTES_AT = 92;
 const NOT_YET: TopicRow = { nextOffset: 0, appendedBytes: 0 };
 
 /**
- * The row at which a search begins. The search updates it to the row that it finds. A partition has nearly the same row
- * in all `.side` files, so each further search needs one block.
+ * The row number at which to start searching a topic table. Each search sets it to the row that it finds. A partition
+ * has nearly the same row number in every `.side` file, so searching another file usually reads only one block of rows.
  */
 export interface RowHint {
   row?: number;
 }
 
 /**
- * Finds a partition in the state that a `.side` file stores, without reading all of it. Undefined if its topic is not
- * there, or if the head is damaged. Only the head has a checksum here, so callers must verify anything that they derive
- * from the result.
+ * Looks up a partition in the topic table of a `.side` file, without reading the whole file. Returns undefined if the
+ * topic is not in the table, or if the file's header is damaged. Only the header's checksum is verified, so the row may
+ * be corrupt, and callers must verify anything that they derive from it.
  */
 export async function findTopicRow(
   file: DiskFile,
@@ -109,7 +109,7 @@ export class TopicRows {
     return readTopicRow(this.#topics, TOPIC_ROWS.headBytes + row * TOPIC_ROWS.rowBytes);
   }
 
-  /** Undefined if the topic is not there. */
+  /** Returns the partition's row, or undefined if its topic is not in the table. */
   find(id: PartitionId): TopicRow | undefined {
     const found = this.#find(id);
     if (found !== undefined || id.partition === 0) return found;

@@ -14,7 +14,7 @@ export interface IndexedFile {
 }
 
 export interface IntactIndexes {
-  /** The size of the files. */
+  /** The total size of the segment's index files. */
   readonly bytes: number;
   readonly termRuns: TermRun[];
   /** Whether the indexes were built without some entries, which were damaged or lost. */

@@ -33,8 +33,8 @@ export class ChunkCache {
   #cancelSweep: (() => void) | undefined;
 
   /**
-   * Without a clock, the cache belongs to one short task: it is not metered, and keeps its chunks until the task
-   * finishes.
+   * Omit `clock` for a private cache of one short task. Such a cache does not evict chunks for being idle, and its
+   * memory is not added to `heldEntries`.
    */
   constructor(clock?: Pick<Clock, "after">) {
     this.#clock = clock;

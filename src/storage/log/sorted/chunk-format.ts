@@ -84,7 +84,10 @@ export interface EntryPlace {
   readonly appendedAt: number;
 }
 
-/** A row of the directory. The run consists of its batches, the `EntryPlace` of each, and a checksum. */
+/**
+ * Describes a run (consecutive batches of one partition) in the chunk's directory. The run itself is stored as its
+ * batches, then the `EntryPlace` of each batch, then a checksum.
+ */
 export interface Run extends PartitionId {
   /** The first offset, and the one after the last. */
   readonly from: number;
@@ -95,7 +98,7 @@ export interface Run extends PartitionId {
   readonly sizeBytes: number;
   /** Whether every reader gets its batches as they are: none belongs to a transaction, is a gap, or has a trailer. */
   readonly isPlain: boolean;
-  /** The run's first place is stored as a delta from this base, which all runs of a chunk share. */
+  /** The `EntryPlace` of the run's first batch is stored as a delta from this value. All runs of a chunk share it. */
   readonly base: EntryPlace;
 }
 
@@ -135,13 +138,14 @@ export function isIntactRun(run: Run, bytes: Uint8Array): boolean {
 }
 
 /**
- * The first varint of a place is the index delta times `indexFactor`, plus these flags. Each set flag adds a varint.
+ * The first varint of an encoded `EntryPlace` is the entry index delta times `indexFactor`, plus these flags. Each flag
+ * indicates an optional varint: the length of the batch's trailer, or the base offset delta.
  */
 export const PLACE = { hasTrailer: 1, hasBaseOffset: 2, indexFactor: 4 } as const;
 
 /** Steps through the batches of an intact run, without an allocation. */
 export class RunCursor implements EntryPlace {
-  /** The range of the current batch in the run, with its trailer. */
+  /** The byte range of the current batch within the run, including the batch's trailer. */
   start = 0;
   end = 0;
   index: number;

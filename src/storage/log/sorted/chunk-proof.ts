@@ -1,6 +1,7 @@
 /**
- * All servers sort with the same code, so one bug could corrupt every copy of a record. A chunk is therefore used only
- * after both read paths, restoring frames and reading runs, have returned exactly the content of its frames.
+ * Verifies a newly sorted chunk against the original frames. All servers sort with the same code, so one bug could
+ * corrupt a record on every replica. The chunk is therefore used only if both ways of reading it return the original
+ * content: restoring the frames, and reading each partition's batches directly.
  */
 import { batchBaseOffset, batchEndOffset, freeBuffer, isPlainBatch } from "#base";
 import { PartitionMap } from "../topics/partition-map.ts";
@@ -18,8 +19,8 @@ export function provesChunk(chunk: Buffer, frames: Buffer): boolean {
 }
 
 /**
- * Whether the runs list every batch of the frames, in order and with the right entry fields. The caller has already
- * compared the bytes.
+ * Whether the chunk's runs list every batch of the original frames, in order and with the right `EntryPlace`. The
+ * content of the batches is not checked, because the caller has already compared it.
  */
 function hasAllBatches(chunk: Buffer, frames: Buffer): boolean {
   const head = readChunkHead(chunk, 0);

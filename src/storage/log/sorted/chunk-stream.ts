@@ -10,7 +10,7 @@ const LENGTH_BYTES = 4;
  * neither a frame nor an intact chunk are passed on unchanged, so that the reader of the frames reports them.
  */
 export class ChunkStream {
-  /** The bytes to pass on before the next frame or chunk begins. */
+  /** How many bytes of the current frame are still to arrive. They are output unchanged. */
   #plainBytes = 0;
   /** Collects the length of a frame, then the head of a chunk, and then the chunk. */
   #buffer: Buffer | undefined;
@@ -32,7 +32,7 @@ export class ChunkStream {
     }
   }
 
-  /** The number of bytes at the beginning that belong to plain frames. */
+  /** Returns how many bytes at the start of `bytes` belong to unsorted frames, and so can be output unchanged. */
   #passPlain(bytes: Uint8Array): number {
     let end = this.#plainBytes;
     while (end + LENGTH_BYTES <= bytes.length && !startsSortedChunk(bytes, end)) {
@@ -42,7 +42,10 @@ export class ChunkStream {
     return Math.min(end, bytes.length);
   }
 
-  /** Returns the bytes to pass on, or begins to collect more. */
+  /**
+   * Handles a full `#buffer`. Returns the bytes to output, or enlarges the buffer and returns undefined if more of a
+   * sorted chunk is needed.
+   */
   #complete(buffer: Buffer): Uint8Array | undefined {
     const isChunk = startsSortedChunk(buffer, 0);
     const wantedBytes =

@@ -12,10 +12,16 @@ import { type ChunkHead, checksumOf, decodeDirectory } from "./chunk-format.ts";
 import { CHUNK_HEAD_BYTES, literalsStart, piecesStart, readChunkHead } from "./chunk-format.ts";
 import type { Run } from "./chunk-format.ts";
 
-/** The first varint of a piece. A batch has `firstRun` plus the number of its run. */
+/**
+ * The kinds of skeleton pieces, stored in each piece's first varint. For a batch, the value is `firstRun` plus the
+ * number of the run that contains the batch.
+ */
 export const PIECE = { literal: 0, header: 1, firstRun: 2 } as const;
 export const HEADER_CHECKSUM_BYTES = 4;
-/** Bounds the size of the decoded heads: a header takes at least 10 bytes of the skeleton, and a batch at least 2. */
+/**
+ * The most bytes of `#heads` that one byte of the encoded piece list can expand to. The worst case is a batch piece,
+ * where 2 bytes yield a part header. An entry header expands less, because its piece takes at least 10 bytes.
+ */
 const HEADS_BYTES_PER_LIST_BYTE = PART_HEAD_BYTES / 2;
 
 /** A byte range within a chunk. */
@@ -31,11 +37,16 @@ export interface LoadedSlice {
 }
 
 export class Skeleton {
-  /** For each step of a restore: its position in the frames, and one more element for their end. */
+  /**
+   * The frames are restored by a sequence of copy steps. This array has each step's destination position in the frames,
+   * followed by the end position of the last step.
+   */
   readonly #starts: Int32Array;
-  /** For each step: its source position in the chunk. A negative number is the complement of a position in `#heads`. */
+  /**
+   * For each copy step, the position in the chunk to copy from. A negative value `n` means position `~n` in `#heads`.
+   */
   readonly #sources: Int32Array;
-  /** The headers of entries and the heads of parts, which the chunk has only in a short form. */
+  /** The decoded entry headers and part headers (the header before each batch). The chunk stores them compactly. */
   readonly #heads: Buffer;
 
   private constructor(starts: Int32Array, sources: Int32Array, heads: Buffer) {
@@ -60,7 +71,7 @@ export class Skeleton {
     let headsEnd = 0;
     let literalsEnd = literalsStart(head);
     const add = (source: number, length: number): void => {
-      // A part's head that directly follows its entry's header is adjacent in `heads`, so both share one step.
+      // An entry header and the part header after it are adjacent in `heads`, so one copy step can cover both.
       if (source >= 0 || count === 0 || (sources[count - 1] as number) >= 0) {
         sources[count++] = source;
         starts[count] = starts[count - 1] as number;
@@ -101,7 +112,10 @@ export class Skeleton {
     return this.#starts.byteLength + this.#sources.byteLength + this.#heads.length;
   }
 
-  /** The bytes of the chunk that a range of the frames needs, in order. Slices up to `gapBytes` apart are coalesced. */
+  /**
+   * Returns the byte ranges of the chunk that must be loaded to restore the frame bytes from `from` to `to`. The ranges
+   * are sorted, and coalesced if they are at most `gapBytes` apart.
+   */
   slicesFor(from: number, to: number, gapBytes: number): Slice[] {
     const needed: Slice[] = [];
     this.#visit(from, to, (source, length) => {
@@ -116,7 +130,10 @@ export class Skeleton {
     return slices;
   }
 
-  /** Fills `into` with the frames from the position `from` on. `loaded` are their slices, or the whole chunk. */
+  /**
+   * Fills `into` with the original frames, starting at byte position `from`. `loaded` must contain the ranges that
+   * `slicesFor` returned, or the whole chunk.
+   */
   restore(into: Uint8Array, from: number, loaded: readonly LoadedSlice[]): void {
     const only = loaded.length === 1 ? loaded[0] : undefined;
     const sliceWith = (source: number): LoadedSlice =>

@@ -56,7 +56,9 @@ interface OpenRun extends PartitionId {
 
 type SkeletonPiece =
   | { readonly run: OpenRun; readonly length: number }
-  /** `checksumAt` is a position in the frames, and only a header has it. */
+  /**
+   * A literal or an entry header. For a header, `checksumAt` is the position of its checksum in the original frames.
+   */
   | { readonly run?: undefined; readonly varints: readonly number[]; readonly checksumAt?: number };
 
 class ChunkBuilder {
@@ -68,7 +70,7 @@ class ChunkBuilder {
   /** The start and the end of each literal in the frames. */
   readonly #literals: number[] = [];
   #literalBytes = 0;
-  /** The frames before this position are already in the skeleton. */
+  /** The byte position in `#frames` up to which skeleton pieces have been generated. */
   #position = 0;
   #base: EntryPlace | undefined;
   #lastHeader: (EntryPlace & { readonly term: number }) | undefined;
@@ -81,7 +83,10 @@ class ChunkBuilder {
     this.#view = new DataView(frames.buffer, frames.byteOffset, frames.length);
   }
 
-  /** Returns undefined if readers would gain little, or if the chunk would be longer than the frames. */
+  /**
+   * Builds the sorted chunk. Returns undefined if sorting would bring too few small batches together to speed up reads,
+   * or if the chunk would be longer than the original frames.
+   */
   build(): Buffer | undefined {
     const frames = this.#frames;
     visitBatches(
@@ -128,7 +133,8 @@ class ChunkBuilder {
   }
 
   /**
-   * Entry headers and part heads are stored in a compact form, which frees the space for the directory and checksums.
+   * Adds an entry header to the skeleton as varint deltas. A chunk must be no longer than its frames, so entry headers
+   * and part headers are stored compactly to make room for the directory and the checksums.
    */
   #addHeader(entry: Entry, position: number): void {
     const { index, term, baseOffset, appendedAt } = entry;
