@@ -51,8 +51,8 @@ export class Arena {
   }
 
   /**
-   * Copies all chunks to `at`, and returns the end position. `chunks` must list every live chunk, in creation order
-   * unless some were removed.
+   * Copies all chunks to position `at` of `into`, and returns the end position. `chunks` must list every live chunk. If
+   * no chunk was removed, the arena is copied as it is, so the list must then be in creation order.
    */
   copyTo(into: Uint8Array, at: number, chunks: Iterable<ArenaChunk>): number {
     if (this.removedBytes > 0) this.pack(chunks);

@@ -8,10 +8,10 @@ export interface BackgroundLoopOptions {
   /** This clock's timers determine whether a waiting loop keeps the process alive. */
   readonly clock: Clock;
   /**
-   * Does what is due, and returns the pause before the next step in milliseconds. After `Infinity`, the loop is idle.
-   * After 0, the next step begins in the same turn of the event loop, so return 0 only after progress.
+   * Performs the work that is due, and returns the delay in milliseconds until the next step. `Infinity` makes the loop
+   * idle. 0 starts the next step without yielding to the event loop, so return it only after making progress.
    *
-   * A step handles the errors that its job expects. An error that it throws is a bug: see `ended`.
+   * The step must catch the errors that it expects. A thrown error is treated as a bug: see `ended`.
    */
   readonly step: () => number | Promise<number>;
   /** Stops the loop. */
@@ -21,9 +21,9 @@ export interface BackgroundLoopOptions {
 }
 
 /**
- * Repeats the step of one background job, such as retention or the scrub. Every step of every job begins in
- * `#runAfter`, and a step that limits its rate waits in `pause`. So a rule about what may run beside appends belongs in
- * these two.
+ * Runs a background job, such as retention or scrubbing, by calling its `step` function repeatedly. All jobs start
+ * their steps in `#runAfter`, and throttle themselves with `pause`. So any policy that limits background work in favor
+ * of appends belongs in those two methods.
  *
  *     idle ── start ──► waiting ── the timer, or wake ──► stepping
  *      ▲                   ▲                                 │
@@ -35,8 +35,8 @@ export interface BackgroundLoopOptions {
 export class BackgroundLoop {
   readonly name: string;
   /**
-   * Resolves when the loop has stopped and its last step has ended. If a step throws, the loop stops and this rejects.
-   * Unless the owner awaits it, that rejection is unhandled and ends the process, as a bug must.
+   * Resolves when the loop has stopped and its last step has ended. If a step throws, the loop stops and this promise
+   * rejects. Unless the owner awaits it, the unhandled rejection crashes the process, which is intended for a bug.
    */
   readonly ended: Promise<void>;
   readonly #options: BackgroundLoopOptions;
@@ -153,8 +153,8 @@ export class BackgroundLoop {
   }
 
   /**
-   * Without `before`, the step starts synchronously, so that a timer-driven step keeps its order relative to other
-   * timers.
+   * Runs `step` once `before` has resolved. If `before` is undefined, the step starts synchronously, so a step started
+   * by a timer keeps its order relative to other timers.
    */
   async #runAfter<T>(before: Promise<void> | undefined, step: () => T | Promise<T>): Promise<T> {
     const ended = new Deferred<void>();

@@ -29,8 +29,9 @@ export function throwToCaller(error: unknown): never {
 }
 
 /**
- * A promise that rejects through `throwToCaller`. Resolve the caller's promise with it: unlike a `catch` on that
- * promise, this costs a successful call nothing.
+ * Returns a promise that rejects with `error`, with the caller's stack frames added by `throwToCaller`. To fail a call,
+ * resolve its promise with this one. Attaching a `catch` to every call would also work, but would slow down the
+ * successful calls.
  */
 export function rejectionForCaller(error: unknown): Promise<never> {
   // The extra microtask gives the caller's promise time to adopt this promise.

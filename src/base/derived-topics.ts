@@ -1,9 +1,10 @@
 /**
- * A derived topic holds copies that the server makes of another topic's records. That topic is its *source*.
- * Dead-letter queues are the only kind so far, and only this file knows which topic derives from which.
+ * A *derived topic* holds records that the server has copied from another topic, its *source*. Dead-letter topics are
+ * the only kind so far. All logic that maps derived topics to their sources is in this file.
  *
- * A derived topic's name contains its source, so the relation outlives the group and the source, and also holds for
- * topics created by 0.3.0. Settings record what the name cannot. Older servers preserve and ignore them.
+ * A derived topic's name contains its source's name. So the source can be determined even after it or the consumer
+ * group is deleted, and for topics created by 0.3.0. Further metadata is stored in topic settings, which older servers
+ * preserve and ignore.
  */
 import { hashBytes } from "./consumer/hash.ts";
 import { rejected } from "./errors.ts";
@@ -20,7 +21,7 @@ export const SOURCES_SETTING = "proglog.sources";
 export const DERIVED_NOTE = "proglog.derived.";
 /** Marks a topic that a client created for its own records, although its name looks like a derived topic's. */
 const FOREIGN = `${DERIVED_NOTE}foreign`;
-/** Like `SOURCES_SETTING`, for a client-created topic into which the server has also written copies. */
+/** Like `SOURCES_SETTING`, for a client-created topic to which the server has also appended dead letters. */
 const SHARED = `${DERIVED_NOTE}shared`;
 /** When the server created the topic, in ms since 1970, and for which subject. */
 const CREATED = `${DERIVED_NOTE}created`;
@@ -29,7 +30,7 @@ const OWNER = `${DERIVED_NOTE}owner`;
 const EXPIRY = `${DERIVED_NOTE}expiry`;
 /** The fields of a `PlannedExpiry`, comma-separated. */
 const PLANNED = `${DERIVED_NOTE}planned`;
-/** Shown and never stored: the time from which the `retention.ms` of an `Expiry` counts. */
+/** The time from which an `Expiry` counts. Clients see it next to `retention.ms`, but it is not stored as a setting. */
 const RETENTION_START = `${DERIVED_NOTE}retention.start`;
 
 /** Matches `<topic>.<group>.dead`. This is unambiguous, because group names contain no dots. */
@@ -46,16 +47,18 @@ export function deadTopicOf({ topic, name }: { topic: string; name: string }): s
   return topic.slice(0, topicNameCharsMax - suffix.length - hash.length) + hash + suffix;
 }
 
-/** Whether a derived topic can have the name. */
+/** Whether the name has the form of a derived topic's name, `<topic>.<group>.dead`. */
 export function isDerivedName(name: string): boolean {
   return name.endsWith(".dead") && name.length <= topicNameCharsMax && DEAD_TOPIC.test(name);
 }
 
 /**
- * The topics whose records may have been copied into a topic: its source first, then that source's sources. They may no
- * longer exist. The name decides even for a topic that a client created, because a 0.3.0 leader or a mirror writes
- * copies into it without a note. Clients can append to any such topic, so only a record's headers prove that it is a
- * copy.
+ * Returns the topics whose records may have been copied into the topic `name`: its source, then that source's source,
+ * and so on. These topics may no longer exist.
+ *
+ * Any topic named like a dead-letter topic is assumed to have a source, even if a client created it. This is because
+ * 0.3.0 leaders and mirrors append dead letters to it without recording that in its settings. Clients can also append
+ * their own records, so only a record's headers show whether it was copied from a source.
  */
 export function sourcesOf(name: string, topics?: TopicLookup): readonly string[] {
   const sources = new Set<string>();
@@ -84,8 +87,9 @@ function knownSources(name: string, topics: TopicLookup | undefined): readonly s
 }
 
 /**
- * Parses a source list. Returns undefined unless each item is a valid source of the previous one, so that a
- * client-supplied list cannot hide the real sources.
+ * Parses the comma-separated sources of the topic `name`. Returns undefined unless the names form a chain: `name` must
+ * be a dead-letter topic name of the first item, that item one of the second, and so on. Otherwise a client could
+ * supply a false list, and conceal where the records came from.
  */
 function listIn(name: string, setting: string | undefined): readonly string[] | undefined {
   const sources = setting?.split(",");
@@ -99,13 +103,13 @@ function isSourceOf(name: string, topic: string): boolean {
 }
 
 /**
- * What a topic with the name of a derived one is to a source.
+ * Classifies an existing topic whose name is that of a dead-letter topic of `source`.
  *
- * - `derived`: it was made for the copies.
- * - `foreign`: it was made for something else, and this version has written no copies to it.
- * - `shared`: it was made for something else, and may have copies.
- * - `taken`: it has the copies of another source, whose name gives the same one.
- * - `unknown`: 0.3.0 or an earlier release has created it.
+ * - `derived`: it was created to hold the dead letters of `source`.
+ * - `foreign`: a client created it for its own records, and this version has appended no dead letters to it.
+ * - `shared`: a client created it for its own records, but it may also hold dead letters of `source`.
+ * - `taken`: it holds the dead letters of another source, which maps to the same dead-letter topic name.
+ * - `unknown`: it was created by 0.3.0 or earlier, which did not record its purpose.
  */
 export function relationOf(
   { name, settings }: { readonly name: string; readonly settings: TopicSettings },
@@ -118,7 +122,7 @@ export function relationOf(
   return own === undefined ? "shared" : "derived";
 }
 
-/** The settings that a topic needs before it gets the first copy of a record of `source`. */
+/** The setting that lists a topic's sources. Store it before copying the first record from `source` into the topic. */
 export function settingsForCopies(
   relation: "derived" | "shared",
   source: string,
@@ -129,8 +133,9 @@ export function settingsForCopies(
 }
 
 /**
- * The settings of a client's request for a topic, as they take effect. `present` is undefined for a new
- * topic. Throws `INVALID_ARGUMENT` if they would give the topic another source.
+ * Returns the settings to apply when a client creates or changes a topic with the settings `given`. `present` holds the
+ * current settings, and is undefined for a new topic. Throws `INVALID_ARGUMENT` if the client tries to change the
+ * sources of a derived topic.
  */
 export function settingsOfClient(
   name: string,
@@ -144,8 +149,8 @@ export function settingsOfClient(
     const message = `${SOURCES_SETTING} of "${name}" must remain "${sources}", because the topic contains records copied from those source topics`;
     throw rejected(message);
   }
-  // Ignore changes to internal settings, because tools write back what an older server showed them, and remove settings
-  // that they do not know.
+  // Ignore attempts to change or remove internal settings. Tools make such attempts by accident: they write back the
+  // settings that an older server returned, or remove every setting that they do not recognize.
   const isKept = (setting: string): boolean =>
     setting.startsWith(DERIVED_NOTE) || (isDerived && setting === SOURCES_SETTING);
   const settings = Object.fromEntries(Object.entries(given).filter(([each]) => !isKept(each)));
@@ -153,13 +158,18 @@ export function settingsOfClient(
   const expiry = expiryOf(present);
   const { "retention.ms": retention, ...others } = settings;
   if (expiry === undefined || retention === undefined) return settings;
-  // Do not store the displayed retention: it would count from each append, and still apply if the group returned.
+  // The client is writing back the `retention.ms` that `shownExpiry` reported. Do not store it: a real retention would
+  // count from each record's append time, and would keep deleting records if the consumer group were recreated.
   if (Number(retention) === expiry.keptMs) return others;
-  // Removing the shown limit must end the expiry.
+  // An empty value asks to remove the reported `retention.ms`. That setting is not stored, so removing it would leave
+  // the expiry in effect. Store -1 (keep forever) instead, which disables the expiry.
   return { ...others, "retention.ms": retention === "" ? "-1" : retention };
 }
 
-/** The notes for a topic that the server creates. `owner` is empty if clients are anonymous. */
+/**
+ * The internal settings that record when, and for which client, the server created a derived topic. `owner` is empty if
+ * clients are anonymous.
+ */
 export function notesOfCreation(owner: string, nowMs: number): TopicSettings {
   return { [CREATED]: String(Math.floor(nowMs)), ...(owner !== "" && { [OWNER]: owner }) };
 }
@@ -169,18 +179,25 @@ export function ownerOfDerived(settings: TopicSettings): string | undefined {
   return CREATED in settings ? (settings[OWNER] ?? "") : undefined;
 }
 
-/** A derived topic that no longer receives copies is kept until `keptMs` after `atMs`. */
+/**
+ * When the records of a derived topic are deleted, once its consumer group is gone and no more dead letters arrive.
+ * They are kept until `atMs + keptMs`.
+ */
 export interface Expiry {
   readonly atMs: number;
   readonly keptMs: number;
   /**
-   * The term of the last leader that confirmed that the group is gone. Records are removed only in this term, because
-   * the group may since have been recreated under a 0.3.0 leader, which would not update the note.
+   * The Raft term of the last leader that confirmed that the consumer group no longer exists. Records are deleted only
+   * while this is the current term. In a later term, the group may have been recreated under a 0.3.0 leader, which
+   * would not have cancelled the expiry.
    */
   readonly term: number;
 }
 
-/** An expiry is stored as a note, because a 0.3.0 leader would apply a retention even after the group has returned. */
+/**
+ * Encodes an expiry as an internal setting. `retention.ms` cannot be used for this, because a 0.3.0 leader would keep
+ * applying it after the consumer group has been recreated.
+ */
 export function settingsOfExpiry({ atMs, keptMs, term }: Expiry): TopicSettings {
   return { [EXPIRY]: `${atMs},${keptMs},${term}` };
 }
@@ -193,8 +210,8 @@ export function expiryOf(settings: TopicSettings): Expiry | undefined {
 }
 
 /**
- * The expiry that starts once the topic stops receiving copies. It is stored in advance, because the source may be
- * deleted by then, or the leader may fail before it stores the `Expiry`.
+ * The expiry to apply once a derived topic stops receiving dead letters. It is stored in advance, because by then the
+ * source topic may have been deleted, or the leader may fail before it can store the `Expiry`.
  */
 export interface PlannedExpiry {
   readonly sourceId: number;
@@ -207,7 +224,10 @@ export function plannedExpiryOf(settings: TopicSettings): PlannedExpiry | undefi
   return { sourceId, keptMs };
 }
 
-/** The changes that store or remove the plan; undefined if none is needed. */
+/**
+ * Returns the settings change that stores `plan`, or that removes the stored plan if `plan` is undefined. Returns
+ * undefined if the settings are already up to date.
+ */
 export function withPlannedExpiry(
   settings: TopicSettings,
   plan: PlannedExpiry | undefined,
@@ -225,8 +245,8 @@ export function shownExpiry(settings: TopicSettings): TopicSettings {
 }
 
 /**
- * Removes the settings added by `shownExpiry`. A copy of the topic would otherwise keep that retention even after the
- * group is recreated.
+ * Removes the settings added by `shownExpiry`. A mirror of the topic would otherwise store them as a real retention,
+ * and keep deleting records after the consumer group is recreated.
  */
 export function withoutShownExpiry(settings: TopicSettings): TopicSettings {
   if (!(RETENTION_START in settings)) return settings;
@@ -234,7 +254,10 @@ export function withoutShownExpiry(settings: TopicSettings): TopicSettings {
   return Object.fromEntries(Object.entries(settings).filter(([name]) => !isShown(name)));
 }
 
-/** Whether the server has created the topic, and no administrator has decided how long it is kept. */
+/**
+ * Whether an `Expiry` may apply to the topic. The server must have created it, and no administrator may have set its
+ * retention or disabled deletion.
+ */
 export function mayExpire(settings: TopicSettings): boolean {
   if (keepsUnfinished(settings)) return false;
   const policy = settings["cleanup.policy"] ?? "delete";

@@ -14,9 +14,11 @@ export const ENTRY_TYPE = {
   removal: 8,
   /** Changes a transactional id, or ends its transaction with markers in partitions. */
   transaction: 9,
-  /** Begins a compacted copy of a partition, switches to it, or cancels it. */
+  /**
+   * Starts building a partition's compacted copy, switches the partition to the finished copy, or abandons the copy.
+   */
   compaction: 10,
-  /** Removes idle transient producers and their batches. */
+  /** Removes idle transient producers (those that clients register for `produce()`) and their deduplication state. */
   producersExpired: 11,
   /** Never appended: a skip replaces the entries that a sparse segment has dropped. */
   skip: 253,
@@ -62,10 +64,16 @@ export const LARGE_RECORDS_LEVEL = 5;
 /** The feature level required for groups that use the KIP-848 protocol. */
 export const MODERN_GROUPS_LEVEL = 5;
 
-/** Servers that support this level can continue an archive that is the only copy. No entry needs it. */
+/**
+ * The feature level that all servers must support before tiered storage starts. Such servers can take over writing to
+ * an archive that holds the only copy of old records. No log entry requires this level.
+ */
 export const TIERING_LEVEL = 5;
 
-/** The feature level at which servers may keep sparse segments and forget erasures. */
+/**
+ * The feature level at which servers may keep sparse segments, and may drop an erased offset range from the log's state
+ * once its batches have been removed.
+ */
 export const SPARSE_LEVEL = 6;
 
 /** The feature level required for schedules with `overlap`. */
@@ -86,8 +94,8 @@ export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied,
 export type EntryType = (typeof ENTRY_TYPE)[keyof typeof ENTRY_TYPE];
 
 /**
- * An entry of the replicated log. Consensus, links and disk share the same object. Immutable after
- * it was appended.
+ * An entry of the replicated log. Raft, the peer connections and storage all share the same object, so it must not be
+ * modified after it is appended.
  */
 export interface Entry {
   /** Indexes start at 1 and have no gaps. */

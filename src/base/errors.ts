@@ -104,7 +104,7 @@ export function errorText(caught: unknown): string {
 const BRAND = Symbol.for("proglog.ProglogError");
 
 /**
- * The error class of all five imports. Branch on `code`, because messages can change.
+ * The error class for all of the package's entry points. Branch on `code`, because messages can change.
  *
  * @example
  * ```ts
@@ -142,7 +142,7 @@ export class ProglogError extends Error {
     this.notAppended = options.notAppended ?? false;
   }
 
-  /** Whether the same call may succeed later. Does not consider duplicates. */
+  /** Whether the same call may succeed later. This does not guarantee that a retry cannot append a duplicate. */
   get retryable(): boolean {
     return ERROR_CODES[this.code].retryable && this.details["retryable"] !== "false";
   }
@@ -160,7 +160,8 @@ export class ProglogError extends Error {
 }
 
 /**
- * Converts a caught value, for work that must survive disk, object store or memory errors. Rethrows assertion failures.
+ * Converts a caught value to a `ProglogError`, for work that must continue after disk, object store or memory errors.
+ * Assertion failures indicate bugs, so they are rethrown.
  */
 export function problemOf(caught: unknown): ProglogError {
   if (caught instanceof AssertionError) throw caught;
@@ -256,7 +257,7 @@ function factsOf(details: unknown): Record<string, string> {
  * the same call can succeed later.
  */
 const SHORTAGES: readonly unknown[] = ["EMFILE", "ENFILE", "ENOMEM", "EAGAIN", "ENOBUFS", "EINTR"];
-/** A failed fsync is never repeated (`durably`), because the kernel may have dropped the data. */
+/** These system calls are never retried, because a failed fsync may have dropped the data (see `durably`). */
 const SYNCS: readonly unknown[] = ["fsync", "fdatasync"];
 
 /** Whether a call failed because of a temporary lack of resources and can be repeated. */

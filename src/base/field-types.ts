@@ -25,7 +25,7 @@ export type GroupPosition = "start" | "end" | number | Date;
 /** Where a new group begins. A list has one offset for each partition. */
 export type ConsumerStart = "start" | "end" | Date | readonly number[];
 
-/** The scheduling fields that a handler's output can also have. */
+/** The options by which a handler delays an output record, or cancels a delayed record. */
 export interface Delay {
   /** Replaces the pending record with this id. Default: a new id. */
   readonly id?: string | undefined;
@@ -45,7 +45,7 @@ export interface WorkOutput {
   /** Default: the partition of the key; for a record without a key, any. */
   readonly partition?: number | undefined;
   readonly record: RecordInput;
-  /** With `cancel`, the record is ignored. */
+  /** Delays the output. If `delay.cancel` is set, a pending record is cancelled instead, and `record` is ignored. */
   readonly delay?: Delay | undefined;
 }
 
@@ -58,7 +58,9 @@ export interface LeasedRecord {
   readonly headers: readonly RecordHeader[];
 }
 
-/** A result that was not applied as it was sent. The worker no longer has the lease. */
+/**
+ * Tells a worker that the leader could not apply one of its results as reported. The worker no longer has the lease.
+ */
 export interface WorkRefusal {
   readonly lease: string;
   /**

@@ -4,16 +4,21 @@ interface Transferable {
 }
 
 /**
- * Frees the memory of a buffer now. All its views become empty, so the caller must be its only owner.
+ * Frees a buffer's memory without waiting for garbage collection. All its views become empty, so the caller must be its
+ * only owner.
  *
- * V8 starts a collection after every few megabytes of new buffers, and freed ones do not count. The allocator
- * also returns the same memory next, which is still in the processor's cache and causes no page faults.
+ * This has two benefits. V8 collects garbage after every few megabytes of new buffers, but does not count freed ones,
+ * so it collects less often. And the next allocation reuses the freed memory, which is still in the CPU cache and
+ * causes no page faults.
  */
 export function freeBuffer(buffer: ArrayBufferLike): void {
   (buffer as Transferable).transfer?.(0);
 }
 
-/** Frees a chunk from a socket whose bytes were copied, unless its buffer has other bytes too. */
+/**
+ * Frees a chunk received from a socket, once the caller has copied its bytes. Does nothing if the chunk is only part of
+ * its buffer, because the rest may still be in use.
+ */
 export function freeChunk({ buffer, length }: Uint8Array): void {
   if (length === buffer.byteLength) freeBuffer(buffer);
 }
@@ -21,9 +26,11 @@ export function freeChunk({ buffer, length }: Uint8Array): void {
 const handedOver = new WeakSet<ArrayBufferLike>();
 
 /**
- * Marks a new buffer that its receiver may free: the producer keeps no view of it, and passes views to only one
- * receiver. A buffer that waits for a socket survives the young generation, and each 64 MB of those would cause a full
- * garbage collection.
+ * Marks a new buffer as safe for its receiver to free. The caller must keep no view of it, and must pass views to only
+ * one receiver.
+ *
+ * Freeing matters because a buffer that is queued for a socket lives long enough to reach V8's old generation, where
+ * every 64 MB of such buffers would trigger a full garbage collection.
  */
 export function handOver<View extends Uint8Array>(view: View): View {
   handedOver.add(view.buffer);

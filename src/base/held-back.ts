@@ -35,13 +35,16 @@ export interface PartitionEnds {
   readonly next: number;
   readonly stable?: number | undefined;
   /**
-   * The offset after the last record that is neither aborted nor in an open transaction. Servers of
-   * 0.3.0 do not send it, so every offset up to `next` may have such a record.
+   * The offset after the last record that is neither aborted nor in an open transaction. 0.3.0 servers do not send it,
+   * and the client must then assume that committed records extend up to `next`.
    */
   readonly visibleEnd?: number | undefined;
 }
 
-/** The offsets that an open transaction hides from a read that ended at `position`: one range or none. */
+/**
+ * Returns the offsets that a read ending at `position` has missed because an open transaction blocks them. The list has
+ * at most one range.
+ */
 export function heldRange(partition: number, ends: PartitionEnds, position: number): HeldRange[] {
   const { next, stable = next, visibleEnd: to = next } = ends;
   const from = Math.max(stable, position);
@@ -64,7 +67,10 @@ export function partitionEnds(stored: StoredEnds): PartitionEnds {
 /** Suppresses the incomplete-read warning, for callers that know their end offset or will read again. */
 export const MAY_BE_INCOMPLETE: IncompleteOptions = { onIncomplete: () => undefined };
 
-/** Every incomplete read is reported, because an earlier warning says nothing about this one. */
+/**
+ * Calls `onIncomplete`, or logs a warning, if an open transaction made a read miss `ranges`. Warnings are not
+ * deduplicated, because the user could then not tell whether a later read was complete.
+ */
 export function reportIncomplete(
   topic: string,
   ranges: readonly HeldRange[],

@@ -2,8 +2,9 @@
 import { throwIfAborted } from "./abort.ts";
 
 /**
- * A function of plain data: input and output must survive a structured clone. It decides nothing, and keeps nothing
- * between calls except in a `JobSession`. So the simulator can run the same function in its one thread.
+ * A function that can run in a worker thread, so its input and output must survive a structured clone. A job leaves all
+ * decisions to its caller, and keeps no state between calls except in a `JobSession`. This lets the single-threaded
+ * simulator run the same function.
  */
 export interface Job<Input, Output> {
   /** A worker thread looks up the job by this name, which must be unique in `src/agent/threads/jobs.ts`. */
@@ -16,8 +17,9 @@ export interface Job<Input, Output> {
 }
 
 /**
- * Jobs that run in the same thread, and keep data there that is too large to send with each. If that thread dies, all
- * later jobs of the session reject. A job in another thread gets that thread's own object for the session.
+ * Pins a series of jobs to one thread, so that they can share data that is too large to send with each job. If that
+ * thread dies, all later jobs of the session reject. A job in a worker thread receives that thread's own `JobSession`
+ * instance, not the caller's.
  */
 export class JobSession {
   /** Data kept between jobs. Only jobs set it, so the caller sees it only if they ran in the caller's thread. */
@@ -28,7 +30,7 @@ export class JobSession {
     this.#listeners.push(listener);
   }
 
-  /** The caller must call this after its last job has settled, because the thread stays until then. */
+  /** Ends the session. Call this after its last job has settled, or the session keeps its worker thread alive. */
   end(): void {
     for (const listener of this.#listeners.splice(0)) listener();
     this.kept = undefined;

@@ -68,10 +68,13 @@ export const topicStateBytesMax: number = 18 * MiB;
 export const transactionalIdBytesMax = 512;
 /** The default for the longest transaction timeout that a producer may request, as in Kafka. */
 export const transactionTimeoutMsMax: number = 15 * 60 * 1000;
-/** The maximum number of transactional ids, and the total size of their rows in the log's state. */
+/** The maximum number of transactional ids, and the maximum total size of the state that the log stores for them. */
 export const transactionalIdsMax = 10_000;
 export const transactionalIdsBytesMax: number = 2 * MiB;
-/** Limits per transaction. The single entry that ends it must hold a marker for each partition, and all its offsets. */
+/**
+ * Limits per transaction. A transaction ends with a single log entry, which must have room for a commit or abort marker
+ * for each partition, and for all consumer offsets that the transaction commits.
+ */
 export const transactionPartitionsMax = 10_000;
 export const transactionOffsetBytesMax: number = 512 * KiB;
 /** The maximum total size of open transactions in the log's state. */
@@ -157,11 +160,11 @@ export const warningsMax = 1_000;
 export const gossipEventBytesMax = 512;
 
 /**
- * The maximum size of the entries in a replica-to-replica frame. Versions that predate topics reject larger frames, and
- * are never sent a larger entry.
+ * The maximum size of the entries in a replica-to-replica frame. Servers from before topics were introduced reject
+ * larger frames, so they are never sent an entry above this size.
  */
 export const peerEntriesBytesMax: number = 8 * MiB;
-/** The maximum size of a replica-to-replica frame, which carries either entries or a marker with the log's state. */
+/** The maximum size of a replica-to-replica frame, which carries either entries or a snapshot of the log's state. */
 export const peerFrameBytesMax: number = 48 * MiB;
 /** The maximum size of the handshake between replicas, and of each name in it. */
 export const peerHelloBytesMax: number = 4 * KiB;
@@ -182,8 +185,8 @@ export const appendPartsMax = 32_768;
 export const producerNameBytesMax = 256;
 
 /**
- * The maximum size of the state that tracks each producer's latest batches in topics. The least recently used rows are
- * evicted first.
+ * The maximum size of the deduplication state, which holds each producer's latest batches per partition. The least
+ * recently used producer-partition pairs are evicted first.
  */
 export const producerPartitionBytesMax: number = 10 * MiB;
 
@@ -220,8 +223,8 @@ export const jobWaitMs = 20_000;
 export const promptJobWaitsMax = 4;
 export const jobWaitLingerStepMs = 2;
 /**
- * A `WaitForJobs` call lingers one more millisecond for every this many open waits, because after each response the
- * client resends a whole call.
+ * A client delays its next `WaitForJobs` call by an extra millisecond per this many jobs that it is already waiting
+ * for. Each response makes it resend all of that call's unfinished jobs, so it pays to send less often.
  */
 export const jobWaitsPerLingerMs = 100;
 /** The duration of a lease. */
@@ -248,16 +251,17 @@ export const recordDelayMsMax: number = 366 * 24 * 60 * 60_000;
 export const dedupeMsDefault: number = 60 * 60_000;
 export const dedupeMsMax: number = 7 * 24 * 60 * 60_000;
 /**
- * Delayed records have lower limits, because one entry can hold a scheduled record twice: once released, and once
- * pending again with two more headers.
+ * Delayed records have lower limits than other records. When a recurring schedule fires, one log entry holds the record
+ * twice: the copy that is delivered now, and the copy for the next run, which has two extra headers.
  */
 export const delayedRecordBytesMax: number = 960 * KiB;
 export const delayedHeadersMax: number = recordHeadersMax - 2;
 /** The maximum number of pending records per page. With the longest strings, a page is about 1 MiB. */
 export const pendingPageRecordsMax = 500;
 /**
- * `segment.bytes`, `segment.ms` and `delete.retention.ms` of the internal topics with delayed records. Each scan of such
- * a topic reads the released records and their tombstones too, so compaction must remove them soon.
+ * `segment.bytes`, `segment.ms` and `delete.retention.ms` for the internal topics that store delayed records. Every
+ * scan of such a topic also reads the records that were already delivered, and their tombstones. The values are low so
+ * that compaction removes those soon.
  */
 export const delayedSegmentBytes: number = 16 * MiB;
 export const delayedSegmentMs: number = 60 * 60_000;
@@ -272,7 +276,10 @@ export const folderRemovalRetries = 5;
 
 /** The time that `close` waits for handlers. Kubernetes kills a process 30 s after SIGTERM. */
 export const consumerCloseMs = 25_000;
-/** After `consumerCloseMs`: how long `close` waits for aborted handlers, and then for the release of their records. */
+/**
+ * If handlers are still running after `consumerCloseMs`, `close` aborts them and waits `consumerAbortMs` for them to
+ * stop. It then waits `consumerReleaseMs` for their records to be returned to the group.
+ */
 export const consumerAbortMs = 500;
 export const consumerReleaseMs = 2_000;
 /** The maximum number of errors (including causes and nested errors) and of stack frames in a failure description. */
@@ -291,14 +298,17 @@ export const slowHandlerLeases = 10;
 export const runRecordsFirst = 10;
 export const runMs = 1_000;
 export const runMsMax = 3_000;
-/** How often a worker reports results during a run. */
+/** How often a worker reports results while it processes a run (several records under one lease). */
 export const runProgressMs = 100;
 /** How long a worker keeps starting handlers before it yields to the event loop. */
 export const workerTurnMs = 10;
 /** How long a worker's long poll waits, and the minimum interval between polls that return nothing. */
 export const workPollMs = 5_000;
 export const workPollIntervalMsMin = 100;
-/** The timeout of one attempt of a worker's call, on top of the call's wait; and the timeout of the final poll. */
+/**
+ * The timeout for each attempt of a worker's call, in addition to the time that the call may wait for records. A
+ * worker's final poll uses the shorter `workLastPollTimeoutMs`.
+ */
 export const workTimeoutMs = 10_000;
 export const workLastPollTimeoutMs = 2_000;
 /** A worker's maximum retry delay. The second, lower limit applies after `NOT_LEADER`, because elections are short. */
@@ -310,11 +320,20 @@ export const workOutageWarningMs = 5_000;
 export const workerWarningsMax = 10;
 export const workerWarningsIntervalMs = 60_000;
 
-/** A subject may use this multiple of a shared resource's free capacity. A single subject can thus use 3/4 of it. */
+/**
+ * One client identity (subject) may use at most this many times the capacity of a shared resource that remains free. So
+ * even if it is alone, it can use only 3/4 of the resource.
+ */
 export const shareOfFree = 3;
-/** Like `shareOfFree`, for calls and for connections. A single subject can thus use 15/16 of them. */
+/**
+ * Like `shareOfFree`, for calls and connections: one client identity may use 15 times the capacity that remains free,
+ * and thus at most 15/16 of the total.
+ */
 export const clientShareOfFree = 15;
-/** A table counts as nearly full at this usage ratio. The alert `ProglogTableNearlyFull` uses the same threshold. */
+/**
+ * The usage ratio at which a size-limited server table, such as the producer table, is reported as nearly full. The
+ * alert `ProglogTableNearlyFull` uses the same threshold.
+ */
 export const tableNearlyFullRatio = 0.8;
 /** The maximum topics in one request for permissions or readers, so that their names fit into the request header. */
 export const topicsNamedMax = 50;
@@ -333,10 +352,16 @@ export const heldRangesMax: number = 32;
 export const tableBytesMax: number = 256 * MiB;
 /** The heap overhead per key in a table, excluding the record's bytes. Measured on Node 20. */
 export const tableRowBytes = 700;
-/** The bounds of the interval at which a table checks that it is complete. The minimum applies after a failure. */
+/**
+ * The minimum and maximum interval at which a client-side table checks that it has missed no changes to its topic.
+ * After a failure, it waits for the minimum.
+ */
 export const tableCheckMsMin = 1_000;
 export const tableCheckMsMax = 60_000;
-/** Attempts to load a table. A load restarts if retention or compaction overtakes it. */
+/**
+ * The maximum attempts to load a client-side table. Loading restarts if retention or compaction removes records that it
+ * has yet to read.
+ */
 export const tableLoadAttemptsMax = 3;
 
 /** The series (pairs of group and topic) in each consumer group gauge. Only the largest values are exported. */
@@ -377,7 +402,7 @@ export const loginTimeoutMs = 30_000;
 /** The delay after a wrong password, as in Kafka. */
 export const loginFailedMs = 100;
 /**
- * A read fails after this many archive fetches without progress, which means that the entries it needs do not stay in
- * memory at the same time.
+ * A read fails after this many archive downloads without progress. This happens if some of the entries that it needs
+ * are evicted from memory while the others are downloaded.
  */
 export const fetchesPerReadMax = 64;

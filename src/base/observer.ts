@@ -1,6 +1,5 @@
 import { cached } from "./cached.ts";
 
-/** The interface through which the inner layers report logs and metrics. */
 export type LogLevel = "debug" | "info" | "warn" | "error";
 export type Fields = Readonly<Record<string, string | number | boolean | undefined>>;
 
@@ -11,6 +10,8 @@ export type Fields = Readonly<Record<string, string | number | boolean | undefin
 export type Labels = Readonly<Record<string, string>>;
 
 /**
+ * The interface through which the inner layers report logs and metrics.
+ *
  * Metrics are created at their first use. Their names end in the unit (`_seconds`, `_bytes`), those
  * of counters in `_total`. The prefix `proglog_` is added on export.
  */

@@ -1,7 +1,10 @@
 /** Used in place of a partition number to select all partitions of a topic. */
 export const ALL_PARTITIONS = "all";
 
-/** How many times the keys of one append are partitioned if the partition count keeps changing. */
+/**
+ * The maximum attempts for an append that is rejected because the topic's partition count has changed. Each attempt
+ * assigns the keys to partitions again.
+ */
 export const placementsMax = 4;
 
 const SEED = 0x9747b28c;

@@ -23,9 +23,9 @@ export async function reading<T>(call: () => Promise<T>): Promise<T> {
 }
 
 /**
- * One past the last record that was acknowledged to any client before this call. A server asks the
- * leader before it reports that an offset is beyond the end, so reading an offset that cannot exist
- * returns the end of the log.
+ * Returns the offset after the last record that was acknowledged to any client before this call. It reads an offset
+ * that cannot exist, and takes the log's end from the `OFFSET_OUT_OF_RANGE` error. That value is up to date even on a
+ * follower, because a server checks with the leader before it returns this error.
  */
 export async function endByError(read: (offset: number) => Promise<unknown>): Promise<number> {
   try {

@@ -32,9 +32,9 @@ export interface ServiceStatus {
 }
 
 /**
- * Returns the error message that clients see. `OFFSET_OUT_OF_RANGE` always has the text of the book's
- * `LocalizedMessage`, even as the status message, because released clients show and match that text.
- * Wrapped unexpected exceptions may contain internal details, so their message is not sent.
+ * Returns the error message that clients see. For `OFFSET_OUT_OF_RANGE`, this is always the `LocalizedMessage` text
+ * from the book _Distributed Services with Go_, even in the gRPC status message, because released clients display and
+ * match that text. The message of a wrapped unexpected exception is not sent, because it may contain internal details.
  */
 export function messageOf(error: ProglogError): string {
   if (error.code === "INTERNAL" && error.cause !== undefined) return "internal error";

@@ -32,7 +32,7 @@ export interface ProduceRequest extends RequestedTarget {
   readonly batch?: Uint8Array;
 }
 
-/** Servers up to 0.5.0 also return this message for a request that uses `records`. */
+/** Servers up to 0.5.0 ignore the field `records`, so they also reject a request that uses it with this message. */
 export const NO_RECORD_MESSAGE = "the request has no record";
 
 /**

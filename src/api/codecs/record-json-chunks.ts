@@ -55,7 +55,10 @@ function* joined(parts: Chunks): Chunks {
   if (chunk !== "") yield chunk;
 }
 
-/** The generators access the bytes only through ordinary methods, so that they hold no view across a `yield`. */
+/**
+ * Gives the generators access to a record's bytes, which the caller may free at any `yield`. Only non-generator methods
+ * touch the bytes, so that a suspended generator holds no reference to them.
+ */
 class RecordBytes {
   readonly #bytes: () => Uint8Array;
 

@@ -12,7 +12,7 @@ const EDGES = ["start", "end"] as const;
 
 const BOUND: ConversionOf<"SearchRequest.from"> = {
   fromWire({ at }) {
-    // `searchQueryOf` rejects an unknown edge.
+    // An enum value other than `start` or `end` becomes NaN, which `searchQueryOf` rejects.
     if (at?.case === "edge") return EDGES[at.value] ?? NaN;
     return at?.case === "timestampMs" ? new Date(at.value) : at?.value;
   },

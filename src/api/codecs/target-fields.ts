@@ -11,7 +11,9 @@ export interface RequestedTopic {
   readonly partition?: number | undefined;
   /** The topic must have exactly this epoch, which excludes a recreated topic with the same name. */
   readonly topicEpoch?: number | undefined;
-  /** The topic must have this epoch or a later one. `minOffset` applies only to this epoch. */
+  /**
+   * The lowest acceptable topic epoch. If the topic has been recreated and has a later epoch, `minOffset` is ignored.
+   */
   readonly topicEpochMin?: number | undefined;
 }
 

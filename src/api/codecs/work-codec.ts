@@ -10,12 +10,15 @@ import type { ConversionOf, ListLimit, ListLimits } from "./messages/plan-types.
 import { isErrorCode } from "./status.ts";
 
 /**
- * A 0.3.0 server would ignore the limits of a call, but it rejects an unknown order. So a call with limits sends this
- * placeholder order before the real one. Newer servers use the real order, because in protobuf the last value of a
- * field wins.
+ * An invalid value for `settings.order`, which makes a 0.3.0 server reject a call whose limits (see `hasWorkLimits`) it
+ * would otherwise silently ignore. Such a call encodes `order` twice: first this placeholder, then the real value.
+ * Newer servers accept the placeholder and use the real value, because in protobuf a field's last value wins.
  */
 const ORDER_BEFORE_LIMITS = 100;
-/** A `WorkRequest` with only that order: `settings` (8) with two bytes, which are `order` (4) and its value. */
+/**
+ * An encoded `WorkRequest` that sets only `settings.order`, to `ORDER_BEFORE_LIMITS`. The bytes are the tag of
+ * `settings` (field 8), its length, the tag of `order` (field 4), and the value.
+ */
 const BEFORE_LIMITS = Uint8Array.of((8 << 3) | 2, 2, 4 << 3, ORDER_BEFORE_LIMITS);
 
 function requestLimit(max: number, what: string): ListLimit {
@@ -59,7 +62,8 @@ const START: ConversionOf<"WorkSettings.from"> = {
 };
 
 const ORDER: ConversionOf<"WorkSettings.order"> = {
-  // Lets a later version force this version to reject a call, as `ORDER_BEFORE_LIMITS` does for 0.3.0.
+  // Reject an unknown `order` even if a valid one follows it. A future client can then send a new placeholder value to
+  // make this version reject a call that it does not support, as `ORDER_BEFORE_LIMITS` does for 0.3.0.
   checksEachValue: true,
   fromWire(number, field) {
     const order = wordAt(number, field) as ConsumerOrder | undefined;
@@ -140,7 +144,8 @@ const RESPONSE = codecOf("WorkResponse", {
 
 export function encodeWorkRequest(request: WorkRequest): Buffer {
   const bytes = REQUEST.encode(request);
-  // Protobuf merges concatenated messages, so the placeholder order can be prepended.
+  // Prepend the placeholder that makes a 0.3.0 server reject the call (see `ORDER_BEFORE_LIMITS`). The result is still
+  // one valid request, because protobuf merges concatenated messages.
   return hasWorkLimits(request) ? Buffer.concat([BEFORE_LIMITS, bytes]) : bytes;
 }
 

@@ -22,7 +22,10 @@ export function routeOf(name: ControlMethodName): HttpRoute | undefined {
   return path === undefined ? undefined : { method: method as HttpRoute["method"], path };
 }
 
-/** The fields of the query of a GET, or of the body of a POST. */
+/**
+ * The request fields that are sent in a GET's query string or a POST's body. The topic is excluded, because it is
+ * always sent as `?topic=`.
+ */
 export function httpFieldsOf(name: ControlMethodName): Field[] {
   const elsewhere = ["log", topicFieldOf(name)];
   return fieldsOf(SIGNATURES[name].request).filter((field) => !elsewhere.includes(field.name));

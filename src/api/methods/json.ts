@@ -48,7 +48,10 @@ interface Member {
 
 const members = new Map<string | undefined, readonly Member[]>();
 
-/** Caches the labels, because every concatenation matters in a response with a thousand leases. */
+/**
+ * Returns a message's fields with their JSON prefixes, such as `"lease":`. The result is cached, because rebuilding
+ * these strings would slow down a response with a thousand leases.
+ */
 function membersOf(message: string | undefined): readonly Member[] {
   let known = members.get(message);
   if (known === undefined) {

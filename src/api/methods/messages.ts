@@ -1,4 +1,7 @@
-/** Finds the generated shapes, and applies the rules that are the same over gRPC and HTTP. */
+/**
+ * Looks up the generated field lists (shapes) of messages, and implements the field defaults and value checks that gRPC
+ * and HTTP share.
+ */
 import { assert, UINT32_MAX } from "#base";
 import { SHAPES } from "./gen/shapes.ts";
 import type { Field, FieldRow, FieldType, Plain } from "./shape.ts";

@@ -38,7 +38,10 @@ export interface Field {
    * an error.
    */
   readonly fallback?: string;
-  /** A message without the field is invalid. The protobuf decoder detects this only if the field has `absent`. */
+  /**
+   * A message without this field is invalid. The protobuf decoder enforces this only if `absent` is also set; otherwise
+   * it reads a missing field as zero or empty.
+   */
   readonly isRequired?: boolean;
   /** The field has explicit presence: protobuf distinguishes zero from unset. */
   readonly isOptional?: boolean;

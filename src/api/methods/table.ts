@@ -70,8 +70,9 @@ export interface Method<Name extends ControlMethodName> {
   /** The HTTP error statuses specific to this method, for the OpenAPI document. */
   readonly errors?: readonly (404 | 409 | 429)[];
   /**
-   * The allowed origin `*` permits this change, either because it did in release 0.3.0, or because the change is
-   * comparable to an append. Other changes need an explicitly named origin.
+   * Web pages may call this state-changing method if the CORS allow list has the wildcard `*`. Set for methods that
+   * allowed this in 0.3.0, and for those comparable to an append. For other state-changing methods, the page's origin
+   * must be listed by name.
    */
   readonly anyOrigin?: true;
 }
@@ -118,7 +119,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "GET /v1/permissions",
   },
   GetTopicTotals: { ...SERVER_METHOD, permission: "list", http: "GET /v1/topics/totals" },
-  // The registry checks the permission for each subject, and has routes of its own.
+  // The schema registry itself checks the permission for each schema subject, and defines its own HTTP routes.
   CallSchemaRegistry: { ...SERVER_METHOD, permission: "list", changes: true },
 
   GetStatus: { ...CLUSTER_METHOD, changes: false },
@@ -180,7 +181,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "POST /v1/topics/pending/reschedule",
   },
   TryCancel: { ...CHANGES_PENDING, checked: withValidId, http: "POST /v1/topics/pending/cancel" },
-  // The response reveals no more than the topic's schema, which needs the same permission.
+  // Reuses the permission for reading the topic's schema, because the response reveals no more than that schema does.
   ListRefusals: {
     scope: "records",
     permission: "describeTopic",

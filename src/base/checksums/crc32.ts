@@ -1,6 +1,7 @@
 /**
- * CRC-32 (IEEE) is a remainder of polynomials over GF(2). Appending `n` bytes multiplies the remainder of the
- * bytes before them by x^(8n), so two checksums give that of both parts. Bit 31 is the coefficient of x^0.
+ * Helpers for CRC-32 (IEEE). A CRC is the remainder of a polynomial division over GF(2), and appending `n` bytes
+ * multiplies the remainder of the preceding bytes by x^(8n). So the checksum of a concatenation can be computed from
+ * the checksums of its two parts. Polynomials are stored bit-reversed: bit 31 is the coefficient of x^0.
  */
 import { FOLD_BYTES_MAX, Folder, FOR_CRC32 } from "./fold.ts";
 
@@ -43,7 +44,9 @@ type Crc32 = (bytes: Uint8Array, before?: number) => number;
 
 /** Below this size, zlib alone is as fast. */
 export const CRC32_FOLD_BYTES_MIN: number = 32 * 1024;
-/** zlib inverts its register at both ends, so this checksum stands for a register of 0. */
+/**
+ * Pass this as the previous checksum to start zlib with a CRC register of 0: zlib inverts the value on entry and exit.
+ */
 const ZERO_REGISTER = 0xffffffff;
 
 /**

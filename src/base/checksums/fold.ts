@@ -1,26 +1,33 @@
-/** Runs `fold.wat`, which explains the method. */
+/**
+ * Speeds up CRCs by *folding*: reducing a long input to a few hundred bytes that have the same CRC. The WebAssembly
+ * module `fold.wat` does the work, and explains the method.
+ */
 import { FOLD_CODE } from "./fold-code.ts";
 
-/** Below this size, the table alone is as fast. */
+/** Below this input size, folding is no faster than the plain table-driven CRC. */
 export const FOLD_BYTES_MIN = 512;
 /** The input is copied in chunks of this size, which fit into the CPU cache. */
 export const FOLD_BYTES_MAX: number = 256 * 1024;
 
 /**
- * The exponents of a multiple of each CRC's polynomial, in the order in which the memory has them. The first two must
- * differ by at least 16, the size of a vector, and the first must fit into a byte.
+ * The polynomials by which the input is divided, as lists of exponents: first for CRC-32C, then for CRC-32, as in
+ * WebAssembly memory. Each is a multiple of its CRC's polynomial. The two highest exponents must differ by at least 16,
+ * the size of a SIMD vector, and the highest must fit into a byte.
  */
 const DIVISORS = [
   [209, 144, 54, 39, 14, 0],
   [203, 186, 123, 85, 79, 0],
 ] as const;
 const DIVISOR_BYTES = 5;
-/** The addresses of the divisors. */
+/** The address of each CRC's divisor in WebAssembly memory. Pass one of them to `fold` to select the CRC. */
 export const FOR_CRC32C = 0;
 export const FOR_CRC32: number = DIVISOR_BYTES;
-/** The highest degree of a divisor, and so the size of a remainder in steps. */
+/** The highest degree in `DIVISORS`. A division leaves a remainder of about this many steps (see `LONG_STEP_BYTES`). */
 const DEGREE = 209;
-/** With steps of a whole vector, loads are aligned and the division is fastest. */
+/**
+ * A *step* is the number of input bytes per power of x in the division (see `fold.wat`). With steps of one SIMD vector,
+ * loads are aligned and the division is fastest.
+ */
 const LONG_STEP_BYTES = 16;
 /** Inputs of at least this size are first divided with vector-sized steps. */
 const LONG_BYTES_MIN = 3 * DEGREE * LONG_STEP_BYTES;
@@ -99,7 +106,7 @@ export class Folder {
   fold(divisor: number, crc: number, chunk: Uint8Array): void {
     const { view } = this;
     this.#bytes.set(chunk, LARGE_AREA);
-    // The value of the register has the same effect as an XOR into the next four bytes.
+    // Starting from `crc` is equivalent to starting from 0 with `crc` XORed into the first four input bytes.
     view.setInt32(LARGE_AREA, view.getInt32(LARGE_AREA, true) ^ crc, true);
     if (chunk.length < LONG_BYTES_MIN) {
       this.start = SMALL_AREA;

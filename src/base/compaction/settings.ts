@@ -1,9 +1,8 @@
 /**
- * What the settings of a topic say about compaction.
+ * Interprets a topic's compaction settings.
  *
- * Release 0.2.0 keeps all records of a topic with `cleanup.policy=compact`, and an upgrade must not
- * delete them. So rounds also need `compaction.enabled=true`, which the leader adds when a topic gets
- * that policy.
+ * Release 0.2.0 accepted `cleanup.policy=compact` but kept all records, and an upgrade must not start deleting them. So
+ * compaction also requires `compaction.enabled=true`, which the leader adds when a topic is given that policy.
  */
 import { DERIVED_NOTE, shownExpiry, withoutShownExpiry } from "../derived-topics.ts";
 import { ProglogError } from "../errors.ts";
@@ -19,24 +18,25 @@ import type { TopicSettings } from "../topic.ts";
 
 export const COMPACTION_ENABLED = "compaction.enabled";
 
-/** Settings with this prefix are internal notes of the Kafka port. No API shows them to clients. */
+/** Topic settings with this prefix hold internal metadata of the Kafka protocol layer. No API shows them to clients. */
 export const KAFKA_NOTE = "proglog.kafka.";
 
-/** A value of 2^53 or more is `Infinity`. */
+/** A topic's parsed compaction settings. Values too large to represent exactly become `Infinity`. */
 export interface CompactionRule {
   /**
-   * `segment.bytes`: a round is due once this many bytes are uncompacted and make up `dirtyRatioMin` of the partition.
+   * `segment.bytes`: compaction is due once the uncompacted records reach this size, and make up at least
+   * `dirtyRatioMin` of the partition.
    */
   readonly segmentBytes: number;
   /** `min.cleanable.dirty.ratio`, from 0 to 1. */
   readonly dirtyRatioMin: number;
-  /** `segment.ms`: a round is due if a record has waited for this long. */
+  /** `segment.ms`: compaction is due once a record has been uncompacted for this long. */
   readonly segmentMs: number;
-  /** `max.compaction.lag.ms`: a round is also due if a record has waited for this long. */
+  /** `max.compaction.lag.ms`: like `segmentMs`, compaction is due once a record has been uncompacted for this long. */
   readonly lagMsMax: number;
-  /** `min.compaction.lag.ms`: younger records stay. */
+  /** `min.compaction.lag.ms`: compaction does not remove records that are younger than this. */
   readonly lagMsMin: number;
-  /** `delete.retention.ms`: how long tombstones stay after the round that removed the older values. */
+  /** `delete.retention.ms`: how long a tombstone is kept after compaction has removed its key's older values. */
   readonly deleteRetentionMs: number;
 }
 
@@ -45,7 +45,7 @@ export type TopicCompaction =
   | { readonly state: "none" }
   /** The policy includes `compact`, but `compaction.enabled` is not true. */
   | { readonly state: "disabled" }
-  /** Release 0.2.0 has stored a value that cannot be used. `problem` names it. */
+  /** A compaction setting stored by release 0.2.0 has an invalid value. `problem` is the error message. */
   | { readonly state: "invalid"; readonly problem: string }
   | { readonly state: "enabled"; readonly rule: CompactionRule };
 
@@ -85,8 +85,9 @@ function unbounded(value: number): number {
 }
 
 /**
- * The settings that a topic gets if `wanted` replaces `present`. Compaction begins when the policy gains
- * `compact`, unless `wanted` says otherwise. Writing the same policy again changes nothing.
+ * Returns the settings to store when `wanted` replaces `present`. If the change adds `compact` to `cleanup.policy`,
+ * `compaction.enabled=true` is added too, unless `wanted` sets it explicitly. Writing the same policy again does not
+ * enable compaction.
  */
 export function withCompactionState(
   wanted: TopicSettings,
@@ -101,8 +102,9 @@ export function withCompactionState(
 }
 
 /**
- * The settings as clients see them. Programs compare the result with their own settings and remove any others, so
- * settings that the server has added are hidden, except for an expiry, which deletes records.
+ * The settings as reported to clients. Settings that the server added are omitted, because programs compare the result
+ * with their desired settings and remove any others. The exception is a dead-letter topic's expiry, which is reported
+ * because it deletes records.
  */
 export function describedSettings(all: TopicSettings): Pick<TopicInfo, "settings" | "compaction"> {
   const stored = { ...withoutNotes(all), ...shownExpiry(all) };
@@ -112,7 +114,10 @@ export function describedSettings(all: TopicSettings): Pick<TopicInfo, "settings
     : { settings: stored, compaction: "disabled" };
 }
 
-/** Reverses `describedSettings`. It also accepts the response of a 0.2.0 server, which hides nothing. */
+/**
+ * Restores the `compaction.enabled` setting that `describedSettings` omits. Settings from a 0.2.0 server are already
+ * complete, and are returned unchanged.
+ */
 export function storedSettings({
   settings,
   compaction,
@@ -120,22 +125,23 @@ export function storedSettings({
   return compaction === "enabled" ? withState(settings, true) : settings;
 }
 
-/** The minimum time for which a topic's tombstones stay readable. `undefined` stands for the topic `default`. */
+/** The minimum time for which a topic's tombstones stay readable. For the `default` topic, pass `undefined`. */
 export function tombstoneMsOf(topic: TopicInfo | undefined): number {
-  // Check the partitions instead of the policy, because earlier compaction may already have removed tombstones.
+  // Check each partition's compaction state instead of `cleanup.policy`. Even if the policy no longer includes
+  // `compact`, an earlier compaction may have removed tombstones.
   if (topic?.partitions.some((each) => each.compaction !== undefined) !== true) return Infinity;
   const { parse, fallback } = COMPACTION_SETTINGS["delete.retention.ms"];
   return Number(parse(topic.settings["delete.retention.ms"] ?? "") ?? fallback);
 }
 
-/** The settings for a copy of a topic. The copy is compacted only if the original is. */
+/** The settings for a mirrored or imported copy of a topic. Compaction is enabled only if it is for the original. */
 export function settingsOfCopy(original: TopicSettings): TopicSettings {
   const { state } = compactionOf(original);
   const settings = withoutNotes(withoutShownExpiry(original));
   return state === "none" ? settings : withState(settings, state === "enabled");
 }
 
-/** Whether a setting is one of the server's notes. */
+/** Whether a topic setting is a *note*: internal metadata that the server stores among the settings. */
 export function isNote(name: string): boolean {
   return name.startsWith(KAFKA_NOTE) || name.startsWith(DERIVED_NOTE);
 }

@@ -26,7 +26,10 @@ export function checkSchedule({ topic, changes }: ScheduleRequest): void {
   for (const change of changes) checkChange(change);
 }
 
-/** For the calls that find a record by its id. `time` is the record's new release time. Throws `INVALID_ARGUMENT`. */
+/**
+ * Validates a call that addresses a pending delayed record by its id. If the call reschedules the record, `time` is its
+ * new due time. Throws `INVALID_ARGUMENT`.
+ */
 export function checkPendingCall(
   topic: string | undefined,
   id: string | undefined,

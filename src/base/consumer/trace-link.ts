@@ -1,8 +1,10 @@
 /**
- * Marks a released record, so that its handler starts a new trace with a link. The leader adds the mark, which
- * covers all clients and the schedules that are already stored.
+ * When the leader appends a delayed record that is due, it adds the header `proglog-trace-link`. The consumer then
+ * starts a new trace that links to the producer's trace, instead of continuing it. Adding the header on the leader
+ * makes this work for all clients, and for schedules that are already stored.
  *
- * The mark repeats `traceparent`. If a handler copies it into an output, it does not match that output's trace.
+ * The header's value is a copy of `traceparent`, and it takes effect only if the two match. So if a handler copies the
+ * header into an output record, which has a different `traceparent`, it is ignored.
  */
 import type { RecordInput } from "../field-types.ts";
 import type { RecordHeader } from "../records/batch.ts";

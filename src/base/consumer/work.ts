@@ -2,8 +2,9 @@
  * Types for the `Work` call, by which a worker reports results and acquires leases. Most are generated from
  * `log.proto`; this file has those whose in-memory form differs.
  *
- * A *group* is a name and a topic, with its progress. A *lane* holds the unfinished records of one key or partition,
- * which must stay in order. A *lease* gives the head of a lane to one worker for a limited time.
+ * A *group* is identified by its name and topic, and tracks its progress in that topic. A *lane* holds the unfinished
+ * records of one key or partition, which must be processed in order. A *lease* assigns a lane's oldest records to one
+ * worker for a limited time.
  */
 import type { ConsumerOrder, WorkRequest } from "../gen/messages.ts";
 
@@ -14,7 +15,10 @@ export function hasWorkLimits({ maxRecords, settings }: WorkRequest): boolean {
   return (maxRecords ?? settings.ratePerSecond ?? settings.groupConcurrency) !== undefined;
 }
 
-/** Whether a call asks for leases in a way that needs `CONTROLS_LEVEL`. `order` is that of its group. */
+/**
+ * Whether the call requests leases with a feature that needs `CONTROLS_LEVEL`: a limit (see `hasWorkLimits`), or
+ * several records per lease in a group ordered by key. `order` is the group's ordering mode.
+ */
 export function leasesWithControls(
   request: WorkRequest,
   order: ConsumerOrder | undefined = request.settings.order,

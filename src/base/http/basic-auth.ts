@@ -12,7 +12,10 @@ export interface PasswordOptions {
 /** Basic authentication allows no colon in a user name. This escape is unambiguous, as no user name contains `%`. */
 export const ESCAPED_COLON = "%3A";
 
-/** The value of the header; undefined without a user. Throws `CONFIGURATION` if one of the two is missing. */
+/**
+ * Returns the `Authorization` header's value, or undefined if there are no credentials. Throws `CONFIGURATION` if only
+ * one of `username` and `password` is set.
+ */
 export function basicAuthorization({ username, password }: PasswordOptions): string | undefined {
   if (username === undefined && password === undefined) return undefined;
   if (!username || !password) {

@@ -7,7 +7,10 @@ import { nearest } from "./nearest.ts";
 
 /** The names of delay options: proglog's own with their variants, and those of BullMQ, pg-boss and Graphile Worker. */
 const OPTION = /^(delay.*|at|at_?ms|cron|repeat|start_?after|run_?at)$/i;
-/** Narrower than `OPTION`, because programs spread their own objects into records. */
+/**
+ * The record fields that suggest a delay. Fewer names match than in `OPTION`, because programs spread their own objects
+ * into records, and those can have such fields for unrelated reasons.
+ */
 const FIELD = /^(delay(_?ms)?|cron)$/i;
 const ADVICE = "to delay a record, use produce(record, { delayMs }), or its at or cron option";
 

@@ -32,7 +32,8 @@ function editDistance(a: string, b: string, limit: number): number {
       row.push(least);
       leastOfRow = Math.min(leastOfRow, least);
     }
-    // A row's minimum is never below that of the previous two rows, so the distance cannot fall under the limit.
+    // Each row of the distance matrix is computed from the previous two, and distances never decrease. Once two
+    // consecutive rows have no value below the limit, the result cannot be below it either.
     if (leastOfRow >= limit && Math.min(...last) >= limit) return limit;
     [beforeLast, last] = [last, row];
   }

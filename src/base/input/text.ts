@@ -11,7 +11,7 @@ import { getUtf8, isUtf8 } from "../utf8.ts";
 /** The error code depends on the source: a request or input, or a configuration file. */
 export type TextErrorCode = Extract<ErrorCode, "INVALID_ARGUMENT" | "CONFIGURATION">;
 
-/** Enough bytes to recognise every mark, or two characters of UTF-16 without one. */
+/** The bytes needed to detect the encoding: enough for any byte-order mark, or for two UTF-16 characters. */
 const START_BYTES = 4;
 const SNIFFED_BYTES = 64;
 const NEWLINE = 0x0a;

@@ -28,7 +28,9 @@ export interface AppendStream {
   closed?: ProglogError | undefined;
 }
 
-/** The client that appends. Used for producers and to forward the append. */
+/**
+ * Identifies the client that sent an append. Needed for producer ownership, and to forward the append to the leader.
+ */
 export interface AppendOrigin {
   /** The ACL subject. It is authorized to append, and owns the producers that it creates. */
   readonly subject: string;
@@ -127,7 +129,9 @@ export interface AppendResponse {
   readonly duplicate: boolean;
   /** The epoch of the topic; undefined for `default`. */
   readonly topicEpoch?: number | undefined;
-  /** For `ProduceRequest.records`: the topic has replaced the records' own timestamps by `timestampMs`. */
+  /**
+   * Set in the response to `ProduceRequest.records` if the topic overwrote the records' timestamps with `timestampMs`.
+   */
   readonly replacedTimestamps?: boolean | undefined;
 }
 

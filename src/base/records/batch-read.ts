@@ -98,15 +98,15 @@ export class RecordCursor {
     return header;
   }
 
-  /** Opens a batch whose records are passed to `continueIn`. */
+  /** Starts reading a batch whose record data arrives in chunks. Pass each chunk to `continueIn`. */
   openInChunks(header: BatchHeader): void {
     this.continueIn(NO_BYTES);
     this.#begin(header);
   }
 
   /**
-   * Sets the bytes for the next records. `bytes` start with a record and may end anywhere. Call
-   * `next` only if `nextRecordBytes` of them are available, or at the end.
+   * Supplies the next chunk of record data. `bytes` must start at a record boundary, but may end in the middle of a
+   * record. Call `next` only if at least `nextRecordBytes` bytes are unread, or if this is the last chunk.
    */
   continueIn(bytes: Uint8Array): void {
     const reader = this.#reader;
@@ -215,7 +215,8 @@ export class RecordCursor {
   skipTo(offset: number): void {
     const delta = offset - this.#baseOffset;
     const gaps = this.#lastOffsetDelta + 1 - this.#recordCount;
-    // The delta of a record is at least its ordinal, and exceeds it by at most the number of gaps.
+    // The record at index i has an offset delta between i and i + `gaps`. So all records before index `delta - gaps`
+    // are below the target offset, and can be skipped without reading their deltas.
     const ordinal = Math.min(delta - gaps, this.#recordCount);
     while (this.#ordinal < ordinal) this.#skip();
     if (gaps === 0) return;

@@ -40,7 +40,10 @@ export const BATCH_ATTRIBUTES = {
   control: 0x20,
   /** The bits that clients may set. */
   knownMask: 0x3f,
-  /** Set only on emptied batches, which clients never see: the surviving records are in a compacted copy. */
+  /**
+   * Compaction removed this batch's records, and moved those that survived to the partition's compacted copy. Set only
+   * on header-only batches (see `emptyBatch`), which clients never see.
+   */
   compacted: 0x2000,
   /** Set by the log: records of the batch were erased. Kafka does not define this bit. */
   erased: 0x4000,
@@ -86,7 +89,7 @@ export interface InflateInChunksOptions {
   readonly bytesMax: number;
   /** Called with each chunk in order, in separate event loop turns. Throwing stops the decompression. */
   readonly take: (chunk: Uint8Array) => void;
-  /** Subjects are served round robin if blocks have to wait. */
+  /** The client that needs the result. If decompression requests queue up, clients are served round robin. */
   readonly subject?: string | undefined;
 }
 
@@ -226,7 +229,10 @@ export function hasErasedRecords(batch: Uint8Array): boolean {
   return ((batch[BATCH_CRC_START] as number) & (BATCH_ATTRIBUTES.erased >>> 8)) !== 0;
 }
 
-/** Whether every reader gets the batch at `at` as it is: it has no erased records, and belongs to no transaction. */
+/**
+ * Whether the batch at `at` can be served to every reader unmodified. This requires that it has no erased records and
+ * is not part of a transaction.
+ */
 export function isPlainBatch(bytes: Uint8Array, at: number): boolean {
   const { erased, transactional, control } = BATCH_ATTRIBUTES;
   const attributes =

@@ -1,7 +1,7 @@
 /**
- * How readers get records that are only in the archive. A download can take seconds, and most reads run in a slot or
- * with reserved memory. So the read fails immediately, and its caller waits for the download without holding the slot
- * or the memory.
+ * Reading records that exist only in the archive. A download can take seconds, and most reads occupy a concurrency slot
+ * or reserved memory. So instead of waiting, the read throws `ColdRead`. Its caller frees the slot or memory, waits for
+ * the download, and retries.
  */
 import { ProglogError } from "../errors.ts";
 import { fetchesPerReadMax } from "../limits.ts";
@@ -52,7 +52,10 @@ export function needsFetch(error: unknown, fetches: number): error is ColdRead {
   return error instanceof ColdRead && fetches < fetchesPerReadMax;
 }
 
-/** Repeats `attempt` after each fetch that it needs, in the subject's queue. */
+/**
+ * Runs `attempt`. Whenever it throws `ColdRead`, downloads the missing data from the archive and retries. The downloads
+ * wait in the queue of the client `subject`.
+ */
 export async function withFetches<T>(
   attempt: () => Promise<T>,
   subject = "",

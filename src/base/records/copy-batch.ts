@@ -1,7 +1,9 @@
 /**
- * The batches of a compacted copy. Their records keep offset, time, key, value and headers, so offsets
- * have gaps. They have no producer stamp, and have the attribute `erased`, so that clients do not
- * compare their checksums with those of an earlier read.
+ * Builds the batches of a compacted copy: the hidden partition with the records that survived compaction. Records keep
+ * their offset, timestamp, key, value and headers, so removed records leave gaps in the offsets.
+ *
+ * These batches have no producer stamp. Their checksums differ from the originals', so they carry the `erased`
+ * attribute, which tells clients not to compare a checksum with that of an earlier read.
  */
 import { assert } from "../assert.ts";
 import { batchRecordsMax } from "../limits.ts";
@@ -22,8 +24,9 @@ import { putVarint, varintSize } from "./varint.ts";
 const OFFSETS_MAX = 2 ** 24;
 const CAPACITY_BYTES_MIN = 1024;
 /**
- * Marks a decoded copy. No producer has this epoch. The sequence of such a copy is the checksum of the stored batch, by
- * which a client that reconnects detects a restored log.
+ * A producer epoch that no real producer has. It marks a batch whose records the server decoded with their schema for a
+ * reader. The sequence field of such a batch holds the checksum of the stored original. A client compares that checksum
+ * after it reconnects, to detect that the log was restored from an older copy.
  */
 const DECODED_EPOCH = -2;
 
@@ -37,8 +40,8 @@ export function gapBatches(from: number, to: number, leaderEpoch: number): Uint8
 }
 
 /**
- * The checksum with which the records of a batch were appended, or undefined if some were removed since.
- * A decoded copy has no producer, and carries that checksum in place of a sequence.
+ * Returns the checksum that the batch had when it was appended, or undefined if records have since been removed from
+ * it. For a schema-decoded batch, this is the checksum of the stored original (see `DECODED_EPOCH`).
  */
 export function storedCrcOf(header: BatchHeader): number | undefined {
   const { attributes, producerEpoch, baseSequence, recordCount, lastOffsetDelta } = header;
@@ -59,7 +62,7 @@ export interface UnfinishedCopyBatch {
   readonly maxTimestamp: number;
 }
 
-/** Packs records of other batches into batches of a copy. The buffer is reused. */
+/** Copies records from existing batches into new batches, preserving their offsets. The buffer is reused. */
 export class CopyBatchBuilder {
   readonly #bytesMax: number;
   #bytes = new Uint8Array(CAPACITY_BYTES_MIN);
@@ -71,7 +74,7 @@ export class CopyBatchBuilder {
   #baseTimestamp = 0;
   #maxTimestamp = 0;
 
-  /** `from` is the first offset of the copy. Only a batch with one record exceeds `bytesMax`. */
+  /** `from` is the first offset that the batches cover. A batch exceeds `bytesMax` only if it holds a single record. */
   constructor(from: number, bytesMax: number) {
     this.#nextOffset = from;
     this.#bytesMax = bytesMax;
@@ -82,7 +85,7 @@ export class CopyBatchBuilder {
     return this.#count;
   }
 
-  /** The end of the batches that `finish` has returned. */
+  /** The offset after the last batch that `finish` has returned. */
   get nextOffset(): number {
     return this.#nextOffset;
   }
@@ -141,8 +144,9 @@ export class CopyBatchBuilder {
 
   /**
    * Returns uncompressed batches that cover `nextOffset` through the last record. The final batch holds the records,
-   * and any earlier ones are gap batches. The builder must not be empty. Pass `storedCrc` only for a copy that is never
-   * stored: see `storedCrcOf`.
+   * and any earlier ones are gap batches. The builder must not be empty.
+   *
+   * Pass `storedCrc` only for a schema-decoded batch, which is sent to a client and never stored (see `DECODED_EPOCH`).
    */
   finish(leaderEpoch: number, storedCrc?: number): Uint8Array[] {
     assert(this.#count > 0, "a batch has at least one record");
@@ -166,7 +170,10 @@ export class CopyBatchBuilder {
     return [...gaps, batch];
   }
 
-  /** A batch also covers the offsets before its first record, unless they are too many. */
+  /**
+   * Starts a batch. Its base offset is normally `nextOffset`, so that it also covers the unused offsets before its
+   * first record. If that gap is too large, the batch starts at the record, and `finish` adds gap batches before it.
+   */
   #begin(offset: number, timestampMs: number): void {
     const isNear = offset - this.#nextOffset < OFFSETS_MAX / 2;
     this.#baseOffset = isNear ? this.#nextOffset : offset;

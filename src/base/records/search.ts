@@ -10,8 +10,8 @@ export type SearchField = "key" | "value" | "headers";
 export const SEARCH_FIELDS: readonly SearchField[] = ["key", "value", "headers"];
 
 /**
- * A position in each searched partition: its start, its end, an offset, the first record appended at or
- * after a time, or a list with one offset for each. For partitions beyond a list, it is their start.
+ * A position in each searched partition: its start, its end, an offset, or the first record appended at or after a
+ * time. A list gives one offset per partition. If the list is too short, the remaining partitions use their start.
  */
 export type SearchBound = "start" | "end" | number | Date | readonly number[];
 
@@ -92,7 +92,7 @@ export interface FoundRecord extends DecodedRecord, FoundFacts {
 export interface SearchPage<Found = FoundRecord> {
   /** The matches, ordered within each partition. Partitions are merged by record timestamp. */
   readonly records: readonly Found[];
-  /** The part of the range that is not searched yet. Pass both to continue. */
+  /** The part of the range that has not been searched yet. Pass `from` and `to` in the next request to continue. */
   readonly from: readonly number[];
   readonly to: readonly number[];
   /** The end of the requested range. Pass it as `from` to get later records. */
@@ -100,9 +100,9 @@ export interface SearchPage<Found = FoundRecord> {
   /** The number of offsets that this page covers. `remaining` counts those still to be searched. */
   readonly searched: number;
   readonly remaining: number;
-  /** Offsets of the range whose records were deleted before the search reached them. */
+  /** The number of offsets in the range whose records were deleted before they could be searched. */
   readonly deleted: number;
-  /** The parts of the requested range that lie behind an open transaction, and are not searched. */
+  /** The parts of the requested range that were not searched, because an earlier transaction is still open. */
   readonly heldBack?: readonly HeldRange[];
   /** Undefined if nothing remains. */
   readonly stoppedBy: SearchLimit | undefined;

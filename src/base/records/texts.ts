@@ -39,7 +39,7 @@ function isText(field: string | Uint8Array | null, name: string): field is strin
   throw rejected(message);
 }
 
-/** Names the type of the value, and the conversion to bytes or a string. */
+/** For an error message: describes the type of an invalid record field, and suggests how to convert it. */
 function kindOf(field: unknown): string {
   if (typeof field !== "object") return describeType(field);
   // `instanceof` fails for objects of another realm, as in Jest.

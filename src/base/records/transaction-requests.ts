@@ -20,14 +20,20 @@ export type TransactionRejection =
   | "unknown-producer"
   /** The producer's epoch is not the current epoch (90 or 47). */
   | "fenced"
-  /** The request needs an open transaction, or an added partition, or contradicts the last result (48). */
+  /**
+   * No transaction is open, the partition was not added to it, or the request tries to commit an aborted transaction or
+   * abort a committed one (48).
+   */
   | "invalid-state"
   /** `default` or an internal topic (17). */
   | "invalid-topic"
   /** One transaction has too many partitions (42), or too many bytes of offsets (28). */
   | "too-many-partitions"
   | "too-many-offsets"
-  /** The subject has used up its share of ids or of open transactions; retry later (51, Produce 7). */
+  /**
+   * The client has reached its quota of transactional ids or open transactions, and should retry later (51, or 7 in a
+   * Produce response).
+   */
   | "no-room"
   /** The producer has since used a newer connection. Close this connection without a response. */
   | "old-connection";
@@ -60,7 +66,10 @@ export interface InitTransactions extends TransactionRequest {
   readonly timeoutMsMax?: number | undefined;
   /** The client's current producer id and epoch; undefined if it has just started. */
   readonly producer?: ProducerIdentity | undefined;
-  /** The caller may administer the cluster: for another subject's id, it fences the producer and clears the owner. */
+  /**
+   * Whether the caller may administer the cluster. An administrator can initialize a transactional id that another
+   * client owns. This fences the current producer, and leaves the id without an owner.
+   */
   readonly isOperator?: boolean | undefined;
 }
 
@@ -72,7 +81,9 @@ export interface AddToTransaction extends TransactionRequest {
 
 export interface AddTransactionOffsets extends TransactionRequest {
   readonly producer: ProducerIdentity;
-  /** An entry of the groups' table. It is stored as it is. */
+  /**
+   * The consumer offsets to commit, encoded as an update to the consumer groups' state. The log stores it unchanged.
+   */
   readonly entry: Uint8Array;
   /** Transaction version 2: opens the transaction if needed. */
   readonly opens: boolean;
@@ -95,7 +106,7 @@ export interface AbortTransaction {
 /** A transactional id, as of the committed entries. */
 export interface TransactionInfo {
   readonly transactionalId: string;
-  /** The subject; empty if every subject may use the id. */
+  /** The authenticated client (subject) that owns the transactional id. Empty if any client may use the id. */
   readonly owner: string;
   readonly producer: ProducerIdentity;
   readonly timeoutMs: number;
@@ -114,7 +125,7 @@ export interface OpenTransactionInfo {
   readonly hasOffsets: boolean;
 }
 
-/** A producer whose last batch in a partition is remembered. */
+/** A producer for which the log still tracks the last batch appended to a partition. */
 export interface PartitionProducer extends ProducerIdentity {
   /** The sequence of its last record, and when that was appended (ms since 1970). */
   readonly lastSequence: number;

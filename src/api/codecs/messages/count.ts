@@ -1,6 +1,6 @@
 /**
- * The first pass over a large request. It counts the elements without building them, so a rejection
- * needs no memory. It follows the plan, and therefore also covers the generated decoders.
+ * Counts the elements of a large request before it is decoded, so that a request with too many is rejected without
+ * allocating them. Counting needs only the message's plan, so it also protects messages that have a generated decoder.
  */
 import type { ElementBudget } from "#base";
 import * as limits from "../limits.ts";
