@@ -10,22 +10,24 @@ export interface ZerosAheadDeps {
 }
 
 /**
- * Preallocates zeros after the last frame of the active segment during a series of small group commits. A group that
- * overwrites the zeros changes neither the file's length nor its block allocation. One durable write, which needs no
- * commit of the file system's journal, then replaces a write and an fsync.
+ * Preallocates zeros after the last frame of the active segment during a series of small group commits. Overwriting
+ * these zeros changes neither the file's length nor its block allocation, so the file system need not commit its
+ * journal. A single synchronous write can then replace a write followed by an fsync.
  *
- * Recovery has no special case for these zeros. Only fences and the synced mark say what was durable, never the length
- * of a file. So zeros in place of durable entries count as damage, and any other zeros as a torn write.
+ * Recovery needs no special case for the zeros. It determines what was durable from the fences and from the synced mark
+ * (the durable position stored outside the log), never from the file length. It treats zeros in the durable part as
+ * corruption, and any later zeros as a torn write.
  *
- * Invariants: zeros are written only after the frames, and are not part of a segment's size; the appender truncates
- * them before it goes idle, seals a segment or truncates the log.
+ * Invariants:
+ * - Zeros are written only after the last frame, and do not count towards the segment's size.
+ * - The appender truncates them before it goes idle, seals a segment or truncates the log.
  */
 export class ZerosAhead {
   readonly #deps: ZerosAheadDeps;
-  /** The number of consecutive small groups, and their total size. */
+  /** The number of consecutive small group commits, and their total size. */
   #groups = 0;
   #groupBytes = 0;
-  /** The length of the file with its zeros; 0 if it has none. */
+  /** The file position at which the preallocated zeros end, or 0 if there are none. */
   #end = 0;
   #writer: DurableWriter | undefined;
 
@@ -44,7 +46,10 @@ export class ZerosAhead {
     return position + bytes <= this.#end && this.#hasSpace ? this.#writer : undefined;
   }
 
-  /** Writes zeros after a group that did not fit, if more groups are likely. The caller fsyncs. */
+  /**
+   * Preallocates zeros at `position`, if the recent group commits were small and more are likely. Call this after a
+   * group commit that did not fit into the existing zeros. The caller must fsync the file.
+   */
   async extend(file: DiskFile, position: number): Promise<void> {
     if (this.#groups < limits.zerosAfterGroups || !this.#hasSpace) return;
     // Preallocate in proportion to the bytes written so far, so that a short burst wastes little.
@@ -93,8 +98,11 @@ export class ZerosAhead {
   }
 
   /**
-   * Zeros never use the disk's reserve. Near the reserve, even an overwrite uses a separate write and fsync, so that a
-   * full disk can be told from a failed fsync. An overwrite needs space if a clone shares the file's blocks.
+   * Whether zeros can be preallocated without using the reserved disk space.
+   *
+   * If not, even existing zeros are overwritten with a separate write and fsync, so that a full disk can be
+   * distinguished from a failed fsync. An overwrite can run out of space if a copy-on-write clone shares the file's
+   * blocks.
    */
   get #hasSpace(): boolean {
     const { freeBytes, reserveBytes } = this.#deps.space;

@@ -34,7 +34,7 @@ export class SortedFile {
    * entries are intact, sorting them again repairs the file.
    */
   isFlawed: boolean;
-  /** The plain form of each range fence, by its position. */
+  /** Each range fence re-encoded as an ordinary fence, without the range length. Keyed by file position. */
   readonly #fences: ReadonlyMap<number, Uint8Array>;
   readonly #directories = new Map<SortedChunk, readonly Run[]>();
   readonly #loading = new Map<SortedChunk, Promise<readonly Run[] | undefined>>();
@@ -114,7 +114,10 @@ export class SortedFile {
     return runs && runsOfPartition(runs, id);
   }
 
-  /** Loads the directory for `cachedRunsOf`, and returns the runs. Undefined if the directory is damaged. */
+  /**
+   * Returns a partition's runs (groups of consecutive batches) in a chunk. Loads and caches the chunk's directory of
+   * runs if necessary. Returns undefined if that directory is damaged.
+   */
   async loadRunsOf(
     file: Readable,
     chunk: SortedChunk,

@@ -6,10 +6,10 @@ import { sortChunk } from "./sort-chunk.ts";
 export interface SortingWriterDeps {
   /** Appends to the file. */
   readonly write: (bytes: Uint8Array) => Promise<void>;
-  /** A range ends at the first fence after this size. */
+  /** The target size of a sorted chunk. Once this many bytes are buffered, the next fence starts a new chunk. */
   readonly chunkBytes: number;
   readonly jobs: JobRunner;
-  /** Called for a range that stays plain because its chunk has failed the proof. */
+  /** Called if a sorted chunk fails verification against the original frames. The frames are then written unsorted. */
   readonly onUnproven: () => void;
 }
 

@@ -1,8 +1,8 @@
 /**
  * The durable steps by which a sparse segment replaces others, and how recovery completes them.
  *
- * 1. The new `.log` file is written under a temporary name, fsynced and proved.
- * 2. The small files that change with it are *staged*: the `.side` file after it, and perhaps `cold.list`.
+ * 1. The new `.log` file is written under a temporary name, fsynced and verified (`replace/proof.ts`).
+ * 2. The next segment's `.side` file and, if necessary, `cold.list` are *staged*: written under temporary names.
  * 3. The new file is renamed to `<first index>-<end index>.<kind>`. This commits the replacement.
  * 4. The replaced segments are deleted, and the staged files are renamed into place.
  * 5. The new file is renamed to `<first index>.log`.
@@ -53,8 +53,8 @@ function nameOf({ kind, firstIndex, endIndex }: Installation): string {
 }
 
 /**
- * The suffix identifies the installation, so that another installation cannot mistake a leftover file for its own.
- * Recovery deletes `.tmp` files.
+ * The file name suffix for staged files. It includes the index range, so that a file left over from one installation is
+ * not picked up by another. It ends in `.tmp`, so recovery deletes such leftovers.
  */
 function stagedSuffix({ firstIndex, endIndex }: Installation): string {
   return `.${firstIndex}-${endIndex}.tmp`;
@@ -67,7 +67,10 @@ export function interruptedIn(names: readonly string[]): Installation | undefine
   return { kind, firstIndex: Number(first), endIndex: Number(end) };
 }
 
-/** Steps 2 and 3. After any error but `STORAGE_FAILED`, the log is unchanged. */
+/**
+ * Stages the small files and commits the replacement (steps 2 and 3 at the top of this file). After any error other
+ * than `STORAGE_FAILED`, the log is unchanged.
+ */
 export async function commitInstallation(
   { disk, directory }: Where,
   installation: Installation,
@@ -111,8 +114,8 @@ export function finishInstallation(
     const staged = names.filter((name) => name.endsWith(suffix));
     const isReplaced = (index: number): boolean =>
       index > firstIndex && (kind === "piece" || index < endIndex);
-    // Once the staged `.side` file of a sparse snapshot has been renamed, the later segments are already deleted.
-    // Repeating the deletion would remove that file.
+    // If a sparse snapshot has no staged file left, an earlier attempt has already deleted the replaced segments and
+    // installed the new `.side` file. Do not repeat the deletion, which would remove that file too.
     if (kind === "merge" || staged.length > 0) {
       if (kind === "piece") await markEnd(where, pathOf(endIndex, "side") + suffix, state);
       for (const name of names) {
@@ -142,10 +145,12 @@ export function finishInstallation(
 }
 
 /**
- * Marks `next` as following a sparse segment, in its `.side` file and in `cold.list`, as a merge does. This is for a
- * segment that gains skips in a repair or a fetch back, but keeps its bounds. Call this in an edit, before the file is
- * replaced. The mark is harmless on a dense segment, because it only prevents replay. Returns false if the `.side` file
- * is damaged.
+ * Records that the segment before `next` is sparse, by setting `followsSparse` in `next`'s `.side` file and in
+ * `cold.list`. Returns false if that `.side` file is damaged.
+ *
+ * Use this when a repair or a fetch back adds skip entries to a segment without changing its boundaries. Call it inside
+ * `editor.apply`, before replacing the segment's file. A crash in between is harmless, because the flag only prevents
+ * the segment from being replayed.
  */
 export async function markAsFollowingSparse(
   { disk, directory, files }: Where,
@@ -168,8 +173,8 @@ export async function markAsFollowingSparse(
 }
 
 /**
- * Moves the synced mark to the end of the sparse snapshot. The mark can name a segment that the snapshot replaces, and
- * recovery would report that segment as missing.
+ * Moves the synced mark (the durable log position in `raft.state`) to the end of the sparse snapshot. The old mark may
+ * point into a segment that the snapshot replaces, and recovery would report that segment as missing.
  */
 async function markEnd(
   { disk }: Where,
@@ -178,7 +183,7 @@ async function markEnd(
 ): Promise<void> {
   const bytes = await readWhole(disk, sidePath);
   const head = bytes && decodeSideHead(bytes);
-  // Without the head, recovery rejects the log anyway.
+  // If the header of the `.side` file is unreadable, recovery rejects the log regardless of the synced mark.
   if (head === undefined) return;
   const { firstIndex: index, previousTerm: term, nextOffset: offset } = head;
   await state?.lowerMark(syncedMarkAt({ index, term, offset }, index, 0));

@@ -12,14 +12,20 @@ import type { Reader } from "../read/reader.ts";
 import type { Coverage, PartitionRange } from "../replace/coverage.ts";
 import { sortedInTurns } from "../segment/parts-index.ts";
 
-/** A block with batches of a partition up to the offset `end`. */
+/**
+ * An indexed range of entries that must be read, because it has batches of the partition `id` below the offset `end`.
+ * `id` is undefined for a skip entry that is marked as lost.
+ */
 type Wanted = Block & { readonly id: PartitionId | undefined };
 
 type Writable<T> = { -readonly [Key in keyof T]: T[Key] };
 
 /** Adjacent blocks, which are read together. */
 interface Stretch extends Writable<LiveRead> {
-  /** The blocks whose last entry, at `to`, is large and probably belongs to another partition. */
+  /**
+   * The blocks whose last entry, at `to`, is left out of the read because it is large and probably belongs to another
+   * partition. It is read afterwards if records are still missing.
+   */
   uncertainBlocks: Wanted[];
 }
 
@@ -31,18 +37,19 @@ export interface LiveRead {
   /** The file position where the entries begin, and the one where they probably end. */
   readonly position: number;
   readonly endPosition: number;
-  /** The end index if the entry at `to`, which is probably not needed, must be read too. */
+  /** `to + 1` if the entry at `to` might contain needed records, although that is unlikely. Otherwise `to`. */
   readonly toAtMost: number;
-  /** The next stretch, for a caller that combines several reads. */
+  /** The following read in the segment, so that a caller can combine nearby reads. */
   readonly next: LiveRead | undefined;
 }
 
 /**
- * Yields the reads that cover the entries with these offsets and the lost skips, in order, together with some entries
- * between them. They are only as complete as the indexes are, so the caller must prove that nothing is missing. The
- * caller adds the entries of each read to `found` before it asks for the next one.
+ * Yields, in log order, the entry ranges to read. They cover all offsets in `ranges` and all skip entries marked as
+ * lost, and may include unneeded entries. Gaps of up to `gapBytesMax` between needed blocks are included, to save
+ * requests.
  *
- * A gap of up to `gapBytesMax` between two wanted blocks is read too, which saves a request.
+ * The caller must add the entries of each read to `found` before it requests the next. The reads are derived from the
+ * indexes, which may be wrong, so the caller must also verify that no live record is missing.
  */
 export async function* liveReads(
   segment: Indexed,
@@ -61,7 +68,7 @@ export async function* liveReads(
   }
 }
 
-/** Reads the entries of `liveReads` from a pack, and adds them to `found`. */
+/** Reads the entries that `liveReads` selects from an archive pack, and records their offsets in `found`. */
 export async function* liveEntries(
   pack: Indexed & Pick<Reader, "entries">,
   ranges: Iterable<PartitionRange>,
@@ -86,7 +93,10 @@ export function indexAfterAll(entries: readonly Entry[]): number {
   return indexAfter(last);
 }
 
-/** The size of the blocks with these offsets, and the number of their stretches. See `blocksOf` for `recordBytes`. */
+/**
+ * Estimates the cost of reading the offsets in `ranges`: the total bytes, and the number of contiguous reads.
+ * `recordBytes` is the typical record size (see `blocksOf`).
+ */
 export async function liveBlockBytes(
   segment: Indexed,
   ranges: Iterable<PartitionRange>,
@@ -100,7 +110,10 @@ export async function liveBlockBytes(
   return { bytes, stretches: stretches.length };
 }
 
-/** Blocks by their first index. A segment can have 100,000 blocks, and a single sort would take many milliseconds. */
+/**
+ * The blocks to read, grouped by their first entry index, so that the keys can be sorted incrementally. A segment can
+ * have 100,000 blocks, and sorting them in one call would block the event loop for many milliseconds.
+ */
 type WantedBlocks = Map<number, Wanted[]>;
 
 async function wantedIn(

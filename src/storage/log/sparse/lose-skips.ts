@@ -8,11 +8,12 @@ import type { RunSwap } from "../segment/segment-editor.ts";
 import type { Segment } from "../segment/segment.ts";
 
 /**
- * Marks a segment's skips as lost if their `requiredCommitIndex` is above `lastIndex`, because the log will never get
- * the required entries.
+ * Marks a segment's skip entries as lost if their `requiredCommitIndex` is above `lastIndex`. Such a skip entry depends
+ * on removal entries that this log will never receive.
  *
- * Other entries will take their indexes. The skips would then seem to stand for removed records only, and a
- * transaction whose abort they have dropped would seem committed. A damaged segment stays as it is.
+ * Unrelated entries will later be committed at those indexes. Without the mark, the skip entry would then appear to
+ * cover only removed records, and a transaction whose abort it covers would appear committed. A damaged segment is left
+ * unchanged.
  */
 export function loseSkips(
   options: ResolvedLogOptions,

@@ -1,24 +1,26 @@
 /**
- * A *merge* replaces neighbouring segments by one *sparse* segment, which has only their entries with live
- * records. These keep their index, term, offsets and time. A *skip* stands for each run of other entries.
- * Without merges, one permanent record would keep a trace of every later entry.
+ * A *merge* replaces adjacent segments with one *sparse* segment, which contains only the entries that still have live
+ * records. These keep their index, term, offsets and time. Each sequence of dropped entries is replaced by a *skip
+ * entry*. Without merges, a single record that never expires would force the log to keep metadata for every later
+ * entry.
  *
  * Each server merges independently, and no entry records a merge. `reclaim/merger.ts` decides when.
  *
  * ## Invariants
  *
- * 1. A merge loses no live record. It finds them through the indexes, which are only caches. So its proof
- *    (`replace/proof.ts`) also expects each live offset that the states around the inputs promise.
- * 2. An abort stays as long as a record that it hides. Its entry has a marker in each partition, after these records.
- *    The marker is live until they are removed, so invariant 1 covers it.
- * 3. A sparse segment is committed and never replayed. The state after it is in the `.side` file of the next one. That
- *    file says that everything before it is committed, so neither recovery nor a truncation goes back into the segment.
- * 4. The last sealed segment is not merged. If the `.side` file of the active segment is damaged, recovery computes it
- *    from that segment. A repair is the exception, because that segment could not be replayed anyway.
- * 5. No read continues across a merge (`SegmentChanged`).
- * 6. Until a server has committed the `requiredCommitIndex` of a skip, it reports a missing record as `UNAVAILABLE`,
- *    not `DATA_LOSS`, and does not mistake a missing abort for a commit. That happens after a restart, or if the skip
- *    came from another server.
+ * 1. A merge loses no live record. It locates records through the indexes, which may be wrong. So the verification of
+ *    the new file (the *proof*, `replace/proof.ts`) derives the expected offsets from the log state before and after
+ *    the inputs.
+ * 2. The entry that aborts a transaction is kept as long as any of the aborted records. It has an abort marker after
+ *    those records in each partition. The marker stays live until they are removed, so invariant 1 protects it.
+ * 3. A sparse segment is committed and never replayed. The next segment's `.side` file stores the resulting state, and
+ *    marks all earlier entries as committed. So neither recovery nor a truncation goes back into the sparse segment.
+ * 4. The last sealed segment is not merged, because recovery replays it if the active segment's `.side` file is
+ *    damaged. A repair may merge it, because a damaged segment could not be replayed anyway.
+ * 5. A read in progress is interrupted with `SegmentChanged` when a merge replaces its segment.
+ * 6. A server's commit index can be below a skip entry's `requiredCommitIndex` after a restart, or if the skip entry
+ *    came from another server. Until it catches up, the server reports a missing record as `UNAVAILABLE` instead of
+ *    `DATA_LOSS`, and does not treat a transaction as committed just because it finds no abort.
  *
  * ## A worked failure: the power fails during a merge
  *
@@ -97,8 +99,8 @@ export class Merge {
   #isBehind = false;
 
   /**
-   * The inputs are the segments of `owner`, which must be consecutive and committed. A repair ignores their damaged
-   * entries, and damaged `.side` files between them.
+   * Prepares a merge of `owner.segments`, which must be consecutive and committed. With `isRepair`, the merge leaves
+   * out damaged entries, and tolerates damaged `.side` files between the inputs.
    */
   constructor(deps: MergeDeps, owner: Owner, { isRepair = false }: { isRepair?: boolean } = {}) {
     this.#isRepair = isRepair;
@@ -140,7 +142,10 @@ export class Merge {
     }
   }
 
-  /** Writes the merged file. Returns undefined if this replica is behind, or if the file becomes too large. */
+  /**
+   * Writes the merged file. Returns undefined if the file becomes too large, or if an input lacks records whose removal
+   * this replica has not committed yet.
+   */
   async #write(file: Replacement, pace: Pace): Promise<LogSpan | undefined> {
     const { committed, segments } = this.#deps;
     const { start, end } = this.result;
@@ -152,14 +157,15 @@ export class Merge {
     let after = first;
     for (const [at, segment] of this.#inputs.entries()) {
       this.reading = segment;
-      // A repair uses the states before and after the whole merge for each input. The ranges then include offsets of
-      // the other inputs.
+      // In a repair, the `.side` files between the inputs may be damaged. So each input uses the topic state from
+      // before the first input and after the last. Its live ranges then also include offsets of the other inputs.
       const next = this.#isRepair ? undefined : this.#inputs[at + 1];
       const before = this.#isRepair ? first : after;
       after = await statesBefore(next ?? this.#next);
       const { requiredCommitIndex, lastDamagedIndex } = await segment.abortedRanges();
       const losses = this.#isRepair ? lossesIn(segment) : [];
-      // Indexes that were built while entries were damaged can lack the start of a term.
+      // An index that was built while entries were damaged may lack the row for a term's first entry. The writer needs
+      // those rows to give skip entries the correct terms, so rebuild the index.
       if (lastDamagedIndex > 0 && losses.length === 0) await this.#rebuildIndexes(segment);
       if (requiredCommitIndex > committed.index) {
         this.#isBehind = true;
@@ -190,7 +196,8 @@ export class Merge {
     const entries: typeof reader.entries = async (...request) => {
       const reading = reader.entries(...request);
       const found = await (segment.isCold ? unlessAborted(reading, pace.signal) : reading);
-      // The reader retries after an edit, so a cancelled merge can get entries of other segments.
+      // If the segments were changed during the read, the reader has retried and may have returned entries from their
+      // replacements. Such a change cancels the merge, so check for that before using the entries.
       this.#owner.signal.throwIfAborted();
       return found;
     };
@@ -198,8 +205,10 @@ export class Merge {
   }
 
   /**
-   * No index has rows for emptied batches, so only a scan shows whether they explain a failed proof. It also
-   * finds damage, and the rebuilt indexes let the next merge succeed if the previous indexes were wrong.
+   * Determines why the merged file lacks live records. The cause may be harmless: another server has emptied batches
+   * whose removal this replica has not committed yet. Emptied batches are not indexed, so finding them takes a scan of
+   * the inputs. The scan also detects corruption. The indexes are then rebuilt, so that the next merge succeeds if a
+   * wrong index was the cause.
    */
   async #explain(failure: ProofFailed): Promise<MergeResult> {
     const onEntry = (entry: Entry): void => {
@@ -226,7 +235,10 @@ export class Merge {
     }
   }
 
-  /** Proves the file, and replaces the inputs with it. The files in `more` change in the same step. */
+  /**
+   * Verifies that the new file contains every live record, and replaces the input segments with it. The additional
+   * files in `more` are installed in the same atomic step.
+   */
   async install(file: Replacement, expected: Expected, more?: StagedFiles): Promise<void> {
     const { options, segments, editor, appender, tiering } = this.#deps;
     const { result } = this;
@@ -239,7 +251,8 @@ export class Merge {
     // Sync the log first, because the removals that justify the merge are final only once they are durable.
     if (!options.fsync) await appender.syncWritten();
     await editor.apply({ kind: "merge", expects: this.#owner }, async (swap) => {
-      // Do not use `#next`: during a salvage, a merge can replace that segment with one that has the same `.side` file.
+      // Look up the following segment again instead of using `#next`. During a salvage, another merge may have replaced
+      // it with a new `Segment` that uses the same `.side` file.
       const next = segments.after(inputs.at(-1) as Segment) as Segment;
       const side = await next.readSide();
       if (side === undefined) throw damagedFile(next.path("side"), "is damaged");
@@ -279,7 +292,10 @@ export class Merge {
   }
 }
 
-/** The topics before a segment. Throws if they are damaged or incomplete, because guessed offsets prove nothing. */
+/**
+ * Returns the state of all partitions at the start of a segment. Throws if that state is damaged or incomplete: its
+ * offsets may then be estimates, and cannot be used to verify that a merge keeps every live record.
+ */
 export async function statesBefore(segment: Segment): Promise<TopicRows> {
   const rows = await segment.topicsBefore();
   if (rows !== undefined && !flagsOfTable(rows.encoded).isIncomplete) return rows;

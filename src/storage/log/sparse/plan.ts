@@ -15,14 +15,14 @@ export interface MergeCandidate {
   /** Whether a merge of this segment alone would free enough space. */
   readonly isWorthAlone: boolean;
   readonly isCold: boolean;
-  /** The times of the entry before it and of its last entry, in ms since 1970. */
+  /** The append times of the last entry before the segment and of the segment's own last entry, in ms since 1970. */
   readonly fromMs: number;
   readonly toMs: number;
 }
 
 export interface MergeRule {
   readonly segmentBytesMax: number;
-  /** The time of the newest entry, if the result may become cold. */
+  /** The append time of the log's newest entry. Undefined if the merged segment will never be evicted. */
   readonly newestMs: number | undefined;
   /** The free disk space for a result. Default: unlimited. */
   readonly availableBytes?: number;
@@ -33,15 +33,19 @@ export interface MergeEstimate {
   /** The estimated sizes of the segment's removed batches and of its live batches. */
   readonly removedBytes: number;
   readonly keptBytes: number;
-  /** For the result of a merge: `keptBytes` at that time. */
+  /** If a merge produced this segment, its `keptBytes` at the time of that merge. Otherwise undefined. */
   readonly mergedBytes: number | undefined;
 }
 
 /**
- * Estimates the size of a segment after a merge. The states count only batches, so entries without batches and runs of
- * emptied entries are noticed only when a file is far larger than its live batches. But a merged file with many terms
- * looks the same. So the result of a merge is compared with its own live bytes at the time of that merge, or it would
- * be merged again and again.
+ * Estimates the size of a segment after a merge.
+ *
+ * The byte counts in the log state cover only batches. A merge also drops entries without batches and entries that are
+ * already emptied. To account for these, the estimate is capped at a multiple of the live bytes.
+ *
+ * That cap is wrong for an already merged file, which needs a skip entry per term and so can stay far larger than its
+ * live batches. It would be merged again endlessly. Such a file is instead assumed to shrink in proportion to the live
+ * bytes removed since its merge.
  */
 export function resultBytesOf(estimate: MergeEstimate): number {
   const { sizeBytes, removedBytes, keptBytes, mergedBytes } = estimate;
@@ -53,8 +57,8 @@ export function resultBytesOf(estimate: MergeEstimate): number {
 }
 
 /**
- * The merges to make, each of consecutive candidates. Candidates are in the order of the log, and have gaps
- * where segments must stay as they are.
+ * Returns the input segments of each merge to run. `candidates` must be in log order, and omits the segments that must
+ * not be rewritten. Only segments that are adjacent in the log are merged together.
  */
 export function planMerges<T extends MergeCandidate>(
   candidates: readonly T[],
@@ -70,18 +74,19 @@ export function planMerges<T extends MergeCandidate>(
 }
 
 /**
- * The longest merge that begins with the first candidate.
+ * Returns the inputs of the longest worthwhile merge that begins with the first candidate.
  *
- * A segment that is not worth a merge of its own is copied only into a result with `mergeGrowthMin` times its
- * bytes. A byte is then copied only a few times in its life, however many small neighbours arrive. Below
- * `mergeSmallBytes`, a copy costs less than another set of files, unless it needs a download.
+ * To limit write amplification, a segment that is not worth rewriting alone is merged only if the result has at least
+ * `mergeGrowthMin` times its live bytes. Each byte is then rewritten only a few times, however many small segments
+ * follow. There are three exceptions:
  *
- * If the next candidate does not fit, waiting cannot make the result larger, and `mergeFullGrowthMin` is enough.
- * Otherwise segments that are a quarter full would stay so forever.
- *
- * Small cold segments between two empty ones need no growth. Otherwise each could keep an empty neighbour, which
- * doubles the files. An empty neighbour on just one side is not enough: retention empties another segment there each
- * time it advances, and each would trigger another download.
+ * - If the result is smaller than `mergeSmallBytes`, rewriting costs less than keeping another set of segment files.
+ *   The growth rule then applies only to cold segments, which must be downloaded.
+ * - If adding the next candidate would exceed the maximum segment size, waiting cannot produce a larger result. The
+ *   lower factor `mergeFullGrowthMin` then applies, or segments that are a quarter full would never be merged.
+ * - Small cold segments between two segments without live records are exempt. Otherwise each could keep an empty
+ *   neighbour forever, doubling the number of files. One empty neighbour is not enough: retention keeps emptying more
+ *   segments on that side, and each would trigger another download.
  */
 function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: MergeRule): T[] {
   let count = 0;
@@ -102,7 +107,8 @@ function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: M
       break;
     }
     if (at > 0 && spansTooLong(fromMs, each, rule)) break;
-    // Retention treats a longer time between the ends of two segments as a clock error, and does not count it.
+    // Do not let one segment cover more than `clockErrorMsMin`. Retention would treat that interval as a clock error,
+    // and leave it out when computing the age of segments.
     if (at > 0 && each.toMs - (candidates[0] as T).fromMs > limits.clockErrorMsMin) break;
     if (!isWorthAlone) largest.anyBytes = Math.max(largest.anyBytes, liveBytes);
     if (!isWorthAlone && isCold) largest.coldBytes = Math.max(largest.coldBytes, liveBytes);
@@ -116,7 +122,10 @@ function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: M
   return candidates.slice(0, count);
 }
 
-/** Limits a merge's time span. Cold records expire with their whole segment, so the oldest expire late by that span. */
+/**
+ * Whether the merged segment would cover too long a period. Retention deletes cold records only with their whole
+ * segment, so the oldest records would outlive their retention period by that much.
+ */
 function spansTooLong(
   fromMs: number | undefined,
   { toMs }: MergeCandidate,

@@ -29,17 +29,17 @@ export interface SegmentCopyDeps {
   readonly reader: Pick<Reader, "entries">;
   readonly removed: RemovalRules;
   readonly committed: { readonly index: number };
-  /** The damaged entries to ignore. The proof of the merge shows whether they had live records. */
+  /** The damaged entries to leave out. If they contained live records, the verification of the merged file fails. */
   readonly losses: readonly DamagedRange[];
 }
 
 /**
- * Copies the live entries of one input of a merge. Jobs copy the intact chunks of a local segment
- * (`replace/chunk-copy.ts`). The reader gets all other entries: it fetches cold ones, rebuilds a wrong index, and
- * reports damage.
+ * Copies the live entries of one input segment into a merged file. Intact parts of a local segment are copied in chunks
+ * by background jobs (`replace/chunk-copy.ts`). Everything else is read through `reader`, which can download cold
+ * entries, rebuild a wrong index and report corruption.
  */
 export class SegmentCopy {
-  /** True if the copy stopped early because this replica is behind. See `showsBehind`. */
+  /** Whether copying stopped because the input lacks records whose removal this replica has not committed yet. */
   isBehind: boolean = false;
   readonly #segment: Segment;
   readonly #deps: SegmentCopyDeps;
@@ -54,7 +54,9 @@ export class SegmentCopy {
     this.#next = segment.start.index;
   }
 
-  /** Yields the number of bytes read in each step. */
+  /**
+   * Copies the entries that contain the offsets in `ranges`, in steps. Yields the number of bytes read in each step.
+   */
   async *steps(ranges: readonly PartitionRange[], pace: Pace): AsyncGenerator<number, void> {
     const segment = this.#segment;
     const gapBytesMax = segment.isCold ? limits.fetchGapBytesMax : undefined;
@@ -87,7 +89,8 @@ export class SegmentCopy {
     const survey = await chunks.run(surveyChunk, (bytes) => ({ bytes, start, wanted, later }));
     if (survey.result === undefined || start.position === start.sizeBytes) return undefined;
     const { endPosition: position, cursor } = survey.result;
-    // This index is taken after the excerpt, so it includes every removal that the job uses.
+    // `copyChunk` calls this after it has captured the removal state for the job. So `committedIndex` covers every
+    // removal on which the job bases its skip entries.
     const taskOf = (): MergeTask => ({
       salt,
       committedIndex: committed.index,
@@ -121,8 +124,8 @@ export class SegmentCopy {
     const start = { sizeBytes: segment.sizeBytes, salt: segment.head.salt, position, cursor };
     const others = readsNear(read, position + stepBytes);
     const final = others.at(-1) ?? read;
-    // The entry just after a stretch may be needed too (`toAtMost`). It is loaded anyway if another stretch follows, so
-    // only the last stretch can need an extra read for it.
+    // Each read may also need the entry just after it (`toAtMost`). For all but the last read, that entry lies within
+    // the loaded bytes anyway, so include it. For the last, `liveReads` requests it separately if necessary.
     const toOf = (each: LiveRead): number => (each === final ? each.to : each.toAtMost);
     const later = stretchRows(
       others.map((each) => ({ row: offsets.rowForIndex(each.from) as IndexRow, to: toOf(each) })),
@@ -145,7 +148,10 @@ export class SegmentCopy {
   }
 }
 
-/** The next reads that begin before `endPosition`, as long as it is cheaper to load the gaps too. */
+/**
+ * Returns the reads after `read` that can share one disk read with it. Each must begin before `endPosition`, and be so
+ * close to the previous one that loading the bytes in between is cheaper than a separate read.
+ */
 function readsNear(read: LiveRead, endPosition: number): LiveRead[] {
   const reads: LiveRead[] = [];
   for (
@@ -167,7 +173,7 @@ export interface MergeTask {
 }
 
 export interface MergedChunk extends Chunk {
-  /** Undefined if this replica is behind. */
+  /** The writer's state after this chunk. Undefined if the copy was abandoned because `showsBehind` was true. */
   readonly writer: SparseWriterState | undefined;
 }
 

@@ -35,7 +35,7 @@ export class SparseSnapshot {
   readonly #fromIndex: number;
   readonly #replaced: Segment;
   readonly #file: Replacement;
-  /** The number of records of `default` in the snapshot, and their size. */
+  /** The number and total size of the `default` topic's records in the snapshot. */
   #defaultRecords = 0;
   #defaultBytes = 0;
   #checked: CheckedSparseSnapshot | undefined;
@@ -53,8 +53,9 @@ export class SparseSnapshot {
   }
 
   /**
-   * A sparse snapshot replaces whole segments, because state is stored only at segment boundaries. So it begins with a
-   * copy of this log's entries before `fromIndex` in the same segment.
+   * Starts a snapshot whose new entries begin at `fromIndex`. A snapshot must replace whole segments, because the log
+   * state is stored only at segment boundaries. So this first copies the local entries between the start of the segment
+   * and `fromIndex`.
    */
   static async begin(deps: SparseSnapshotDeps, fromIndex: number): Promise<SparseSnapshot> {
     const { options, segments, reader } = deps;
@@ -134,12 +135,15 @@ export class SparseSnapshot {
     this.#checked = { replaced, file, sideAfter };
   }
 
-  /** Deletes the file, unless it is installed. */
+  /** Deletes the snapshot's temporary file. Has no effect on a snapshot that is already installed in the log. */
   drop(): Promise<void> {
     return this.#file.drop();
   }
 
-  /** The approximate size of all entries when they were appended. `sizesOf` derives its estimates from it. */
+  /**
+   * Estimates the original size of all entries that the snapshot covers, including the skipped ones. `sizesOf` bases
+   * its estimates on this value.
+   */
   #originalBytes({ firstIndex, nextOffset, topicBytes = 0 }: PrefixMarker): number {
     const { head } = this.#replaced;
     const recordBytes = this.#defaultBytes / Math.max(1, this.#defaultRecords);

@@ -22,7 +22,10 @@ export interface SparseWriterState {
   readonly segment: Pick<Indexed, "start" | "end"> | undefined;
 }
 
-/** Writes the live entries of consecutive segments into one file, and skips in place of all others. */
+/**
+ * Writes consecutive segments into one file. Entries with live records are copied, and all others are replaced by skip
+ * entries.
+ */
 export class SparseWriter {
   readonly #writer: EntryWriter;
   readonly #committed: Committed;
@@ -44,8 +47,11 @@ export class SparseWriter {
   }
 
   /**
-   * Call this before the entries of each segment. Raft compares logs by their terms, so a skip ends where
-   * a term does. The index has a row there, unless it was rebuilt without the entries in `losses`.
+   * Starts the next input segment. Call this before passing its entries to `take`.
+   *
+   * Raft's log matching needs the term at every index, so a skip entry must not cover more than one term. This method
+   * therefore collects the first entry of each term from the offset index. The index has a row for each of these,
+   * unless it was rebuilt without the damaged entries in `losses`.
    */
   async enter(segment: Indexed, losses: readonly DamagedRange[] = []): Promise<void> {
     this.#segment = { start: segment.start, end: segment.end };
@@ -120,7 +126,8 @@ export class SparseWriter {
   #skipInTerm(index: number, offset: number, appendedAt: number): void {
     if (index <= this.#cursor.index) return;
     const end = { index, offset, term: this.#term, appendedAt };
-    // The committed index is read after the decision to drop these entries, so it includes every removal that was used.
+    // `requiredCommitIndex` must cover every removal that justified dropping these entries. It does, because the commit
+    // index is read here, after they were dropped.
     this.#writer.take(
       skipBetween(this.#cursor, end, { requiredCommitIndex: this.#committed.index, isLost: false }),
     );

@@ -1,4 +1,7 @@
-/** A log with a busy topic, a rare one, `default` and an internal topic, and an archive of it in memory. */
+/**
+ * Test fixtures for tiering: an in-memory archive, and a log with four topics (one written often, one written rarely,
+ * the `default` topic and an internal topic).
+ */
 import assert from "node:assert/strict";
 import {
   concatBytes,
@@ -80,7 +83,7 @@ export function recordsOf(log: Log, topic: string): PartitionRecords {
   return new Partitions(log).find({ topic, partition: 0 });
 }
 
-/** The values of a topic, with `lost` for each offset that an error names. */
+/** Reads all record values of a topic. Each offset that fails with `DATA_LOSS` appears as the string "lost". */
 export async function valuesOf(log: Log, topic: string, subject = ""): Promise<string[]> {
   const records = recordsOf(log, topic);
   const options = { maxBytes: 20_000, limitOffset: records.highWatermark };

@@ -50,7 +50,8 @@ interface MovesDeps extends LogParts {
 }
 
 /**
- * The removed records that tiering may drop from downloaded entries. Emptied batches need the feature level of topics.
+ * The rules by which tiering drops removed records from downloaded entries. Undefined below the feature level
+ * `TOPICS_LEVEL`, because dropping records leaves emptied batches, which require that level.
  */
 export function droppableIn(parts: LogParts): Removed | undefined {
   return parts.appender.control.featureLevel < TOPICS_LEVEL ? undefined : removedFor(parts);
@@ -58,12 +59,18 @@ export function droppableIn(parts: LogParts): Removed | undefined {
 
 export interface FetchBackOptions {
   readonly source: ColdSource;
-  /** Throws if the disk is nearly full. The size of a gap between packs is not known in advance. */
+  /**
+   * Throws if the disk is nearly full. It is called repeatedly while downloading a placeholder segment for lost packs,
+   * whose size is not known in advance.
+   */
   readonly checkSpace: () => Promise<unknown>;
   readonly signal: AbortSignal;
 }
 
-/** Each move prepares its files without a lock, and then installs them as the owner of its segment. */
+/**
+ * Performs *moves*: evictions, fetch backs and rewrites of `.kept` files. A move prepares its files without a lock, and
+ * installs them only if its task still owns the segment.
+ */
 export class Moves {
   readonly #deps: MovesDeps;
   /** Whether `cold.list` may exist. Recovery deletes the file if no segment is cold. */
@@ -79,8 +86,9 @@ export class Moves {
   }
 
   /**
-   * The content of `cold.list` after a merge, which changes the next segment's head. An existing list is always
-   * replaced, because after a crash it can have stale rows for the merged segments. Call this in an edit.
+   * Returns the new content of `cold.list` for a merge: without the `merged` segments, and with `next` as the header of
+   * the segment that follows them. An existing list is rewritten even if these segments are local, because a crash may
+   * have left stale rows for them. Call this inside `editor.apply`.
    */
   listWithout(merged: readonly Segment[], next: SideHead): StagedFiles {
     if (!this.#mayHaveList) return new Map();
@@ -98,11 +106,10 @@ export class Moves {
   }
 
   /**
-   * Makes the indexes durable, then the row in the list, then the `.kept` file, and only then deletes the `.log` file.
-   * Until that deletion the segment is local, whatever else recovery finds.
+   * Makes a local segment cold. Its index files, its row in `cold.list` and its `.kept` file are made durable in that
+   * order, and only then is the `.log` file deleted. After a crash before that deletion, the segment is still local.
    *
-   * `keepsDelayed`: whether the `.kept` file gets delayed records too. `inflates`: see
-   * `writeNewest`.
+   * If `keepsDelayed` is set, delayed records are copied to the `.kept` file too. For `inflates`, see `writeNewest`.
    */
   async evict(owner: Owner, keepsDelayed: boolean, inflates: boolean): Promise<void> {
     const { options, segments, editor } = this.#deps;
@@ -133,16 +140,16 @@ export class Moves {
   }
 
   /**
-   * Writes the `.kept` file of a cold segment again, without removed and erased records. Its batches come from the old
-   * file, or from the archive if that is missing or damaged. A file that was merely unverified since startup is left
-   * unchanged.
+   * Rewrites the `.kept` file of a cold segment without its removed and erased records. The batches are read from the
+   * old file, or from the archive if the file is missing or damaged. This is also called for files that have not been
+   * checked since startup, and leaves them unchanged if they are intact and up to date.
    */
   async renewKept(owner: Owner, keepsDelayed: boolean): Promise<void> {
     const segment = owner.segments[0] as Segment;
     const { kept: old, cold } = segment;
     if (old === undefined || cold === undefined) return;
     if ((await old.load()) && old.isCurrent(this.#deps.committed.table)) {
-      // Do not reuse the variable `cold`: a merge of the previous segments may have changed the head during the load.
+      // Read `segment.cold` again. During the `await`, a merge of the preceding segments may have updated its `head`.
       segment.cold &&= { ...segment.cold, keptBytes: old.sizeBytes };
       return;
     }
@@ -150,13 +157,14 @@ export class Moves {
   }
 
   /**
-   * Writes the `.log` file of a cold segment again, without removed and erased records. The rename of that file makes
-   * the segment local. The `.kept` file and the row are deleted only afterwards.
+   * Downloads a cold segment and recreates its `.log` file, without removed and erased records. Renaming that file into
+   * place makes the segment local. Its `.kept` file and its row in `cold.list` are deleted only afterwards.
    *
    * Packs and segments have different boundaries, so the archive's retention may have deleted the pack in which the
-   * first segment begins. A shorter segment, which begins with the archive's first pack, then replaces it.
+   * log's first segment begins. That segment is then replaced by a shorter one, which begins at the archive's first
+   * pack.
    *
-   * The file has skips where the indexes or the packs have them. It is sparse then, like the result of a merge.
+   * If the segment's indexes or the packs contain skip entries, the new file does too, and the segment is sparse.
    */
   async fetchBack(owner: Owner, { source, checkSpace, signal }: FetchBackOptions): Promise<void> {
     const { options, segments, editor, appender, committed } = this.#deps;
@@ -164,8 +172,8 @@ export class Moves {
     const start =
       cold === segments.first ? await source.startAfter(cold.firstIndex, signal) : undefined;
     const isShorter = start !== undefined;
-    // The shorter segment must have an entry, and may lack only entries before this log's start.
-    // Otherwise the archive has applied a retention that this replica has not seen yet.
+    // The shortened segment must keep at least one entry, and may omit only entries before the local log start. If it
+    // does not, the archive has applied a newer log start than this replica has.
     if (
       isShorter &&
       start.firstIndex > Math.min(appender.control.logStart.index, cold.end.index - 1)
@@ -191,7 +199,8 @@ export class Moves {
           await proven.install(swap, publish);
         } else {
           await segment.overwriteSide(side);
-          // The list does not have this segment yet, so its file needs no swap.
+          // The shortened segment is not in the segment list yet, so no reader uses it, and its file can be installed
+          // outside `swap`.
           await segment.replaceFile(proven, proven.renameTo);
           await swap({
             inputs: [cold],
@@ -217,10 +226,11 @@ export class Moves {
     const { fetcher, appender } = this.#deps;
     const { writer } = file;
     const write = async (entries: readonly Entry[], requiredCommitIndex: number): Promise<void> => {
-      // The pack lacks records that entries up to `requiredCommitIndex` have removed. A log without those entries
-      // still offers the records, and its own file would have a hole that looks like damage.
+      // The pack omits records that were removed by entries up to `requiredCommitIndex`. Until those entries are
+      // durable here, this log can treat the records as live, and their absence from the new file would look like
+      // corruption.
       if (requiredCommitIndex > appender.syncedIndex) throw behindArchive(requiredCommitIndex);
-      // This segment stands for lost packs, so its size was unknown when the download began.
+      // The size of a placeholder segment for lost packs is unknown, so check the free space before each write.
       if (cold?.indexBytes === 0) await checkSpace();
       for (const entry of entries) file.copy(clippedToSegment(entry, writer.cursor, end));
       await writer.flush();
@@ -247,7 +257,10 @@ export class Moves {
     return writeColdList(this.#deps.options, { installIndex: 0, rows });
   }
 
-  /** Writes the next `.kept` file of a segment, and installs it with its row. */
+  /**
+   * Writes a new `.kept` file for a segment and installs it. A segment that is still local is also added to `cold.list`
+   * and becomes cold.
+   */
   async #makeCold(
     owner: Owner,
     known: Omit<ColdRow, "keptBytes">,
@@ -257,8 +270,8 @@ export class Moves {
     const segment = owner.segments[0] as Segment;
     const path = segment.path("kept");
     const temporary = files.temporaryPath(path);
-    // Read the committed index before the batches. An erasure that is committed in the meantime then has a higher
-    // index, and causes the file to be rewritten.
+    // Capture the commit index before reading the batches. An erasure that is committed during the read then has a
+    // higher index than the file, so the file counts as outdated and is rewritten.
     const kept = new KeptFile(files, path, this.#deps.committed.index);
     try {
       const bytes = await writeKept(disk, temporary, this.#internalIn(segment, keepsDelayed));
@@ -290,8 +303,8 @@ export class Moves {
     const after = intact(next, await next.topicsBefore());
     for (const partition of internal) {
       const isDelayed = sourceIdOfDelayed(originOf(partition).topic.name) !== undefined;
-      // Clients can delay any number of records, so delayed records are copied only while there is space. A rewrite of
-      // the `.kept` file keeps those that it already has.
+      // Delayed records are unbounded, so they are copied only while the `.kept` files are within their space budget
+      // (`keepsDelayed`). If the existing `.kept` file already has this partition's records, a rewrite keeps them.
       if (isDelayed && !keepsDelayed && segment.kept?.has(partition) !== true) continue;
       const from = Math.max(partition.ownLowestOffset, before.find(partition)?.nextOffset ?? 0);
       yield* this.#entriesOf(partition, from, after.find(partition)?.nextOffset ?? 0);
@@ -312,8 +325,8 @@ export class Moves {
         yield await copyEntries(entries, { erasures: committed.table.erasures });
         offset = batches.at(-1)?.to ?? offset;
       } catch (error) {
-        // Removed records are skipped, even if this replica does not know the removal yet. A follower that catches up
-        // gets emptied batches before the entry that removes them. If it could not evict until then, its disk might
+        // Skip removed records, even if their removal is not committed here yet. A follower that is catching up
+        // receives emptied batches before the removal entry. If evictions had to wait for that entry, the disk could
         // fill first.
         if (!hasCode(error, "OFFSET_OUT_OF_RANGE") && !awaitsCopy(error)) throw error;
         const { details } = error as ProglogError;
@@ -324,9 +337,9 @@ export class Moves {
 }
 
 /**
- * The next segment still names the previous first segment as its predecessor. Recovery accepts that, so a crash before
- * this step is harmless. But releases without tiering reject it, and they must be able to open the directory once all
- * segments are fetched back.
+ * Updates `next`'s `.side` file to name the shortened first segment as its predecessor. A crash before this step is
+ * harmless, because recovery tolerates the outdated link. Releases without tiering do not, and they must be able to
+ * open the directory once all segments are fetched back.
  */
 async function linkToShorter(next: Segment, shorter: Segment): Promise<void> {
   const side = await next.readSide();
@@ -339,8 +352,9 @@ async function linkToShorter(next: Segment, shorter: Segment): Promise<void> {
 }
 
 /**
- * The skips of a cold segment that a fetch back takes from its indexes: the lost ones, and those whose entries cost
- * more than a further request. Empty if the indexes are damaged.
+ * Returns the skip entries that a fetch back rebuilds from the segment's indexes instead of downloading their range.
+ * These are the ones marked as lost, and those whose range is so large in the archive that downloading it would cost
+ * more than an extra request. Returns an empty list if the indexes are damaged.
  */
 async function skipsWithout(source: ColdSource, segment: Segment): Promise<Entry[]> {
   const skips: Entry[] = [];
@@ -365,9 +379,11 @@ async function skipsWithout(source: ColdSource, segment: Segment): Promise<Entry
 }
 
 /**
- * Checks and fsyncs the index files of a segment. They are caches while the `.log` file can rebuild them, so they may
- * be torn or never synced. After the eviction, no read finds its entries without them. Returns undefined if they must
- * be rebuilt. `featureLevel` is that of the segment's last entry.
+ * Verifies and fsyncs a segment's index files before its eviction. Returns undefined if they must be rebuilt.
+ * `featureLevel` is the level at the segment's last entry.
+ *
+ * The indexes of a local segment can be rebuilt from its `.log` file, so they may be torn or never fsynced. Once that
+ * file is deleted, reads depend on them to locate entries in the archive.
  */
 async function secureIndexes(
   { disk }: LogDirectory,
@@ -400,7 +416,10 @@ function intact<T>(segment: Segment, fromSide: T | undefined): T {
   return fromSide;
 }
 
-/** An entry with only this batch. Readers use its index and its time, and a salvage its base offset too. */
+/**
+ * Wraps one batch in an entry for the `.kept` file. It preserves the original entry's index and append time for
+ * readers, and its base offset for a salvage.
+ */
 function keptEntry({ topicId, partition }: Partition, found: FoundBatch): Entry {
   const { index, baseOffset, appendedAt, batch, formerBytes: originalBytes } = found;
   const origin = found.origin && { ...found.origin, appendedAt };

@@ -12,11 +12,18 @@ import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
 import type { Segment } from "../segment/segment.ts";
 
-/** Consecutive entries and whole skips from the disk of another replica, and the name of its server. */
+/**
+ * Consecutive entries read from another replica's disk, and that server's name. Skip entries are not trimmed to the
+ * requested range.
+ */
 export interface ReplicaEntries {
   readonly server: string;
   readonly entries: readonly [Entry, ...Entry[]];
-  /** The `requiredCommitIndex` of `ColdSource.read`. Default: 0. With `Infinity`, the entries can be read by index, but not as records. */
+  /**
+   * The index that the receiver must have committed before it serves records from these entries (`requiredCommitIndex`
+   * in `ColdSource.read`). Default: 0. With `Infinity`, the entries may be sent to followers, but not served to
+   * readers.
+   */
   readonly needs?: number;
 }
 
@@ -35,9 +42,11 @@ export interface OtherReplicas {
 type LostSegmentsDeps = LogParts & { readonly fetcher: Fetcher };
 
 /**
- * Reads entries that the archive has lost from the other replicas, and finds the cold segments with such entries. A
- * replica that has not evicted them has the last copy, which would be gone when its server is replaced. A segment has
- * the delay `peer-copy` once the other replicas have responded that they cannot complete it.
+ * Tracks the cold segments whose entries the archive has lost, and reads those entries from the other replicas. A
+ * replica that has not evicted them may have the only copy, which would be lost if its server were replaced.
+ *
+ * If the other replicas cannot supply all of a segment's missing entries, the next attempt is postponed with a
+ * `peer-copy` delay in `owners`.
  */
 export class LostSegments {
   others: OtherReplicas | undefined;
@@ -50,7 +59,10 @@ export class LostSegments {
     this.#deps = deps;
   }
 
-  /** Whether the other replicas may be able to complete a segment of which the archive has lost entries. */
+  /**
+   * Whether this replica may still have to copy entries that the archive has lost from the other replicas. Also true
+   * until the archive has reported its losses.
+   */
   get awaitsOthers(): boolean {
     if (this.others === undefined || !this.#deps.segments.hasCold) return false;
     if (this.#missing === undefined) return true;
@@ -58,20 +70,20 @@ export class LostSegments {
   }
 
   /**
-   * Like `source.read`, but asks the other replicas for what the archive lacks.
+   * Like `source.read`, but falls back to the other replicas for entries that the archive has lost.
    *
-   * Readers skip the entries of a `DATA_LOSS` permanently, so it is thrown only after three responses in this order:
-   * the archive lacks them, the replicas lack them, and the archive still lacks them. Without the third, a replica
-   * could have uploaded and evicted the last copy between the first two.
+   * Readers permanently skip entries that fail with `DATA_LOSS`. That error is therefore thrown only after three
+   * lookups have failed: in the archive, on the other replicas, and in the archive again. The third is needed because a
+   * replica may have uploaded the entries and evicted its copy between the first two.
    *
-   * The replicas are asked for frozen entries and those of an absent archive too, but the error for these stays
-   * `UNAVAILABLE`.
+   * The fallback also applies if the object store keeps a pack offline (frozen), or if the whole archive is not found.
+   * If no replica has the entries in these cases, the error remains `UNAVAILABLE`.
    */
   async read(
     source: ColdSource,
     ...[fromIndex, toIndex, take, signal]: Parameters<ColdSource["read"]>
   ): Promise<void> {
-    // The other replicas have responded that they lack the entries from `next` up to this index.
+    // The exclusive end of the index range, starting at `next`, that no other replica has according to their responses.
     let lackedEnd = 0;
     for (let next = fromIndex; next <= toIndex;) {
       try {
@@ -82,8 +94,8 @@ export class LostSegments {
         const lost = frozen ?? lostRangeOf(error);
         if (lost === undefined || this.others?.exist() !== true) throw error;
         if (lost.from < lackedEnd) {
-          // Record the attempt here. The fetcher remembers only lost entries, not frozen ones, so a new replica would
-          // otherwise try to copy this segment forever.
+          // No replica has the entries. If they are offline or the archive was not found, the fetcher does not record
+          // them as lost. Set the `peer-copy` delay here, or a new replica would try to copy this segment forever.
           const segment = frozen && this.#deps.segments.forIndex(frozen.from);
           if (segment !== undefined) {
             this.#deps.owners.delay(segment, "peer-copy", limits.lostPollMs);
@@ -96,10 +108,11 @@ export class LostSegments {
         const to = Math.min(lost.to, toIndex + 1);
         for (next = lost.from; next < to;) {
           let found = await this.#ask({ from: next, to });
-          // Look beyond this request too, so that a reader gets a single error for the whole lost range.
+          // Also ask for the lost entries after the requested range. This finds the real end of the loss, so that a
+          // reader gets a single error for all of it.
           if (to < lost.to) found ??= await this.#ask({ from: to, to: lost.to });
           lackedEnd = found?.entries[0].index ?? lost.to;
-          // No replica has the entry `next`, so the outer loop asks the archive once more.
+          // No replica has the entry at `next`. Let the outer loop retry the archive before it reports the loss.
           if (found === undefined || lackedEnd > next) break;
           await take(found.entries, found.needs ?? 0);
           next = indexAfter(found.entries.at(-1) as Entry);
@@ -127,7 +140,10 @@ export class LostSegments {
     return [...this.#find()].filter(([segment]) => this.#deps.owners.isDue(segment, "peer-copy"));
   }
 
-  /** Whether a download may make a segment whole. Warns if the other replicas have only a part. */
+  /**
+   * Whether the other replicas may be able to supply all lost entries of a segment, so that a download is worth trying.
+   * Logs a warning if they have only some of the entries.
+   */
   async mayComplete(segment: Segment, lost: IndexRange): Promise<boolean> {
     const { fetcher, owners } = this.#deps;
     const { observer } = this.#deps.options;
@@ -179,13 +195,17 @@ export class LostSegments {
   async #ask(range: IndexRange): Promise<ReplicaEntries | undefined> {
     if (this.others?.haveLeader() !== true) throw withoutLeader(`entry ${range.from}`);
     const found = await this.others.read(range);
-    // A server with these entries may have come back.
+    // The entry may have been recorded as lost before this replica became reachable. If it was found, clear that
+    // record.
     const index = found && Math.max(range.from, found.entries[0].index);
     if (index !== undefined) this.#deps.fetcher.forgetLost(index, index + 1);
     return found;
   }
 
-  /** Each cold segment with lost entries from the log start on, and the range that has all of them. */
+  /**
+   * Maps each cold segment that has lost entries to the smallest index range that covers them. Entries before the log
+   * start are ignored.
+   */
   #find(): Map<Segment, IndexRange> {
     const { segments, fetcher, appender } = this.#deps;
     const withoutIndexes = segments.all

@@ -1,6 +1,7 @@
 /**
- * The `.newest` file of a cold segment has the largest timestamps of its records, so that a search by timestamp
- * downloads only a span that can contain the result. It is a cache: without it, the search reads the records.
+ * The `.newest` file of a cold segment divides each partition's offsets into ranges (*spans*), and stores the largest
+ * record timestamp of each. A search by timestamp then downloads only the spans that can contain a match. The file is a
+ * cache: without it, the search reads the records.
  */
 import { crc32 } from "node:zlib";
 import {
@@ -33,8 +34,10 @@ const UNKNOWN = Number.MAX_SAFE_INTEGER;
 type Row = PartitionId & Record<keyof ColdSpan | "bytes", number>;
 
 /**
- * Reads a local segment, and writes its `.newest` file. No file is written if a batch is unreadable or the disk is
- * full. Unless `inflates` is set, spans with compressed batches get an unknown timestamp.
+ * Reads a local segment and writes its `.newest` file. No file is written if a batch is unreadable or the disk is full.
+ *
+ * `inflates` allows decompressing batches to read their timestamps. Without it, the largest timestamp of any span with
+ * a compressed batch is stored as unknown.
  */
 export async function writeNewest(
   reader: Reader,
@@ -108,7 +111,10 @@ function isIntact(bytes: Uint8Array): boolean {
   return end % ROW_BYTES === 0 && getU32(bytes, end) === crc32(bytes.subarray(0, end));
 }
 
-/** The spans of a partition, in order; none if the file is missing or damaged. */
+/**
+ * Reads a partition's offset spans and their largest timestamps, in offset order. Returns an empty list if the file is
+ * missing or damaged.
+ */
 export async function readNewest(
   disk: Disk,
   segment: Segment,

@@ -1,6 +1,7 @@
 /**
- * Turns what is left of a cold segment into consecutive entries again. A *hole* is a range of entries that
- * neither the archive nor another replica has. Skips fill it, around the entries that the `.kept` file can rebuild.
+ * Builds a gapless sequence of entries from the surviving parts of a cold segment. A *hole* is a range of entries that
+ * neither the archive nor another replica has. Within a hole, entries of internal topics are rebuilt from the local
+ * `.kept` file, and skip entries cover the remaining indexes.
  */
 import { batchProducerId, ENTRY_TYPE, firstIndexWhere, isMarkerBatch, markerResult } from "#base";
 import type { Entry } from "#base";
@@ -16,15 +17,24 @@ import { cursorAfter } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
 
 export interface RemainsOptions {
-  /** The cause for a skip in a hole. It is called once per skip, because removals continue during the salvage. */
+  /**
+   * Returns `requiredCommitIndex` and `isLost` for a skip entry in a hole. It is called for each skip entry, because
+   * more removals can be committed during the salvage.
+   */
   readonly cause: () => SkipCause;
-  /** Whether each hole must get a skip, even if that costs its last rebuilt entry. */
+  /**
+   * Whether every hole must contain a skip entry, on which the loss can be recorded. If entries rebuilt from the
+   * `.kept` file would fill a hole completely, the last of them is replaced by a skip entry.
+   */
   readonly marksHoles: boolean;
   readonly onEntry: (entry: Entry, isInHole: boolean) => void;
 }
 
 export class Remains {
-  /** Whether rebuilt entries have filled a hole, so that no skip marks it. */
+  /**
+   * Whether some hole was filled entirely with entries rebuilt from the `.kept` file. The output then has no skip entry
+   * to show that data may be missing there.
+   */
   hasUnmarkedHole = false;
   readonly #options: RemainsOptions;
   readonly #end: Cursor;
@@ -73,7 +83,8 @@ export class Remains {
       this.#pass(entry, false);
       return;
     }
-    // Rebuild the skip, because the server that wrote it may have had only assumed terms, and no `.kept` file.
+    // Regenerate the skip entry from the local index and `.kept` file instead of copying it. The server that wrote it
+    // may have had to guess the terms, and may have had no `.kept` file from which to recover entries.
     const skip = decodeSkip(entry);
     const after = { index: skip.nextIndex, offset: skip.nextOffset, term, appendedAt };
     this.#fill(after.index < this.#end.index ? after : this.#end, () => skip, false);
@@ -101,8 +112,9 @@ export class Remains {
     }
     for (const entry of rebuilt) {
       const { index } = entry;
-      // A `.kept` file of release 0.4.0 has no base offsets. The index row's offset is then a lower bound, which is
-      // exact unless records of `default` lie between the two.
+      // `.kept` files written by release 0.4.0 store no base offsets, so fall back to the offset of the preceding index
+      // row. That is a lower bound, and it is exact unless the `default` topic has records between that row and this
+      // entry.
       const { term, baseOffset: rowOffset } = this.#rows[this.#rowOf(index)] as IndexRow;
       const offset = this.#within(Math.max(entry.baseOffset, rowOffset), to);
       const { appendedAt } = this.#cursor;
@@ -117,8 +129,8 @@ export class Remains {
   }
 
   /**
-   * Emits one skip for each term. Without an index, all entries get the term of `to`, which is safe for the reason that
-   * `join-segments.ts` gives.
+   * Emits skip entries up to `to`, one per term. If the segment has no offset index, the terms are unknown, and the
+   * term of `to` is used. `cold/join-segments.ts` explains why that cannot cause a false log match in Raft.
    */
   #skipTo(to: Cursor, cause: () => SkipCause, isHole: boolean): void {
     while (this.#cursor.index < to.index) {
@@ -144,8 +156,9 @@ export class Remains {
 }
 
 /**
- * Rebuilds one entry per index from the kept batches. Each lacks the batches of other topics, and its transaction head
- * has only the fields needed to hide aborted records. That is enough in a sparse segment, which is never replayed.
+ * Reconstructs entries from a `.kept` file by grouping its batches by entry index. The results are partial: they
+ * contain only batches of internal topics, and a transaction entry has only the fields needed to filter out aborted
+ * records. That is enough, because they go into a sparse segment, which is never replayed.
  */
 function rebuiltFrom(kept: readonly Entry[], aborted: AbortedRanges): Entry[] {
   const byIndex = new Map<number, { entry: Entry; parts: TopicPart[] }>();

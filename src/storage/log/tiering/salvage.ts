@@ -1,23 +1,26 @@
 /**
- * A *salvage* turns a cold segment whose entries the archive has lost into a local sparse segment. It uses what is
- * left: the intact packs, the disks of the other voters, and the `.kept` file. The log then no longer depends on the
- * lost objects, and the leader can upload the entries again.
+ * A *salvage* replaces a cold segment whose entries the archive has lost with a local sparse segment. It recovers what
+ * it can from the intact packs, the other voters and the `.kept` file. The log then no longer depends on the lost
+ * objects, and the leader can upload the entries again.
  *
- * It has two steps. The *survey* changes nothing, and finds the holes (`remains.ts`) and the live offsets in them.
- * The installation reads the same entries again, writes them, and replaces the segment like a merge.
+ * It has two steps. The read-only *survey* finds the *holes* (entries that exist nowhere, see `remains.ts`) and the
+ * live offsets in them. The installation reads the surviving entries again, writes them to a new file, and replaces the
+ * segment in the same way as a merge.
  *
  * ## Invariants
  *
- * 1. Only an operator can give up live records, after a survey has listed them. A hole with such records is
- *    replaced by a skip that is marked as lost. Any other hole is replaced by an ordinary skip, without a command.
- * 2. A range counts as a hole only after the archive and the other voters have responded (`LostSegments.read`). Any
- *    other failure, such as a store that is down or a frozen pack, aborts the survey.
- * 3. The result is proved like that of a merge. Each live offset that the new file lacks must lie at a lost skip,
- *    and in a range that the survey has reported.
- * 4. The lost skip is the only record of the decision. Other servers get it like any entry that the archive lacks:
- *    from this disk, or later from the new pack. So nothing remains that could give up other records later.
+ * 1. Only an operator can accept the loss of live records, after a survey has listed them. A hole with such records is
+ *    replaced by a skip entry that is marked as lost. Other holes are replaced by ordinary skip entries automatically.
+ * 2. A range counts as a hole only after the archive and the other voters have all responded that they lack it
+ *    (`LostSegments.read`). Any other failure, such as an unreachable object store or an offline pack, aborts the
+ *    survey.
+ * 3. The new file is verified before it is installed (`replace/proof.ts`). It may lack a live offset only if the survey
+ *    reported that offset, and a skip entry marked as lost covers it.
+ * 4. The operator's decision is stored only in that skip entry, so it cannot apply to records that are lost later.
+ *    Other servers read the skip entry from this server, like any entry that the archive lacks, or later from the new
+ *    pack.
  *
- * A crash leaves the cold segment or the result (`sparse/install.ts`).
+ * After a crash, the log contains either the cold segment or the salvaged one (`sparse/install.ts`).
  */
 import { ProglogError } from "#base";
 import type { Entry } from "#base";
@@ -54,11 +57,14 @@ interface Hole extends IndexRange {
 type Take = (entries: readonly Entry[]) => Promise<void> | void;
 
 export class Salvage {
-  /** The segment, and any adjacent segments whose state at the shared boundary is lost. */
+  /**
+   * The segments to replace. A salvage needs the log state at both ends, so the range is extended over neighbouring
+   * segments where the `.side` file at a boundary is lost.
+   */
   readonly inputs: readonly Segment[];
-  /** The size of the surviving entries, as measured by the survey. */
+  /** The total payload size of the entries that the survey has recovered. Used to check for free disk space. */
   foundBytes = 0;
-  /** Whether the survey has found every entry, and no skip. */
+  /** Whether the survey could read every entry: it found neither a hole nor a skip entry. */
   isWhole = true;
   readonly #deps: SalvageDeps;
   readonly #span: LogSpan;
@@ -72,7 +78,10 @@ export class Salvage {
     this.#span = span;
   }
 
-  /** Throws `UNAVAILABLE` if it is not known what is lost, and `DATA_LOSS` if a local file is damaged. */
+  /**
+   * Determines which entries and live records of a segment are lost, without changing any file. Throws `UNAVAILABLE` if
+   * that cannot be determined now, and `DATA_LOSS` if a local file is damaged.
+   */
   static async survey(deps: SalvageDeps, segment: Segment): Promise<Salvage> {
     const { segments, committed } = deps;
     const inputs = [segment];
@@ -82,7 +91,8 @@ export class Salvage {
       inputs.unshift((first = segments.forIndex(first.firstIndex - 1) as Segment));
     }
     for (; await lacksState(deps, next); next = segments.after(next) as Segment) inputs.push(next);
-    // The committed table must be complete, because a topic that is missing from it would count as deleted.
+    // The committed topic table must be complete. A missing topic would be treated as deleted, and the loss of its
+    // records would not be reported.
     const isKnown = !committed.table.isIncomplete && !committed.awaitsEntries;
     if (!isKnown || next.firstIndex > committed.index + 1) {
       const message =
@@ -98,7 +108,7 @@ export class Salvage {
     return salvage;
   }
 
-  /** The live offsets that an installation would give up. */
+  /** The live offsets that lie in holes. `install` permanently marks them as lost. */
   get lost(): PartitionRange[] {
     return this.#gaps.filter(({ cause }) => cause === "hole");
   }
@@ -108,15 +118,16 @@ export class Salvage {
   }
 
   /**
-   * Whether the configured location has no archive, or a different one. A wrong setting looks the same as such a loss.
+   * Whether the configured location contains no archive, or a different one. The whole archive may be lost, but the
+   * location may also just be misconfigured.
    */
   get isArchiveAbsent(): boolean {
     return this.#holes.some(({ isArchiveAbsent }) => isArchiveAbsent);
   }
 
   /**
-   * Gives up the records in `lost`, and resolves with the new segment. After any error but `STORAGE_FAILED`, the log is
-   * unchanged.
+   * Replaces the input segments with the salvaged segment and returns it. This permanently marks the records in `lost`
+   * as lost. After any error other than `STORAGE_FAILED`, the log is unchanged.
    */
   install(owner: Owner): Promise<Segment> {
     const { options, committed } = this.#deps;
@@ -169,7 +180,8 @@ export class Salvage {
     }
     const live = await liveRanges(this.#span, skippableFor(this.#deps));
     this.#gaps = live.flatMap((range) => found.gapsIn(range));
-    // The archive or a peer has dropped records whose removal this replica has not committed yet.
+    // If live offsets are missing outside any hole or lost skip entry, the archive or a peer has dropped them because
+    // of a removal that this replica has not committed yet.
     if (this.#gaps.some(({ cause }) => cause === "nothing")) throw behindArchive();
     if (!hasUnmarkedHole || this.lost.length === 0) return;
     this.#marksHoles = true;
@@ -207,7 +219,7 @@ export class Salvage {
     }
   }
 
-  /** Reads up to the first hole. */
+  /** Passes the entries of `range` to `take`, and stops at the first hole. Returns that hole, if there is one. */
   async #holeIn(segment: Segment, range: IndexRange, take: Take): Promise<Hole | undefined> {
     try {
       await this.#read(segment, range, take);
@@ -221,9 +233,11 @@ export class Salvage {
   }
 
   /**
-   * For a damaged pack, the archive reports the whole rest of the request as lost, although most of it may be
-   * intact. So single entries are requested at doubling distances, and a binary search then finds the first
-   * readable one. The error of a missing pack reaches beyond the request, and needs no search.
+   * Returns the index at which a hole really ends.
+   *
+   * For a damaged pack, the archive reports the whole rest of the request as lost, although most of it may be intact.
+   * So this method probes single entries, with an exponential and then a binary search for the first readable one. For
+   * a missing pack, the error already reports the full lost range, and no search is needed.
    */
   async #endOf(segment: Segment, { from, to, isArchiveAbsent }: Hole): Promise<number> {
     const probe = (index: number): Promise<Hole | undefined> =>
@@ -241,7 +255,7 @@ export class Salvage {
     return readable;
   }
 
-  /** The offsets that the proof expects. See invariant 3 at the top of this file. */
+  /** The live offsets that the new file must contain, and the gaps that it may have (invariant 3 above). */
   async #expected(): Promise<Expected> {
     const reported = new PartitionMap<OffsetGap[]>();
     for (const gap of this.#gaps) reported.set(gap, [...(reported.get(gap) ?? []), gap]);
@@ -251,8 +265,9 @@ export class Salvage {
   }
 
   /**
-   * A follower and a new archive begin with the state before the first segment. If that is lost too, an empty state is
-   * enough: the segment is sparse, so the state after it replaces this one before anything is replayed.
+   * Builds a substitute `.side` file if the state before the log's first segment was lost. The file must exist, because
+   * a new follower or archive starts from it. An empty state is enough: the salvaged segment is sparse, so replay
+   * starts from the state stored after it.
    */
   async #missingSide(): Promise<StagedFiles> {
     const first = this.inputs[0] as Segment;
@@ -265,10 +280,13 @@ export class Salvage {
   }
 }
 
-/** Whether the segment stands for lost packs, and the state before them was lost with them. */
+/**
+ * Whether the segment is a placeholder for lost packs and has no valid `.side` file, so that the log state at its start
+ * is unknown.
+ */
 async function lacksState({ options }: SalvageDeps, segment: Segment): Promise<boolean> {
   if (segment.cold?.indexBytes !== 0) return false;
-  // An unreadable file may still have the state, so its error is thrown.
+  // Let read errors propagate. A file that cannot be read now may still be intact, so its state does not count as lost.
   const bytes = await segment.reading(() => readWhole(options.disk, segment.path("side")));
   return bytes === undefined || decodeSide(bytes) === undefined;
 }

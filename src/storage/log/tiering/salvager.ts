@@ -26,17 +26,23 @@ export interface ColdLoss {
   readonly records: number;
   /** See `Salvage.isArchiveAbsent`. */
   readonly isArchiveAbsent: boolean;
-  /** Whether the records have been given up. */
+  /** Whether the loss was accepted, so that the records are now permanently marked as lost. */
   readonly isGivenUp: boolean;
 }
 
-/** Resolves with true to give the records up. `SPARSE_LEVEL` must then be committed. */
+/**
+ * Decides whether to accept the permanent loss of these records. Before it resolves with true, it must ensure that the
+ * feature level `SPARSE_LEVEL` is committed.
+ */
 export type LossDecision = (loss: ColdLoss) => Promise<boolean>;
 
 interface SalvagerDeps extends SalvageDeps {
   readonly lost: Pick<LostSegments, "segments">;
   readonly allowsSparse: () => boolean;
-  /** Puts the result of a survey on the disk. It changes nothing if the segments before it are merged meanwhile. */
+  /**
+   * Replaces the surveyed segments with the salvaged one. Resolves without any change if a concurrent merge of the
+   * preceding segments interrupts it, so the caller must check the result.
+   */
   readonly install: (salvage: Salvage) => Promise<unknown>;
 }
 
@@ -55,14 +61,18 @@ export class Salvager {
     return this.#needsLevel && this.#deps.segments.hasCold;
   }
 
-  /** Surveys one segment, and salvages it if it has lost no live record. Returns false if none is due. */
+  /**
+   * Checks one segment with lost entries, and salvages it if none of them had live records. Returns false if no segment
+   * is due for a check.
+   */
   async step(mayMove: (segment: Segment) => boolean): Promise<boolean> {
     const { options, owners, lost, allowsSparse } = this.#deps;
     const { clock } = options;
     if (clock.monotonic() < this.#nextStepAtMs) return false;
     for (const segment of lost.segments.filter(mayMove)) {
       if (!owners.isDue(segment, "salvage")) continue;
-      // A survey downloads all that is left of a segment, so back off unless the obstacle to the salvage is gone.
+      // A survey is expensive, because it downloads all surviving entries of the segment. So wait `ms` before the next
+      // one, unless `until` reports earlier that the salvage can proceed.
       const waitFor = (ms: number, until: () => boolean): void =>
         owners.delay(segment, "salvage", ms, { until });
       waitFor(limits.lostPollMs, () => false);

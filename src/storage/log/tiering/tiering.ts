@@ -4,8 +4,9 @@
  * Raft, offsets and retention see the same log as before. Each server evicts independently, and no entry records an
  * eviction.
  *
- * This file decides which segment moves. The log knows the archive only as a `ColdSource`, which
- * `storage/archive/cold-source` implements, and `agent/archive/cold-source-setup.ts` connects.
+ * This file decides which segment to *move* (evict or fetch back). The log accesses the archive only through
+ * `ColdSource`, which is implemented in `storage/archive/cold-source` and set up in
+ * `agent/archive/cold-source-setup.ts`.
  *
  * ## States of a segment
  *
@@ -20,33 +21,34 @@
  * back* to the disk only if `localBytes` is 0, if one of its local files is damaged (`Segment.needsFile`), or if the
  * archive has lost entries of it that another replica still has (`lost-segments.ts`). If some entries exist nowhere,
  * the rest is *salvaged* as a sparse segment (`salvage.ts`): immediately if no live record is lost, and otherwise when
- * an operator gives them up.
+ * an operator accepts the loss.
  *
- * A merge (`reclaim/merger.ts`) downloads only the live entries of cold segments, and nothing of one
- * without any. The archive merges its packs at other times and boundaries, so a cold segment and
- * its packs can each have skips where the other has entries.
+ * A merge (`reclaim/merger.ts`) downloads only those entries of cold segments that have live records. The archive
+ * merges its packs independently, so a range can be a skip entry in a cold segment but real entries in its packs, or
+ * vice versa.
  *
  * ## Invariants
  *
- * 1. No eviction deletes the last copy. It needs `ColdSource.covers`: the archive's writer has read the packs back,
- *    they belong to this log, and they still exist. If the store loses one later, a replica that has not evicted it
- *    supplies the entries.
+ * 1. An eviction never deletes the only copy. `ColdSource.covers` must first confirm that the packs were read back
+ *    after the upload, belong to this log, and still exist. If the object store later loses a pack, a replica that has
+ *    not evicted those entries supplies them.
  * 2. On the disk, a segment is local if it has a `.log` file, and else cold if it has a row in
  *    `cold.list`. It always has one of them: an eviction makes the row durable before it deletes the
  *    file, and a fetch back makes the file durable before it removes the row.
  * 3. Cold entries are committed, so no truncation reaches them. The active segment and the one
  *    before it are never evicted.
- * 4. Groups and schemas need no archive, because an eviction copies the live batches of internal
- *    topics to a `.kept` file. After a join or damage, they are fetched until that is built.
- * 5. No read returns an erased record, although a pack has it until the leader rewrites that pack.
- *    Reads of records apply the log's own erasures to what they get, and so does the writing of a
- *    `.log` or `.kept` file. `pendingErasures` counts an erasure until packs and `.kept` are clean.
- * 6. A failure of the store is never mistaken for data loss. Readers skip the records of a `DATA_LOSS`, so they get
+ * 4. Consumer groups and schemas load without the archive, because an eviction copies the live batches of internal
+ *    topics to a local `.kept` file. If that file is damaged, or missing after a join, the batches are read from the
+ *    archive until it is rebuilt.
+ * 5. No read returns an erased record, although a pack contains it until the leader rewrites that pack. The log applies
+ *    its erasures to downloaded records before it returns them or writes them to a `.log` or `.kept` file.
+ *    `pendingErasures` counts an erasure until its data is gone from all packs and `.kept` files.
+ * 6. An object store outage is never reported as `DATA_LOSS`, which would make readers skip the records. They get
  *    `UNAVAILABLE` until the archive and the other replicas have responded.
- * 7. A segment that comes back with skips is marked as sparse in the next `.side` file before its file exists, so
- *    recovery never replays it.
- * 8. Moves and merges do not starve each other. A merge takes no segment that is being moved. A move
- *    leaves the inputs of a merge alone for `mergeHoldMsMax`, and then cancels that merge.
+ * 7. If a fetched-back segment contains skip entries, the next segment's `.side` file marks it as sparse before its
+ *    `.log` file is installed. So recovery never replays it.
+ * 8. Moves and merges do not starve each other. A merge never selects a segment that is being moved. A move that needs
+ *    an input of a running merge waits up to `mergeHoldMsMax`, and then cancels the merge.
  *
  * ## A worked failure: the power fails during an eviction
  *
@@ -54,51 +56,54 @@
  *    have the entries 1 to 250. So segment 1 is evicted.
  * 2. `meta.json` gets the archive's id. `1.index`, `1.time` and `1.parts` are checked and synced.
  *    Two batches of consumer groups are copied to a temporary file.
- * 3. `cold.list` gets a row for segment 1, and that file becomes `1.kept`. Both are durable.
+ * 3. `cold.list` gets a row for segment 1, and the temporary file is renamed to `1.kept`. Both are durable.
  * 4. `1.log` is deleted, and the power fails before the directory is synced.
  * 5. If the deletion has survived, recovery finds the row and no `1.log`. The segment is cold. A read of entry 40
  *    fetches it from its pack, and the groups load from `1.kept`.
- * 6. If `1.log` is back, it overrules the row, and the segment is local. Recovery deletes `1.kept` and the list, which
- *    has no other row. The eviction is then done again.
+ * 6. If `1.log` still exists, the segment is local despite its row. Recovery deletes `1.kept`, and also `cold.list`,
+ *    which has no other row. The eviction is then repeated.
  *
  * If step 4 came before step 3, recovery might find neither the file nor the row. It would reject the log, because the
  * segment 101 names a predecessor that retention has not deleted.
  *
  * ## After a crash
  *
- * Opening a log completes no move, and needs no archive. It applies invariant 2 (`findCold` in `cold/list-file.ts`),
- * and deletes temporary files, the files of unknown segments, and the `.kept` files of local ones. A stale row does no
- * harm, and is dropped when the job `fetch` next writes the list. Depending on the last durable step, recovery finds:
+ * Recovery does not resume an interrupted move, and does not need the archive. It classifies segments by invariant 2
+ * (`findCold` in `cold/list-file.ts`). It deletes temporary files, the files of unknown segments, and the `.kept` files
+ * of local segments. A stale row in `cold.list` is harmless, and is dropped when the `fetch` job next writes the list.
+ * The outcome depends on the last durable step:
  *
  * Eviction
- * - The archive's id, the indexes, the row, or `.kept`: the segment is local. The id alone binds the
- *   server to no archive while no segment is cold.
- * - The deletion of `.log`: it is cold, with its indexes and its `.kept` file.
+ * - After writing the archive's id, the indexes, the `cold.list` row or `.kept`: the segment is local. While no segment
+ *   is cold, the stored id does not prevent the server from starting without that archive.
+ * - After deleting `.log`: the segment is cold, with its indexes and its `.kept` file.
  *
  * Fetch back
- * - The temporary file, or the mark in the next `.side` file: the segment is cold, and the download is
- *   repeated from its beginning.
- * - The deletion of the old indexes: it is cold without them. A read that needs them has it fetched
- *   back, and gets `UNAVAILABLE` until then.
- * - The rename to `.log`: it is local despite its row, and missing indexes are rebuilt from it.
- * - For a shorter first segment, its `.side` file is deleted as unknown. Once its `.log` exists, it is the first
- *   segment because it names no predecessor, and the previous first segment is deleted.
- * - The empty list: with `localBytes` 0, the job `fetch` takes the archive's id out of `meta.json`.
+ * - After writing the temporary file, or setting `followsSparse` in the next `.side` file: the segment is cold, and the
+ *   download starts over.
+ * - After deleting the old indexes: the segment is cold and has no indexes. A read that needs them triggers a fetch
+ *   back, and gets `UNAVAILABLE` until that has finished.
+ * - After the rename to `.log`: the segment is local despite its row, and missing indexes are rebuilt.
+ * - While replacing the first segment with a shorter one: if only the new `.side` file exists, it is deleted. If the
+ *   new `.log` file exists too, that segment becomes the first, because it names no predecessor. The old one is
+ *   deleted.
+ * - After emptying `cold.list`: if `localBytes` is 0, the `fetch` job removes the archive's id from `meta.json`.
  *
- * Renewal of `.kept`
- * - One rename replaces the file. If the old one has erased records, it is renewed again.
+ * Rewrite of `.kept`
+ * - One rename replaces the file. If the old file survives and contains erased records, it is rewritten again.
  *
  * Merge (`sparse/install.ts`)
- * - The new file under its temporary name, or the staged list: the inputs are cold as before.
- * - The rename to `.merge`: recovery completes the merge first, and installs the list without them.
+ * - After writing the new segment file or `cold.list` under a temporary name: the inputs are still cold.
+ * - After the rename to `.merge`: recovery first completes the merge, which removes the inputs from `cold.list`.
  *
  * Retention
- * - The deletion of `.side`, which comes first: the segment is gone, and its row is ignored because it is before the log start.
+ * - After deleting `.side`, which is the first step: the segment is gone. Its row is ignored, because it precedes the
+ *   log start.
  *
- * Join (`cold/join-segments.ts`)
- * - Indexes or the list: the log is still empty, and they are deleted.
- * - The intent to install the marker, in `raft.state`: recovery completes the installation, and all packs are cold
- *   segments. But a server fills its directory from scratch unless the whole join has finished
+ * Join from the archive (`cold/join-segments.ts`)
+ * - After writing indexes or `cold.list`: the log is still empty, and these files are deleted.
+ * - After recording the pending installation of the `PrefixMarker` in `raft.state`: recovery completes it, and every
+ *   pack becomes a cold segment. However, a server restarts the join from scratch unless all of it had finished
  *   (`agent/archive/join.ts`).
  */
 import { BackgroundLoop, type Entry, errorText, hasCode, ProglogError } from "#base";
@@ -135,7 +140,10 @@ export interface TieringDeps extends LogParts {
 
 export interface TieringOptions {
   readonly source: ColdSource;
-  /** 0 fetches all cold segments back. `Infinity` only reads them, and changes no file. */
+  /**
+   * The limit on the log's local disk usage. With 0, all cold segments are fetched back to disk. With `Infinity`, cold
+   * segments can be read, but tiering changes no files.
+   */
   readonly localBytes: number;
   /** A counter to which the size of fetched entries is added while they are in memory. */
   readonly held?: { bytes: number };
@@ -146,7 +154,10 @@ type Job = "evict" | "fetch";
 
 /** Runs the jobs that evict and fetch back, and gives the log its readers of cold segments. */
 export class Tiering {
-  /** `reader` and `finder` also read cold segments. Cleanup has readers that cannot, so it never causes a download. */
+  /**
+   * This `reader` and `finder` can read cold segments as well as local ones. Background cleanup uses separate,
+   * local-only readers, so that it never triggers a download.
+   */
   readonly reader: Reader;
   readonly finder: BatchFinder;
   readonly #deps: TieringDeps;
@@ -165,7 +176,7 @@ export class Tiering {
    */
   #isListStale = true;
   #evictions = 0;
-  /** Whether the packs may have the content of an erasure, according to the archive's last response. */
+  /** Whether the archive's packs may still contain an erasure's records, as of the last poll of the archive. */
   #mayBeInPacks: (erasure: KnownErasure) => boolean = () => true;
   #nextErasuresPollAtMs = -Infinity;
   #nextCopyAtMs = -Infinity;
@@ -219,9 +230,11 @@ export class Tiering {
   /** Sets the replicas from which entries that the archive has lost are copied. */
   copyLostFrom(others: OtherReplicas): void {
     this.#lost.others = others;
-    // Reads during startup could not ask the other replicas, so their losses are not final.
+    // Clear the losses that reads recorded during startup. Those reads could not ask the other replicas, which may
+    // still have the entries.
     this.#fetcher.forgetLost(0, Infinity);
-    // Poll now, because a learner is not promoted until the archive has reported what it has lost (`awaitsOthers`).
+    // Request the archive's list of lost entries now. Until it arrives, `awaitsOthers` is true, which prevents a
+    // learner from being promoted.
     void this.#pollLosses();
   }
 
@@ -229,7 +242,7 @@ export class Tiering {
     return this.#source !== undefined;
   }
 
-  /** The spans of `default` in the archive's packs; empty without an archive. */
+  /** The offset range and size of the `default` topic's records in each archive pack. Empty without an archive. */
   defaultSpans(): Promise<DefaultSpan[]> {
     return this.#source?.defaultSpans() ?? Promise.resolve([]);
   }
@@ -274,7 +287,10 @@ export class Tiering {
     return this.#salvager.needsLevel;
   }
 
-  /** Finds the live records that are lost, and gives them up if `decide` agrees. Throws `UNAVAILABLE` if they are not known. */
+  /**
+   * Finds the live records that neither the archive nor a voter has, and permanently marks them as lost if `decide`
+   * returns true. Throws `UNAVAILABLE` if it cannot determine which records are lost.
+   */
   giveUp(decide: LossDecision): Promise<ColdLoss> {
     const giveUp = async (): Promise<ColdLoss> => {
       const source = this.#source;
@@ -322,8 +338,8 @@ export class Tiering {
   }
 
   /**
-   * The number of erased ranges whose content may still be in the archive's packs; at least 1 if a `.kept` file may
-   * still have erased content.
+   * The number of erasure ranges whose data may still be in the archive's packs. If there are none, but a local `.kept`
+   * file may still contain erased data, the result is 1.
    */
   get pendingErasures(): number {
     const { segments, committed } = this.#deps;
@@ -378,8 +394,9 @@ export class Tiering {
   }
 
   /**
-   * Drops removed records from fetched entries, only to save memory. The result still needs a proof, because followers
-   * and backups store what they read.
+   * Drops removed records from downloaded entries, to save memory. No local file changes, but followers and backups
+   * store these entries, so the result is still checked for missing live records. If that check fails, the entries are
+   * returned unchanged.
    */
   #dropRemoved(entries: readonly Entry[]): Promise<readonly Entry[]> {
     return copyEntries(entries, { removed: droppableIn(this.#deps) }).catch((error: unknown) => {
@@ -389,7 +406,7 @@ export class Tiering {
     });
   }
 
-  /** Moves a segment on demand, after any move that the job's loop is running. */
+  /** Runs one step of `job` immediately, or as soon as the step that its background loop is running has finished. */
   #moveNow(job: Job): Promise<boolean> {
     return this.#loops[job].run(() => this.#moveOne(job));
   }
@@ -397,8 +414,8 @@ export class Tiering {
   /** Returns false if there is nothing to do. */
   async #moveOne(job: Job): Promise<boolean> {
     const source = this.#source;
-    // A move leaves removed records out permanently, in `.kept` or in a fetched file. Until `reclaim` has started,
-    // `committed` also has removals that are not committed and may be truncated.
+    // Wait until `reclaim` has started. Before that, `committed` can include uncommitted removals, which a truncation
+    // may undo. A move would permanently omit those records from the `.kept` or `.log` file that it writes.
     if (source === undefined || this.#localBytes === Infinity || !this.#deps.reclaim.isStarted) {
       return false;
     }
@@ -440,14 +457,15 @@ export class Tiering {
       if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal))) {
         continue;
       }
-      // A merge may have taken the segment during that request.
+      // Check again, because a merge may have claimed or replaced the segment during the archive request.
       if (!isEvictable(segment)) continue;
       return this.#move([segment], async (owner) => {
         this.#lost.archived(segment);
-        // Record the dependency before any file is deleted, so that a server never starts with cold segments and a
-        // different archive, or no archive.
+        // Before deleting any file, record durably that the log depends on this archive. That prevents a server with
+        // cold segments from starting with a different archive, or with none.
         await source.setOnlyCopy(true);
-        // Far above the limit, freeing the disk matters more than exact timestamps in `.newest`.
+        // If disk usage is far above the limit, evict faster by not decompressing batches. The `.newest` file then
+        // lacks their timestamps.
         const inflates = localBytes < this.#localBytes * limits.hurriedEvictionRatio;
         await this.#moves.evict(owner, this.#keepsDelayed, inflates);
         this.#evictions += 1;
@@ -463,9 +481,10 @@ export class Tiering {
   }
 
   /**
-   * The small sparse segments that are not evicted. They are still merged with each new neighbour, which would need a
-   * download each time. The newest ones get a share of the limit. Files of up to one disk page always stay, because
-   * evicting them frees nothing.
+   * Returns the small sparse segments that are exempt from eviction. Such a segment is merged again with each new
+   * neighbour, and would have to be downloaded each time if it were cold. The newest ones are kept local, up to
+   * `sparseLocalFractionMax` of `localBytes`. Files of up to one disk page are always kept, because evicting them frees
+   * no space.
    */
   #staying(): Set<Segment> {
     const { all } = this.#deps.segments;
@@ -526,7 +545,10 @@ export class Tiering {
     return (this.#isListStale = false);
   }
 
-  /** Fetches back the segments of which another replica has entries that the archive has lost. */
+  /**
+   * Fetches back the cold segments that the archive has partly or wholly lost, if other replicas can supply the missing
+   * entries.
+   */
   async #copyLost(source: ColdSource): Promise<void> {
     const { clock } = this.#deps.options;
     if (clock.monotonic() < this.#nextCopyAtMs) return;
@@ -558,12 +580,14 @@ export class Tiering {
     if (source === undefined) throw new SegmentChanged();
     await this.#move(inputs, async (owner) => {
       await this.#checkSpace(first, salvage.foundBytes);
-      // A damaged pack is replaced as a whole, so the leader needs the segments with its intact entries too.
+      // All entries of this segment are readable, but fetch it back anyway. A damaged pack is replaced as a whole, so
+      // the leader also needs the segments that cover the pack's intact part.
       if (salvage.isWhole && inputs.length === 1) return this.#fetchBack(owner, source, true);
       const segment = await salvage.install(owner);
       this.#isListStale = true;
       this.#fetcher.forgetLost(segment.firstIndex, segment.end.index);
-      // As after a fetch back: records may have been erased meanwhile, and the archive may seem to cover the segment.
+      // As in `#fetchBack`, have the new file checked for records that were erased during the download. Also delay its
+      // eviction, because the archive may not have listed its packs as lost yet.
       reclaim.lookAgain();
       owners.delay(segment, "move", limits.copyKeptMs);
       options.observer.log("info", "log.segment-salvaged", { file: segment.path("log") });
@@ -580,19 +604,20 @@ export class Tiering {
     await this.#moves.fetchBack(owner, { source, checkSpace, signal }).finally(() => {
       if (!segment.isCold) reclaim.lookAgain();
     });
-    // The leader needs time to read the pack and to list it as lost in `head`. Until then the
-    // archive may seem to cover the segment, so only this delay keeps the new copy from being
-    // evicted.
+    // Delay the next eviction of this segment. The leader needs time to check the pack and list it as lost in the
+    // archive's `head` object. Until then the segment may still appear to be archived, and an eviction would delete the
+    // copy that was just recovered.
     if (wasLost) owners.delay(segment, "move", limits.copyKeptMs);
     options.observer.log("info", "log.segment-fetched", { file: segment.path("log") });
   }
 
   /**
-   * Throws unless the disk has space for this segment and, with `localBytes` 0, probably for all. If `local-bytes` is
-   * missing by mistake, fetching everything back could fill the disk and stop all appends.
+   * Throws unless there is enough disk space to fetch back this segment. If all segments are being fetched back
+   * (`localBytes` is 0), there must probably be enough for all of them. Otherwise, omitting `--local-bytes` by mistake
+   * could fill the disk and stop all appends.
    *
-   * `coldBytes` includes removed records, which a fetch back leaves out, so it can be far too high. A log that seems
-   * too large is therefore still fetched while the free space exceeds its local bytes.
+   * `coldBytes` can greatly overestimate the space needed, because it includes removed records, which are not written.
+   * So fetching also continues as long as the free space is at least the log's current local size.
    */
   async #checkSpaceForAll(segment: Segment): Promise<void> {
     const availableBytes = await this.#checkSpace(
@@ -639,9 +664,10 @@ export class Tiering {
   #mayFetch(segment: Segment): boolean {
     const { segments, appender } = this.#deps;
     const { end } = segment;
-    // After a join, an empty active segment follows a cold one. The fetched file can be larger than
-    // the active one's `.side` file says. After a downgrade, 0.5.0 would conclude that the earlier segment has
-    // continued to grow after an interrupted roll, and would delete the active one.
+    // Do not fetch back a segment that directly precedes an empty active segment, as happens after a join from the
+    // archive. The downloaded file can be larger than the size recorded for it in the active segment's `.side` file.
+    // After a downgrade, release 0.5.0 would mistake that for appends after an interrupted segment roll, and would
+    // delete the active segment.
     const isFollowed = end.index < segments.active.firstIndex || segments.active.sizeBytes > 0;
     return end.index > appender.control.logStart.index && isFollowed && this.#mayMove(segment);
   }
@@ -661,7 +687,8 @@ export class Tiering {
     const segment = segments[0] as Segment;
     try {
       const result = await owners.own(segments, "move", async (owner) => {
-        // While this task waited for the previous owner, a truncation may have made one of its segments active.
+        // While this move waited for another task to release the segments, a log truncation may have made one of them
+        // the active segment, which must not be moved.
         if (segments.includes(this.#deps.segments.active)) throw new SegmentChanged();
         // A move drops removed records permanently. Without fsync, a power failure could lose the entry that removes
         // them, and the log would then offer records that it no longer has.
@@ -672,14 +699,14 @@ export class Tiering {
       await space.refresh();
       return true;
     } catch (error) {
-      // An edit has made the prepared files obsolete. The next step chooses again.
+      // The segment was changed concurrently, so the prepared files are obsolete. The next step selects a segment
+      // again.
       if (error instanceof SegmentChanged) {
         await error.swap?.ended;
         return true;
       }
-      // If the move has failed because this replica is behind the archive, it is repeated as soon
-      // as the replica has caught up. A new server can be elected from then on, and needs its
-      // `.kept` files.
+      // If the move failed because this replica is behind the archive, end the backoff as soon as it has caught up.
+      // From that moment a new server can become leader, and needs its `.kept` files.
       const removalIndex = hasCode(error, "UNAVAILABLE")
         ? error.details["removal_index"]
         : undefined;
@@ -689,7 +716,10 @@ export class Tiering {
     }
   }
 
-  /** A step moves at most one segment, so that a read that needs a segment back waits for only one other move. */
+  /**
+   * Creates a job's background loop. Each step moves at most one segment, so a read that needs a segment fetched back
+   * waits for at most one other move.
+   */
   #loopOf(job: Job): BackgroundLoop {
     const { segments, options } = this.#deps;
     let hasMoved = false;

@@ -60,7 +60,10 @@ export interface PastTopics {
   readonly lacked: DamagedRange | undefined;
 }
 
-/** The state that takes the place of skipped entries when the entry `index` is committed. */
+/**
+ * The topic table and log start to adopt when `index` is committed. They include the effects of damaged entries that
+ * could not be replayed. See `completeFrom`.
+ */
 interface Replacement {
   readonly index: number;
   readonly topics: Uint8Array | undefined;
@@ -79,7 +82,10 @@ export class CommittedTopics {
   readonly #watchers = new Map<number, Map<number, Set<() => void>>>();
   /** Watchers of partitions that have changed since the last `tell`. */
   readonly #changed = new Set<() => void>();
-  /** The end of the last batch without records, by partition, until the removal is committed. */
+  /**
+   * For each partition, the end offset of the last batch that arrived with its records already removed. It serves as
+   * the lowest readable offset until the removal entry is committed (see `lowestOffsetOf`).
+   */
   readonly #emptied = new PartitionMap<number>();
   readonly #cache: BatchCache | undefined;
   /** The last index that the table includes. */
@@ -98,9 +104,11 @@ export class CommittedTopics {
   }
 
   /**
-   * The first offset of a partition that can be read. Other replicas may have removed records from their disks, and
-   * this replica then receives the emptied entries before the removal entry. Records that compaction has emptied do not
-   * count: a reader that began after them would miss keys.
+   * The first readable offset of a partition. It can be above `partition.lowestOffset`, because a follower that is
+   * catching up may receive already emptied batches before the entry that removed their records.
+   *
+   * Batches emptied by compaction do not raise this offset. Their surviving records are in a compacted copy, and a
+   * reader that started after them would miss those keys.
    */
   lowestOffsetOf(partition: Partition): number {
     const { lowestOffset } = partition;
@@ -124,27 +132,35 @@ export class CommittedTopics {
   }
 
   /**
-   * Call this if damaged entries up to `index` were skipped. When that entry is committed, a copy of the appended
-   * table replaces this one. Pass undefined if the appended table lacks damaged entries too.
+   * Call this if damaged entries up to `index` could not be applied to the committed table. `appended` is the topic
+   * table as of `index`, which includes uncommitted entries. A snapshot of it replaces the committed table once `index`
+   * is committed. Pass undefined if the damage affects that table too.
    */
   completeFrom(appended: TopicTable | undefined, index: number, { logStart }: Control): void {
     this.#replacement = { index, topics: appended?.encode(), logStart };
   }
 
-  /** Whether the table lacks damaged entries, and the index of `completeFrom` is not committed yet. */
+  /**
+   * Whether damaged entries could not be applied, and the table is waiting for the index passed to `completeFrom` to be
+   * committed.
+   */
   get awaitsEntries(): boolean {
     return this.#replacement !== undefined;
   }
 
   /**
-   * Whether committed entries are missing from the table until a repair. Any topic, offset or removal can be wrong
-   * then, and no read would show that. Damage above the commit index does not count: it cannot be applied.
+   * Whether committed entries could not be applied to the topic table because they are damaged. Until they are
+   * repaired, any topic, offset or removal in the table may be wrong, and reads would not detect that. Damaged entries
+   * above the commit index do not count, because they would not have been applied yet.
    */
   get lacksEntries(): boolean {
     return this.#lackedIndex <= this.#index;
   }
 
-  /** Adopts the topics that were reread after a repair, and keeps the entries appended or committed in the meantime. */
+  /**
+   * Replaces the topic table with one that was rebuilt from the segments after a repair. Entries that were appended or
+   * committed during the rebuild are preserved.
+   */
   repaired(past: PastTopics): void {
     const replacement = this.#replacement;
     if (replacement === undefined) return;
@@ -159,8 +175,8 @@ export class CommittedTopics {
   }
 
   /**
-   * Applies the entries up to `index`. When the index given to `completeFrom` is reached, returns its log start,
-   * because a skipped entry may have raised the log start.
+   * Applies the queued entries up to `index`. If this reaches the index passed to `completeFrom`, returns the log start
+   * saved by that call, because one of the damaged entries may have advanced the log start.
    */
   commit(index: number): LogStart | undefined {
     const replacement = this.#replacement;
@@ -189,7 +205,7 @@ export class CommittedTopics {
     return isDue ? replacement.logStart : undefined;
   }
 
-  /** Drops the entries from `fromIndex` on. None of them may be in the table. */
+  /** Discards the queued entries from `fromIndex` on, after a log truncation. None of them may have been applied. */
   cut(fromIndex: number): void {
     if (this.#lackedIndex >= fromIndex) this.#lackedIndex = Infinity;
     while ((this.#pending.peekLast()?.index ?? -1) >= fromIndex) this.#pending.pop();
@@ -250,7 +266,10 @@ export class CommittedTopics {
     for (const listener of changed) listener();
   }
 
-  /** Records only one change per partition, because exceeding `recentChangesMax` would restart every running read. */
+  /**
+   * Adds an entry's erasures to `changes`, combined into one range per partition. Adding them individually could exceed
+   * `recentChangesMax`, which would restart every read in progress.
+   */
   #noteErasures({ payload, index }: Entry): void {
     const { erasures } = decodeRemovals(payload);
     const changes = new PartitionMap<KnownErasure>();

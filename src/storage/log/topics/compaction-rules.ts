@@ -4,12 +4,13 @@ import * as limits from "../limits.ts";
 import type { Copy, Partition, TopicTable } from "./topic-table.ts";
 
 /**
- * Throws unless a step of compaction can be the next entry: `INVALID_ARGUMENT` if it does not fit
- * the table, `RESOURCE_EXHAUSTED` if the table is full, and `DATA_LOSS` if entries are damaged.
+ * Checks that a compaction step can be appended as the next entry. Throws `INVALID_ARGUMENT` if the step is
+ * inconsistent with the topic table, `RESOURCE_EXHAUSTED` if the table is full, and `DATA_LOSS` if damaged entries have
+ * left the table incomplete.
  */
 export function checkCompaction(step: CompactionStep, topics: TopicTable): void {
-  // Do not compact after damage: a compacted copy would hide the loss. Also, if the lost entry was a switch, the copy
-  // that seems unfinished is really the current one.
+  // Do not compact while entries are damaged, because the lost records would look as if compaction had removed them.
+  // Also, a damaged entry may have switched readers to a compacted copy that this table still lists as unfinished.
   if (topics.isIncomplete) {
     const message = "compaction is paused because entries are damaged on this server's disk";
     throw new ProglogError("DATA_LOSS", message, { notAppended: true });

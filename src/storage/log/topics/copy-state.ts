@@ -8,12 +8,15 @@ import { readPartition, writePartition } from "../format/transaction-entry.ts";
 export interface CopyState {
   /** Whether readers use this copy. Otherwise it is unfinished. */
   readonly isCurrent: boolean;
-  /** Its lowest offset when it was created. */
+  /** The copy's lowest offset when compaction created it. Later removals do not change this value. */
   readonly firstOffset: number;
   /** The number of records appended to the copy, and the end offset of its last non-empty batch. */
   readonly records: number;
   readonly recordsEnd: number;
-  /** When the copy became current, in ms since 1970, and what its round removed; 0 while the copy is unfinished. */
+  /**
+   * When readers switched to this copy, in ms since 1970, and how many records and bytes its compaction removed. All
+   * three are 0 while the copy is being written.
+   */
   readonly switchedAt: number;
   readonly removedRecords: number;
   readonly removedBytes: number;

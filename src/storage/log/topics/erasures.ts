@@ -34,7 +34,10 @@ import { PartitionMap } from "./partition-map.ts";
 const ROW_BYTES = 40;
 const ROW_KIND = { range: 0, span: 1 } as const;
 
-/** A pseudo-partition whose span replaces the spans of all deleted topics, which would otherwise stay forever. */
+/**
+ * A pseudo-partition that represents all deleted topics in `Erasures.forgotten`. Their spans are collapsed into this
+ * one, because each deleted partition would otherwise occupy a row forever.
+ */
 export const DELETED_TOPICS: Erasure = {
   topicId: Number.MAX_SAFE_INTEGER,
   partition: 0,
@@ -70,7 +73,10 @@ export class Erasures {
     return this.#all;
   }
 
-  /** One span for each partition with forgotten ranges, with their latest index. See `forgetting.ts`. */
+  /**
+   * A summary of the finished erasures whose exact ranges were dropped (see `forgetting.ts`). Each partition has at
+   * most one *span*, which covers all those ranges and has the highest of their entry indexes.
+   */
   get forgotten(): Erasures {
     return (this.#forgotten ??= new Erasures());
   }
@@ -106,8 +112,9 @@ export class Erasures {
   }
 
   /**
-   * Moves ranges into the spans of their partitions, for the entry `index`. A range stays if a later erasure has
-   * widened it, because that erasure is not finished.
+   * Removes finished erasure ranges from the list, and extends each partition's span to cover them (see
+   * `forgetting.ts`). `index` is the entry that requests this. If a later erasure has extended one of the ranges, that
+   * range stays in the list, because the later erasure is not finished.
    */
   forget(ranges: readonly Erasure[], index: number, exists: (id: PartitionId) => boolean): void {
     const spans = new PartitionMap<KnownErasure>();
@@ -125,7 +132,8 @@ export class Erasures {
         known.to === range.to &&
         comparePartitions(known, range) === 0;
       if (isKnown) gone.add(known);
-      // A range can be unknown, because an embedded log reapplies its spans after a truncation, without their ranges.
+      // The range may not be in the list: after a truncation, an embedded log appends its spans again, but not the
+      // erasure ranges that they came from. Use this entry's index in that case.
       widen(range, isKnown ? known.index : index);
     }
     this.#all = this.#all.filter((each) => !gone.has(each));
@@ -133,8 +141,8 @@ export class Erasures {
   }
 
   /**
-   * Drops the ranges and spans whose entries precede the log start `index`. Their records are even older, and so are
-   * deleted too.
+   * Drops the erasure ranges and spans whose erasure entry precedes the new log start `index`. An erasure is appended
+   * after the records that it erases, so retention has deleted those records too.
    */
   removeBefore(index: number): void {
     this.#forgotten?.removeBefore(index);
@@ -200,8 +208,11 @@ export class Erasures {
   }
 
   /**
-   * For each range, and then for each span: topic id u64 · partition u32 · kind u32 (1: a span) · first offset
-   * u64 · the one after the last u64 · index u64. Then their number u32. Nothing if there are none.
+   * Writes one row per erasure range, then one per span in `forgotten`, then the row count as u32. Writes nothing if
+   * there are no rows.
+   *
+   * Row: topic id u64 · partition u32 · kind u32 (0: range, 1: span) · first offset u64 · exclusive end offset u64 ·
+   * entry index u64.
    */
   encodeInto(bytes: Uint8Array, start: number): void {
     const rows = this.#all.concat(this.forgotten.all);
@@ -267,8 +278,9 @@ function covers(range: OffsetRange, { from, to }: OffsetRange): boolean {
 }
 
 /**
- * Throws `OFFSET_OUT_OF_RANGE` if a range ends after the last record, and `RESOURCE_EXHAUSTED` if there are too many
- * ranges already. Deleted records can be erased, because they may still be on the disk.
+ * Validates an erasure request. Throws `OFFSET_OUT_OF_RANGE` if it extends past the last record, and
+ * `RESOURCE_EXHAUSTED` if the log already tracks too many erasure ranges. Offsets below `lowestOffset` are accepted,
+ * because deleted records may still be on disk.
  */
 export function checkErasure(
   records: { readonly lowestOffset: number; readonly highWatermark: number },
@@ -311,8 +323,8 @@ export interface ErasedRecords {
 }
 
 /**
- * Throws the errors of `eraseRecords` if a batch cannot be read without the records of a range. An
- * erasure cannot be undone, so this is tried before it is appended.
+ * Performs a dry run of an erasure, and throws the error of `eraseRecords` if a batch cannot be re-encoded without the
+ * erased records. Call this before appending the erasure, because it cannot be undone.
  */
 export async function tryErasure(records: ErasedRecords, range: OffsetRange): Promise<void> {
   for (let from = Math.max(range.from, records.lowestOffset); from < range.to;) {
@@ -323,8 +335,8 @@ export async function tryErasure(records: ErasedRecords, range: OffsetRange): Pr
     try {
       batches = await withFetches(records.readBatches.bind(records, from, options));
     } catch (error) {
-      // An earlier version could erase a part of an unreadable batch, and reads of that batch then fail.
-      // Such a batch can be erased only as a whole: for the offsets 10 to 19, the range must include all ten.
+      // Earlier releases allowed erasing part of a batch that cannot be decoded, after which reads of that batch fail.
+      // Accept the new erasure only if it covers the whole batch.
       if (!isUnreadable(error)) throw error;
       from = Number(error.details["to_offset"]);
       if (range.from <= Number(error.details["from_offset"]) && from <= range.to) continue;
@@ -338,16 +350,17 @@ export async function tryErasure(records: ErasedRecords, range: OffsetRange): Pr
 }
 
 /**
- * Batches of a partition without the content of erased records; at least the first one. The result ends after the first
- * compressed batch with erased records, because re-encoding is slow. Throws the errors of `eraseRecords` for the first
- * batch.
+ * Returns the batches with the content of erased records removed. The result may omit later batches, but always
+ * includes the first. It ends after the first compressed batch that must be re-encoded, because that is slow. Errors of
+ * `eraseRecords` are thrown only for the first batch.
  */
 export async function withoutErased(
   id: PartitionId & { readonly lowestOffset: number },
   batches: Uint8Array[],
   erasures: Erasures,
 ): Promise<Uint8Array[]> {
-  // The batches may have been removed during the read, and their ranges forgotten.
+  // During the read, these batches may have been removed and their erasure ranges dropped from the table (see
+  // `forgetting.ts`). Returning the batches could then expose erased data, so fail the read.
   if (erasures.forgotten.count > 0 && batches[0] !== undefined) {
     const { from, to } = offsetsOf(batches[0]);
     const { lowestOffset } = id;
@@ -440,8 +453,8 @@ async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
     }),
   );
   const payload = payloadWithParts(entry, parts);
-  // The result may be large only if the original was, because nothing else here shows that the log's feature level
-  // allows large entries.
+  // Re-encoding can make the entry larger. Allow it to exceed the normal size limit only if the original was a large
+  // entry, which is the only evidence available here that the log's feature level supports large entries.
   const wasLarge =
     parts.reduce((sum, part) => sum + part.formerBytes, 0) > baseLimits.batchBytesMax;
   const bytesMax = wasLarge ? baseLimits.largeEntryBytesMax : baseLimits.entryPayloadBytesMax;

@@ -1,15 +1,15 @@
 /**
- * *Forgetting* takes erased ranges out of the table once their records have left the log, so that they no longer
- * count towards `erasedRangesMax`.
+ * *Forgetting* an erasure means deleting its offset range from the topic table once its records have been removed from
+ * the log. The range then no longer counts towards `erasedRangesMax`.
  *
- * A disk can still have their content: its server was offline, or received a segment from a server that was. So each
- * partition keeps one *span*, which includes all its forgotten ranges. Which records in a span were erased is no longer
- * recorded. But all of them are removed, so a server drops their batches whole: from its segments (`ErasedSegments`),
- * and from what it copies into packs (`CommittedEntries`). The span is a part of the state, so this needs no file of
- * its own, and no server waits for another one.
+ * The erased data can still be on the disk of a server that was offline, or that received a segment from such a server.
+ * So each partition keeps one *span*: a single offset range that covers all its forgotten ranges. The span does not say
+ * which records were erased. But all batches in it are removed, so a server can drop them entirely, both from its
+ * segments (`ErasedSegments`) and from the entries that it archives (`CommittedEntries`). Spans are part of the
+ * replicated state, so they need no separate file, and no server has to wait for another.
  *
- * Packs cannot drop a span, because a restore to an earlier time needs its other records. So a leader forgets only
- * erasures that its archive has applied (`cluster/replica/forgetter.ts`).
+ * Existing packs cannot be cleaned this way, because a point-in-time restore needs the records in a span that were not
+ * erased. So the leader forgets an erasure only after the archive has applied it (`cluster/replica/forgetter.ts`).
  */
 import { batchBaseOffset, DEFAULT_TOPIC_ID, ProglogError, withFetches } from "#base";
 import type { IsRemoved } from "../format/emptied-entries.ts";
@@ -20,8 +20,11 @@ import type { RemovalTable } from "./removed.ts";
 import type { TopicTable } from "./topic-table.ts";
 
 /**
- * The ranges of a committed table whose records are in no stored batch, in their order. A removal can end inside a
- * batch, which then stays on the disks. So this reads the first batch of each partition with removed ranges.
+ * Returns the erasure ranges whose records are no longer in any live batch, in table order. `table` must be the
+ * committed topic table.
+ *
+ * Comparing with the lowest offset is not enough: if that offset is inside a batch, the whole batch stays on disk. So
+ * this function reads the first live batch of each affected partition to find where it begins.
  */
 export async function goneErasures(
   table: TopicTable,
@@ -45,7 +48,8 @@ export async function goneErasures(
       offset >= highWatermark ? offset : batchStart(records, offset);
     const ownStart = await startOf(ownLowestOffset);
     const copyStart = copy === undefined ? ownStart : await startOf(lowestOffset);
-    // A compaction round that begins after an erasure does not copy the erased records.
+    // The compacted copy can contain erased records only if its compaction began before the erasure. The copy's
+    // `topicId` is the index of the entry that began the compaction.
     const isInCopy = ({ to, index }: KnownErasure): boolean =>
       to > copyStart && index > (copy?.topicId ?? 0);
     for (const range of ranges) if (range.to <= ownStart && !isInCopy(range)) gone.push(range);
@@ -66,8 +70,11 @@ async function batchStart(records: ErasedRecords, offset: number): Promise<numbe
 }
 
 /**
- * Narrows `isRemoved` to the batches of the entry `index` that may have the content of forgotten ranges. Such an
- * entry precedes a finished erasure. So the archive has it, and a hold does not need it.
+ * Restricts `isRemoved` to those batches of the entry at `index` that may still contain erased data whose exact erasure
+ * range is no longer recorded (see the top of this file).
+ *
+ * These batches may be dropped even while other removed records are being kept for the archive. Their entry precedes an
+ * erasure that the archive has already applied, so the entry is archived too.
  */
 export function onlyForgotten(isRemoved: IsRemoved, table: RemovalTable, index: number): IsRemoved {
   const { forgotten } = table.erasures;

@@ -8,18 +8,19 @@ import type { KnownErasure } from "./erasures.ts";
 import { flagsOfTable, TopicTable } from "./topic-table.ts";
 
 /**
- * The state that every `.side` file stores: the log's topics, and the state of the component above
- * the log. A log that never had topics has only the latter, as released versions store it, unless it
- * would be mistaken for a state with topics.
+ * The state that every `.side` file stores: the topic table, and the state of the layer that uses the log (`above`).
  *
- * With topics: version u32 (2) · bytes of the topics u32 · topics · the state above the log.
+ * Encoding: version u32 (2) · size of the topic table u32 · topic table · upper layer's state.
+ *
+ * For compatibility with earlier releases, a log that never had topics stores only the upper layer's state. The
+ * exception is a state whose first bytes would be mistaken for the header above.
  */
 export class LogState implements SideState {
   readonly topics: TopicTable = new TopicTable();
   readonly #above: SideState;
   /**
-   * Once set, the state is encoded with topics even if there are none, so that earlier releases do not mistake it for
-   * their own format.
+   * Whether the log has had a topic entry or a feature level entry. From then on, the state is encoded with a topic
+   * table even if that table is empty, so that earlier releases do not mistake it for their own format.
    */
   #hadTopics = false;
 
@@ -64,7 +65,7 @@ export function hasTopics(state: Uint8Array): boolean {
   return state.length >= STATE_HEAD_BYTES && getU32(state, 0) === VERSION;
 }
 
-/** The encoded topics of an encoded state; empty if it has none. */
+/** Extracts the encoded topic table from an encoded log state. The result is empty if there is no table. */
 export function topicsIn(state: Uint8Array): Uint8Array {
   return split(state).topics;
 }
@@ -100,12 +101,15 @@ function split(bytes: Uint8Array): { readonly topics: Uint8Array; readonly above
   return { topics: bytes.subarray(STATE_HEAD_BYTES, end), above: bytes.subarray(end) };
 }
 
-/** The erasures that an encoded state remembers. Does not decode its topics. */
+/** Returns the erasure ranges stored in an encoded log state, without decoding the whole topic table. */
 export function erasuresIn(state: Uint8Array): readonly KnownErasure[] {
   return tableIn(state).all;
 }
 
-/** The index of the latest erasure that an encoded state has forgotten; 0 if there is none. */
+/**
+ * The entry index of the latest erasure whose exact range an encoded state no longer stores (see `forgetting.ts`), or 0
+ * if there is none.
+ */
 export function forgottenIndexIn(state: Uint8Array): number {
   return tableIn(state).forgotten.all.reduce((last, { index }) => Math.max(last, index), 0);
 }

@@ -6,9 +6,11 @@ import * as limits from "../limits.ts";
 type Change = PartitionId & OffsetRange;
 
 /**
- * The most recent changes to records that were already readable: erasures, and switches to a compacted copy. A read
- * that overlaps such a change must be repeated. If every change counted for every read, a slow read would never finish
- * while other topics keep changing.
+ * The most recent changes to records that were already readable: erasures, and switches to a compacted copy. If such a
+ * change affects the offsets of a read in progress, that read must be retried.
+ *
+ * Each change is stored with its partition and offsets. With only a global counter, every change would restart every
+ * read, and a slow read might never finish while other topics keep changing.
  */
 export class RecentChanges {
   readonly #changes = new Deque<Change>();
@@ -31,7 +33,7 @@ export class RecentChanges {
     this.#changes.clear();
   }
 
-  /** Whether a record of the range may have changed since `count` had this value. */
+  /** Whether any record in the range may have changed since the caller read `count` from `this.count`. */
   hasSince(count: number, { topicId, partition }: PartitionId, { from, to }: OffsetRange): boolean {
     let number = this.#count - this.#changes.length;
     if (count < number) return true;

@@ -5,12 +5,17 @@ import * as limits from "../limits.ts";
 import type { Copy, Partition, TopicTable } from "./topic-table.ts";
 
 /**
- * Counts the records in a range of offsets without reading them, for the lag of groups. The table has only the number
- * of a partition's hidden offsets. This class remembers where they are, in memory.
+ * Counts the records in an offset range without reading them, to compute consumer group lag. This requires subtracting
+ * the *hidden* offsets, which consumers never receive: transaction markers, aborted records and gaps. The topic table
+ * stores only their total per partition, so this class tracks their positions in memory.
  *
- * The count is an estimate for aborted records that lie between other ones, and for offsets from before the server
- * started or beyond `limits.hiddenPointsMax`. Even then it is 0 exactly after the last record, unless that record
- * follows an open transaction. It is also an estimate for a part of a copy.
+ * The count is only an estimate in these cases:
+ * - Aborted records are interleaved with other records.
+ * - The offsets were appended before the server started.
+ * - The positions were downsampled to stay within `limits.hiddenPointsMax`.
+ * - The range covers only part of a compacted copy.
+ *
+ * Even an estimated lag is 0 only if no record remains, unless the partition's last record follows an open transaction.
  */
 export class RecordCounts {
   readonly #table: TopicTable;
@@ -36,12 +41,13 @@ export class RecordCounts {
     if (from >= end) return 0;
     if (counts === undefined) return end - from;
     const curve = this.#curves.get(partition) ?? this.#newCurve(partition);
-    // The count can be 0 before an open transaction, because the table does not say where the last record is there.
+    // Normally at least one record remains before `end`, so the estimate must not be 0. That is not certain if `end` is
+    // the start of an open transaction, because the table does not store the last visible offset before it.
     const least = end === partition.stableOffset && end < counts.visibleEnd ? 0 : 1;
     return Math.max(least, end - from - (curve.at(end) - curve.at(from)));
   }
 
-  /** Call this before the table applies an entry that may have markers or gap batches. */
+  /** Call this before the topic table applies an entry that may contain transaction markers or gap batches. */
   before(parts: readonly TopicPart[]): void {
     for (const part of parts) {
       const partition = this.#table.partition(part);
@@ -82,7 +88,10 @@ export class RecordCounts {
   }
 }
 
-/** Estimates the count, assuming that a copy's records are spread evenly over the offsets up to its last record. */
+/**
+ * Estimates how many records a compacted copy has in an offset range. Assumes that they are evenly distributed between
+ * the copy's first offset and its last record.
+ */
 function countCopied({ state }: Copy, from: number, to: number): number {
   const { firstOffset, records, recordsEnd } = state;
   const offsets = Math.min(to, recordsEnd) - Math.max(from, firstOffset);
@@ -117,10 +126,14 @@ class HiddenCurve {
     return low + Math.floor(((offset - from) * (high - low)) / (to - from));
   }
 
-  /** Adds hidden offsets up to `total`. They are assumed to be the last ones before `end`. */
+  /**
+   * Raises the cumulative count of hidden offsets to `total`. The new hidden offsets are assumed to lie directly before
+   * the offset `end`.
+   */
   rise(end: number, total: number, pointsMax: number): void {
     const added = total - this.total;
-    // For one offset, rounding down gives the same result without this point.
+    // Add a point where the new hidden offsets begin, so that the curve stays flat before them. A single hidden offset
+    // needs no such point, because `at` rounds down.
     if (added > 1 && end - added > (this.#offsets.at(-1) as number)) {
       this.#offsets.push(end - added);
       this.#counts.push(this.total);

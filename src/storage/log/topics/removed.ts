@@ -21,7 +21,10 @@ export interface Removed extends RemovalRules {
   readonly topics: TopicTable;
 }
 
-/** Chooses the batches that a copy drops. `replace/proof.ts` checks the result without this function. */
+/**
+ * Returns the predicate that selects which batches are dropped when entries are rewritten. `replace/proof.ts` verifies
+ * the result independently, so that it can detect a bug in this predicate.
+ */
 export function isRemovedIn({ topics, lowestOffset }: RemovalRules): IsRemoved {
   return (id, endOffset) => {
     if (id.topicId === DEFAULT_TOPIC_ID) return endOffset <= lowestOffset;

@@ -20,9 +20,12 @@ import type { StoredTopic, TopicTable } from "./topic-table.ts";
 
 /** A request to create, change or delete a topic. It is validated when its entry is planned. */
 export type TopicRequest = {
-  /** Fail unless the existing topic has this id. */
+  /** If set, a change or deletion fails unless the topic with the given name has this id. */
   readonly topicId?: number | undefined;
-  /** Whether the request comes from the server itself, which alone may change its notes in the settings. */
+  /**
+   * Whether the request comes from the server instead of a client. Only such requests may change the internal metadata
+   * that the server stores in topic settings.
+   */
   readonly isOfServer?: boolean | undefined;
 } & (
   | {
@@ -34,7 +37,7 @@ export type TopicRequest = {
        * For `set`: the settings to change. An empty value removes a setting, and a single space means an empty list.
        */
       readonly settings?: TopicSettings | undefined;
-      /** For a topic that is created on first use: the subject that the topic counts against. */
+      /** For an auto-created topic: the authenticated client whose topic limit it counts towards. */
       readonly creator?: string | undefined;
     }
   | {
@@ -92,7 +95,8 @@ function planSettings(
   }
   checkCapacity(topics, partitions - count);
   const all = Object.entries({ ...topic.settings, ...changed });
-  // An empty `cleanup.policy` keeps all records, and must survive if a program writes back what it has read.
+  // An empty value normally removes a setting, but an empty `cleanup.policy` is valid and means "keep all records".
+  // Keep a value that is already empty, so that a client can read the settings and write them back unchanged.
   const isRemoved = (name: string): boolean => changed[name] === "" && topic.settings[name] !== "";
   const wanted = Object.fromEntries(all.filter(([name]) => !isRemoved(name)));
   const settings = checkTopicSettings(withCompactionState(wanted, topic.settings));

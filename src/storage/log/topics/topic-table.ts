@@ -38,7 +38,10 @@ import { Erasures, erasuresStart } from "./erasures.ts";
 import { summaryAtEnd, TransactionTable } from "./transaction-table.ts";
 import type { TransactionSummary } from "./transaction-table.ts";
 
-/** A partition of a topic: a live view of its row in the table. After a deletion, it keeps its last values. */
+/**
+ * A partition of a topic. Its getters read the current values from the topic table. After the topic is deleted, they
+ * keep returning the last values.
+ */
 export class Partition implements PartitionId {
   readonly topic: StoredTopic;
   readonly partition: number;
@@ -104,7 +107,7 @@ export class Partition implements PartitionId {
     return Math.max(0, this.appendedBytes - this.removedBytes);
   }
 
-  /** `ownBytes` plus the size of the current copy. */
+  /** The partition's total size: its uncompacted batches plus its current compacted copy. */
   get sizeBytes(): number {
     return this.ownBytes + (this.copy?.ownBytes ?? 0);
   }
@@ -185,16 +188,16 @@ export class StoredTopic {
 }
 
 /**
- * The topics of a log besides `default`, with the offsets of their partitions. A pure function of
+ * All topics of a log except the `default` topic, with the offsets of their partitions. The table is a pure function of
  * the log's entries, so every replica has the same table at the same index.
  *
- * Entries are validated before they are appended. If a part or a change does not fit, earlier entries were lost to
- * damage, and the table applies what it can until they are repaired.
+ * Entries are validated before they are appended. A batch or topic change can therefore be inconsistent with the table
+ * only if earlier entries were damaged. Until those are repaired, the table applies what it can.
  *
- * Offsets, names and settings are kept as `encode` returns them, because each new segment stores them, and 100,000
- * topics must not delay a segment roll.
+ * Offsets, names and settings are kept in encoded form. Every new segment stores the whole table, and encoding 100,000
+ * topics would delay the segment roll.
  *
- * Copies have rows like topics, but no list or count of topics includes them, and no name finds them.
+ * Compacted copies are stored like topics, but are excluded from topic lists, counts and lookups by name.
  */
 export class TopicTable implements SideState {
   /** By id, which is also the order of creation. */
@@ -357,14 +360,18 @@ export class TopicTable implements SideState {
     }
   }
 
-  /** Below the partition's own lowest offset, `removedBytes` counts the batches of its copy. */
+  /**
+   * Applies a removal of all records before `offset`. If that offset lies within the partition's compacted copy,
+   * `removedBytes` refers to the copy's batches instead of the partition's original ones.
+   */
   #removeBefore({ topicId, partition: number, offset, removedBytes }: Removal): void {
     const partition = this.#byId.get(topicId)?.partitions[number];
     if (partition === undefined || offset <= partition.lowestOffset) return;
     this.#cancelRoundOf(partition);
     const { copy } = partition;
     if (copy !== undefined && offset < partition.ownLowestOffset) {
-      // The removal may have been planned before the switch to this copy, so its size is capped.
+      // If the removal was planned before the switch to this compacted copy, `removedBytes` refers to the earlier data
+      // and may exceed the copy's size.
       this.#raise(copy, offset, Math.min(removedBytes, copy.appendedBytes));
       return;
     }
@@ -372,13 +379,14 @@ export class TopicTable implements SideState {
     this.#raise(partition, offset, removedBytes);
   }
 
-  /** Removes a partition's own batches below an offset. */
+  /** Advances a partition's `ownLowestOffset` to `offset`. Its compacted copy, if any, is not affected. */
   #raise(partition: Partition, offset: number, removedBytes: number): void {
     if (offset <= partition.ownLowestOffset) return;
     const row = this.#rowOf(partition) as number;
     const { bytes } = this.#rows;
     putU64(bytes, row + ROW.lowestOffset, offset);
-    // Advance the next offset too, because the removed records may have been in a damaged entry.
+    // Keep the next offset at or above the lowest offset. It can be lower if the removed records were in a damaged
+    // entry that was never applied.
     putU64(bytes, row + ROW.nextOffset, Math.max(offset, partition.nextOffset));
     putU64(bytes, row + ROW.removedBytes, removedBytes);
   }
@@ -416,7 +424,8 @@ export class TopicTable implements SideState {
     const { offset, removedRecords, tombstones } = step;
     const { origin } = copy;
     const { sizeBytes, appendedBytes } = origin;
-    // Set the copy's next offset explicitly, because its last batches may have been in a damaged entry.
+    // The copy's next offset is normally `offset` already. It is lower if the copy's last batches were in a damaged
+    // entry that could not be applied.
     putU64(this.#rows.bytes, copy.topic.place.at + ROW.nextOffset, offset);
     if (origin.copy !== undefined) this.#removeCopy(origin.copy);
     origin.copy = copy;
@@ -467,12 +476,12 @@ export class TopicTable implements SideState {
     }
   }
 
-  /** Undoes the mark of `lost`. `repair/incomplete-topics.ts` decides when that is safe. */
+  /** Clears the `isIncomplete` flag that `lost()` has set. `repair/incomplete-topics.ts` decides when that is safe. */
   markComplete(): void {
     this.#isIncomplete = false;
   }
 
-  /** Raises the next offsets of partitions. */
+  /** Advances each listed partition's next offset to the given value. An offset is never lowered. */
   skipTo(ends: readonly LostEnd[]): void {
     const { bytes } = this.#rows;
     for (const end of ends) {
@@ -684,7 +693,10 @@ export class TopicTable implements SideState {
     return this.#newTopic(id, name, settings, { place, text: { at, length: end - at } });
   }
 
-  /** A copy's origin has a lower id, so it is restored already. */
+  /**
+   * Restores a compacted copy. Topics are restored in id order, and the source partition's topic has a lower id, so it
+   * is already in the table.
+   */
   #restoreCopy(topic: StoredTopic, texts: Buffer): void {
     const { at, length } = topic.text;
     const { origin: id, state } = decodeCopyState(texts.subarray(at + TOPIC_BYTES, at + length));
@@ -694,7 +706,7 @@ export class TopicTable implements SideState {
     this.#addCopy(new Copy(topic, origin, state));
   }
 
-  /** The size of all rows of a topic from `from` on. */
+  /** The total size in bytes of a topic's partition rows, which begin at the byte position `from`. */
   #rowsOfTopic(topicId: number, from: number): number {
     const { bytes } = this.#rows;
     let at = from;

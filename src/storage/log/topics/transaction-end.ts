@@ -15,13 +15,16 @@ export interface EndOptions {
   /** The term and the time of the entry that ends the transaction. */
   readonly term: number;
   readonly appendedAt: number;
-  /** For a commit: the offsets of groups, as a batch with its own offsets. */
+  /**
+   * For a commit: the batch that stores the transaction's consumer group offsets. The caller must already have assigned
+   * this batch its base offset.
+   */
   readonly parts?: readonly TopicPart[] | undefined;
 }
 
 /**
- * The payload that ends the transaction of a row, with a marker for each of its partitions. It must be the next entry
- * that is applied to `topics`.
+ * Encodes the entry that ends `row`'s transaction, with a commit or abort marker for each of its partitions. The
+ * markers use the partitions' current next offsets, so this must be the next entry applied to `topics`.
  */
 export function encodeEnd(
   topics: TopicTable,

@@ -35,7 +35,7 @@ export interface TransactionRow {
   /** The previous producer, as stated by the last `init` or `end`. */
   readonly previous: ProducerIdentity | undefined;
   readonly timeoutMs: number;
-  /** The result of the last `end`; undefined after an `init`. */
+  /** Whether the last transaction committed or aborted. Undefined if none has ended since the last `init` entry. */
   readonly lastResult: TransactionResult | undefined;
   readonly open: OpenTransaction | undefined;
 }
@@ -64,7 +64,10 @@ export interface OpenPartition extends PartitionId {
   readonly endOffset: number;
 }
 
-/** The counts of a partition in which transactions have had a batch or a marker. */
+/**
+ * Per-partition offset counters. They exist once a partition has had a transactional batch, a transaction marker or a
+ * gap batch.
+ */
 export interface PartitionCounts extends PartitionId {
   /** The total number of offsets ever taken by markers, aborted records and gap batches in the partition. */
   readonly hiddenOffsets: number;
@@ -140,7 +143,7 @@ export class TransactionTable {
     return oldest?.open?.firstIndex;
   }
 
-  /** The number of rows. */
+  /** The number of transactional ids, in total and per owner. */
   get ids(): OwnerUsage {
     return this.#ids;
   }
@@ -165,8 +168,9 @@ export class TransactionTable {
   }
 
   /**
-   * Whether an id has had several producers or transactions. Before transaction version 2, the epoch does not count
-   * transactions, so a restored table detects the reuse only at the next transaction.
+   * Whether a transactional id has been used by more than one producer or for more than one transaction. Before Kafka's
+   * transaction version 2, ending a transaction does not bump the epoch, so repeated transactions are tracked only in
+   * memory. After the table is restored, such reuse is detected only when the next transaction ends.
    */
   isReused(row: TransactionRow): boolean {
     const hasEndRaisedEpoch = row.lastResult !== undefined && row.previous !== undefined;
@@ -184,7 +188,10 @@ export class TransactionTable {
     return this.#counts.size === 0 ? undefined : this.#counts.get(id);
   }
 
-  /** Applies the head of an entry, after its parts. `exists` is false for unknown partitions. */
+  /**
+   * Applies the state change in a transaction entry. The entry's batches must already have been passed to `applyPart`.
+   * `exists` tells whether a partition is in the topic table.
+   */
   apply(entry: Entry, exists: (id: PartitionId) => boolean): void {
     const change = decodeTransaction(entry.payload);
     this.#headBytes += partsStart(entry);
@@ -208,7 +215,8 @@ export class TransactionTable {
   applyPart(part: TopicPart, entry: EntryStamp): void {
     const { batch } = part;
     const { from, to } = offsetsOf(batch);
-    // Use `batchHasGaps`, because `isGapBatch` would be false once the batch is emptied.
+    // Use `batchHasGaps`, which gives the same result after cleanup has emptied the batch. `isGapBatch` would then be
+    // false, and replaying the entry would produce a different count.
     if (isMarkerBatch(batch) || batchHasGaps(batch)) {
       this.#countsFrom(part, from).hiddenOffsets += to - from;
       return;
@@ -322,7 +330,10 @@ export class TransactionTable {
     row.open = undefined;
   }
 
-  /** The counts of a partition. If it has none yet, all its records below `offset` are visible. */
+  /**
+   * Returns a partition's counters, creating them if necessary. New counters treat all records below `offset` as
+   * visible to consumers.
+   */
   #countsFrom(id: PartitionId, offset: number): Counts {
     const known = this.#counts.get(id);
     if (known !== undefined) return known;
@@ -413,7 +424,10 @@ const NO_PRODUCER: ProducerIdentity = { id: 0, epoch: 0 };
 
 /** The values that can be read from an encoded table without decoding it. */
 export interface TransactionSummary {
-  /** The total size of the heads of all transaction entries so far. Removing records does not free these bytes. */
+  /**
+   * The cumulative payload size of all transaction entries, excluding their batches. Removing records does not free
+   * these bytes.
+   */
   readonly headBytes: number;
   readonly oldestOpenIndex: number | undefined;
 }
