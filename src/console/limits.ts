@@ -10,7 +10,10 @@ export const permissionsPollMs = 30_000;
  */
 export const quickSearchTopicsMax = 10_000;
 export const searchPollMs = 6_000;
-/** A pending record is polled less often, because the leader may have to scan its whole topic to find it. */
+/**
+ * The page of a single delayed record or schedule polls less often, because the leader may have to scan a whole topic
+ * to find the record.
+ */
 export const pendingRecordPollMs = 10_000;
 /** A failed poll is repeated after at most this time. */
 export const retryPollMs = 1_000;

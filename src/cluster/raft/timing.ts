@@ -11,11 +11,13 @@
  * timeout's random part, which must exceed a round trip to resolve split votes.
  *
  * The first campaign has no measurement yet. Two rules let it succeed anyway:
- * - The timer runs backwards while the replica persists its term or vote, because no message about them has been sent
- *   yet, and the other disks may take as long. Meanwhile the replica also ignores pre-votes: its responses would be
- *   sent together with its vote, and would start the next election just as this one completes.
- * - A vote that arrives after the timeout still counts (`PRE_CANDIDATE`). It arrives before the voter's response to the
- *   next pre-vote, so the candidate does not outrun a slow voter.
+ * - While the replica persists its term or vote, its election timer runs backwards, which extends the timeout. The vote
+ *   request or vote cannot be sent until that write completes, and the other replicas' disks may take as long again.
+ *   During the write, the replica also ignores pre-vote requests. Its responses would be sent together with its vote,
+ *   and would start the next election just as this one completes.
+ * - A candidate that has timed out and returned to pre-voting still counts late votes (`PRE_CANDIDATE`). A slow voter's
+ *   vote arrives before its response to the new pre-vote, so the vote is counted before that response can start another
+ *   term.
  *
  * None of this affects safety.
  */
@@ -44,7 +46,10 @@ export function timeoutTicksOf(core: Core): number {
   return Math.ceil(core.settings.electionTimeoutTicks * stretchOf(core));
 }
 
-/** Followers measure no response times, so they estimate the length of an election from their own disk latency. */
+/**
+ * Estimates how many ticks an election may take, so that the driver can scale its own timeouts. Followers measure no
+ * response times, so the estimate also grows with the latency of the local disk.
+ */
 export function patienceTicksOf(core: Core): number {
   const storageTicks = Math.max(core.storageElapsedTicks, core.lastStorageTicks);
   const ticksMax = limits.leaderStretchMax * core.settings.electionTimeoutTicks;

@@ -160,15 +160,18 @@ function checkSnapshot(snapshot: Snapshot, term: number): RejectionReason | unde
     : "badConfiguration";
 }
 
-/** A snapshot has no members if its sender never had the initial configuration. See `acceptSnapshot`. */
+/**
+ * Whether a snapshot's configuration is empty, which is valid. No entry contains the initial configuration, so a leader
+ * that joined later may be unable to include it. See `acceptSnapshot`.
+ */
 function isUnknown({ voters, votersOutgoing, learners, learnersNext }: Configuration): boolean {
   const groups = [voters, votersOutgoing, learners, learnersNext];
   return groups.every((group) => Array.isArray(group) && group.length === 0);
 }
 
 /**
- * At least one voter; no replica is both voter and learner; `learnersNext` are voters of the
- * outgoing half.
+ * Checks that a configuration is valid: it has at least one voter, and no replica is both voter and learner.
+ * `learnersNext`, the voters that become learners when joint consensus ends, must be voters of the old configuration.
  */
 export function isConfiguration(configuration: Configuration): boolean {
   const { voters, votersOutgoing, learners, learnersNext } = configuration;

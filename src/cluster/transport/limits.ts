@@ -14,8 +14,9 @@ export const handshakesMax = 4_096;
  */
 export const otherDescriptors = 256;
 /**
- * Connections accepted above the client limit. They cover sockets that are still closing; if the limit is still
- * exceeded once the protocol is known, only connections from other servers are kept.
+ * How many connections are provisionally accepted above the client connection limit, to allow for sockets that are
+ * still closing. If the limit is still exceeded when a connection's protocol has been detected, that connection is
+ * closed, unless it comes from another server.
  */
 export const connectionsOverMax = 32;
 /**
@@ -35,11 +36,17 @@ export const gossipStreamBytesMax: number = 24 * MiB;
 export const gossipStreamInflatedBytesMax: number = 24 * MiB;
 /** The maximum size of Serf's state in a stream message, as in memberlist. */
 export const gossipSerfStateBytesMax: number = 20 * MiB;
-/** The maximum number of member rows in a push/pull. A message with more is rejected as a whole. */
+/**
+ * The maximum number of rows (one per member) in a push/pull, which is memberlist's full state exchange. A message with
+ * more rows is rejected as a whole.
+ */
 export const gossipRowsMax: number = gossipMembersMax;
 /** The maximum size of one member's row in a push/pull, including its name and tags. */
 export const gossipRowBytesMax: number = 64 * KiB;
-/** The maximum msgpack values per message. All members' Lamport times and all remembered events need less than half. */
+/**
+ * The maximum number of msgpack values in one message. Serf's full state, with every member's Lamport time and all
+ * buffered events, needs less than half of this.
+ */
 export const gossipValuesMax: number = 256 * KiB;
 /** The total bytes per stream that may be parsed again because a value was still incomplete. */
 export const gossipStreamRereadBytesMax: number = 4 * MiB;
@@ -74,7 +81,10 @@ export const peerControlFrameBytesMax: number = 1 * KiB;
 /** The limits of each connection's send queue, in messages and bytes. Beyond them, the oldest messages are dropped. */
 export const peerQueueMessagesMax = 64;
 export const peerQueueBytesMax: number = 8 * MiB;
-/** Both queue limits grow by this factor behind a large entry or append, which would otherwise evict all messages. */
+/**
+ * Both queue limits are multiplied by this factor from when a large entry or append is queued until the queue has
+ * drained. Otherwise that one frame could exceed the limits and cause the other messages to be dropped.
+ */
 export const peerQueueLargeFactor = 8;
 /** Payloads up to this size are copied into the frame. Larger ones are written to the socket without a copy. */
 export const peerCopyBytesMax: number = 4 * KiB;

@@ -3,11 +3,17 @@ import type { GroupDetails } from "#clients/browser";
 import * as limits from "../limits.ts";
 import { rateOf, type Sample, withSample } from "../state/series.ts";
 
-/** Maps each series, such as a partition, to one total per chart line. Rates are computed only within a series. */
+/**
+ * The cumulative counts of each source (a topic's counters, or a Kafka partition), with one count per chart line. Rates
+ * are computed per source and then summed, so a source that appears or disappears causes no spike.
+ */
 type Totals = ReadonlyMap<string, readonly number[]>;
 
 export interface Rates {
-  /** Completed records and failed attempts; for a Kafka group, committed offsets. Null while unknown. */
+  /**
+   * The rate for each chart line, or null while it is unknown. A worker group has two lines: completed records and
+   * failed attempts. A Kafka group has one: the advance of its committed offsets.
+   */
   readonly perSecond: readonly (number | null)[];
   readonly samples: readonly Sample<Totals>[];
 }
@@ -19,7 +25,8 @@ function totalsOf({ kind, topics, partitions }: GroupDetails): Totals {
     const { sinceMs, completedRecords, failedAttempts } = counters;
     totals.set(`${topic} since ${sinceMs}`, [completedRecords, failedAttempts]);
   }
-  // For workers, offsets are no substitute for counters: one stuck key holds back the committed offset.
+  // Only a Kafka group's rate is derived from committed offsets. In a worker group, one stuck key holds back the
+  // committed offset while other records keep completing.
   if (kind !== "kafka") return totals;
   for (const { topic, partition, committed } of partitions) {
     if (committed !== null) totals.set(`${topic} ${partition}`, [committed]);

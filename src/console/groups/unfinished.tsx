@@ -41,7 +41,10 @@ interface Row extends GroupLane {
 /** Record keys by row id. A key is null if the record has none or cannot be read. */
 type Keys = ReadonlyMap<string, string | null>;
 
-/** A group's description can lack keys, and does not preserve binary keys, so each record is read, once. */
+/**
+ * Fetches each row's key by reading its record, unless the key is already in `known`. The keys in the server's group
+ * description cannot be used: some may be missing, and binary ones are not preserved.
+ */
 async function loadKeys(
   rows: readonly Row[],
   signal: AbortSignal,
@@ -82,7 +85,10 @@ function listOf(lane: GroupLane): GroupLaneState | undefined {
   return lane.failures + lane.expiries > 0 ? "failing" : undefined;
 }
 
-/** The server's count leaves out a stuck key while it is being retried, but the list keeps it. */
+/**
+ * The number of stuck keys. The server does not count a key while its retry is running, but the console still lists
+ * that key as failing, so such keys are added here.
+ */
 export function stuckKeysIn(topic: GroupTopic): number {
   const retrying = topic.lanes.filter((lane) => lane.worker !== null && listOf(lane) === "failing");
   return stuckKeysOf(topic) + retrying.length;

@@ -160,8 +160,8 @@ export function SearchBox({ label, value, onChange }: SearchBoxProps): VNode {
   const input = useRef<HTMLInputElement>(null);
   const latestOnChange = useRef(onChange);
   latestOnChange.current = onChange;
-  // `useEffect` would run only after the next frame, so it could overwrite a keystroke, or let the timer fire on the
-  // next page.
+  // Both are layout effects, because `useEffect` runs only after the next frame. A late `setTyped` could overwrite a
+  // keystroke, and a late cleanup could let the debounce timer fire after the user has left the page.
   useLayoutEffect(() => setTyped(value), [value]);
   useLayoutEffect(() => {
     if (typed === value) return undefined;

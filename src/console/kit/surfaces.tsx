@@ -183,7 +183,10 @@ interface MissingProps {
   readonly href: string;
 }
 
-/** Whether an error replaces the whole page, including the data of the last response. */
+/**
+ * Whether the error means that the topic or group does not exist or may not be viewed. The page then shows only the
+ * error, instead of keeping the previously loaded data.
+ */
 export function isMissing({ code }: ProglogError): boolean {
   return ["UNKNOWN_LOG", "UNKNOWN_GROUP", "INVALID_ARGUMENT", "PERMISSION_DENIED"].includes(code);
 }

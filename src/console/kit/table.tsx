@@ -126,7 +126,10 @@ export function usePages<Row>(
   return { shown: rows.slice(from, to), pager };
 }
 
-/** Like `usePages`, for a list of which only the length is known. `suffix` follows the count. */
+/**
+ * Like `usePages`, but takes only the list's length, and returns the index range of the current page. The pager shows
+ * `suffix` after the total, as in "1–50 of 120".
+ */
 export function usePageRange(
   count: number,
   pageRows: number,

@@ -146,7 +146,8 @@ export function AppendDialog(
   const [key, setKey] = useState(() => draftOf(start.key, "input"));
   const [firstKey] = useState(key.text);
   const [chosen, choose] = useState(original ? undefined : { partition: view.partition });
-  // While the key is unchanged, a copy defaults to the original's partition, which any partitioner may have chosen.
+  // A copied record defaults to the original's partition, unless the user has edited the key. Partitioning by key again
+  // could give another partition, because the original's producer may have used a different partitioner.
   const { partition } = chosen ?? {
     partition: key.text === firstKey ? original?.partition : undefined,
   };

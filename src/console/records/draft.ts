@@ -11,7 +11,10 @@ export interface Draft {
   readonly isHex: boolean;
 }
 
-/** Bytes that a field would change are edited as hex: an input drops line ends, and a text area drops CR. */
+/**
+ * Converts bytes to editable text. Uses hex if they are binary, or if the form field would alter them: an `<input>`
+ * drops line ends, and a `<textarea>` drops CR.
+ */
 export function draftOf(bytes: Uint8Array | null, field: "input" | "textarea"): Draft {
   if (bytes === null) return { text: null, isHex: false };
   const { text, isBinary } = decode(bytes);

@@ -28,7 +28,8 @@ export type Item =
 export interface FeedState {
   readonly items: readonly Item[];
   /**
-   * The offsets after the newest item. Undefined before the first response, and while a `newer` gap is above the list.
+   * For each partition, the offset from which `follow` polls for new records. Undefined before the first response, and
+   * while newer records remain unloaded (a `newer` gap).
    */
   readonly head: readonly number[] | undefined;
   /** The id of the gap that is being loaded. */
@@ -39,7 +40,7 @@ export interface FeedState {
   readonly skipped: number;
   /** The number of records that retention deleted before they were loaded. */
   readonly deleted: number;
-  /** Rows were dropped at one end, so `searched` covers more than the list. */
+  /** True if rows were dropped to limit the list's length. `searched` then includes offsets no longer in the list. */
   readonly hasDropped: boolean;
   /** An open transaction blocks later committed records, so the list cannot show them yet. */
   readonly isHeldBack: boolean;
@@ -47,7 +48,7 @@ export interface FeedState {
 
 export interface FeedOptions {
   readonly source: Pick<HttpLog, "search">;
-  /** The partition that index 0 of an offset list refers to. */
+  /** Offset arrays, such as `head`, have one element per partition, starting with this partition. */
   readonly firstPartition: number;
   readonly filter: Pick<SearchOptions, "text" | "ignoreCase" | "fields">;
   /** The list begins around this offset or time. Default: at the newest record. */
@@ -88,7 +89,10 @@ export class RecordFeed {
     if (await this.load("older")) await this.load("newer", limits.contextRows);
   }
 
-  /** Loads records of a gap, over as many requests as that takes. Resolves with false if it was stopped. */
+  /**
+   * Loads up to `count` records from the gap with this id, using as many requests as needed. Resolves with false if
+   * loading was stopped or failed.
+   */
   async load(id: string, count: number = limits.pageRows): Promise<boolean> {
     this.#running?.abort();
     const { signal } = (this.#running = new AbortController());
@@ -206,7 +210,7 @@ export class RecordFeed {
     ];
   }
 
-  /** Replaces the items before the last `limits.recordRowsMax` by one gap. */
+  /** Keeps the oldest `limits.recordRowsMax` items, and replaces all newer ones with a single `newer` gap. */
   #withoutNewest(items: Item[], head: readonly number[] = []): Item[] {
     this.#hasDropped = true;
     const from = [...head];
@@ -218,7 +222,7 @@ export class RecordFeed {
     return [newerGap(from), ...items.slice(-limits.recordRowsMax)];
   }
 
-  /** The start or end of an item, as pairs of an index into an offset list and an offset. */
+  /** The item's start or end offset in each partition that it covers, as `[partition - firstPartition, offset]`. */
   #offsetsOf(item: Item, side: "from" | "to"): Iterable<readonly [number, number]> {
     if (item.kind === "time") return [];
     if (item.kind === "record") {

@@ -36,8 +36,8 @@ export interface Appendable {
 }
 
 /**
- * Fetches the whole record if needed, because the list has only decoded records, and truncates large ones. Undefined
- * while loading.
+ * Returns the complete record in the requested form, or undefined while it loads. The list's copy is used if possible.
+ * The record is fetched if that copy is truncated, or if it is schema-decoded and the stored bytes are needed.
  */
 function useWhole(
   record: FoundRecord,

@@ -10,7 +10,7 @@ import { tokensOf } from "./json.ts";
 import { type Appendable, millisecondsOf, RecordDetails } from "./record-details.tsx";
 import { markedPart } from "./text.tsx";
 
-/** Each row names its parts for screen readers, so these titles are hidden from them. */
+/** The column titles. They are hidden from screen readers, because each row labels its own cells. */
 export function ColumnTitles(): VNode {
   return (
     <div class="record-columns column-titles" aria-hidden="true">

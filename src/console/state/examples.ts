@@ -39,7 +39,10 @@ export function appendExamples(topic: string, create = false): Record<string, st
   };
 }
 
-/** Both examples use the order `key`, because a group rejects a worker with another order. */
+/**
+ * The CLI example passes `--order key` to match the JavaScript client's default. Both examples join the same group,
+ * which rejects a worker whose ordering mode differs.
+ */
 export function consumeExamples(topic: string): Record<string, string> {
   return {
     CLI: command(`consume -t ${topic} --group billing --order key --follow`),

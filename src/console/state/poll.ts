@@ -78,7 +78,8 @@ export function usePoll<T>(
   const [state, setState] = useState<{ readonly key: string; readonly polled: Polled<T> }>();
   const latest = useRef(load);
   latest.current = load;
-  // `useEffect` would end the poll only after the next frame, and a late response could move a paused list.
+  // A layout effect stops the poll immediately. `useEffect` would stop it only after the next frame, so a response
+  // could still add rows to a list that the user has just paused.
   useLayoutEffect(() => {
     if (key === undefined) return undefined;
     const loadLatest: Load<T> = (signal, previous) => latest.current(signal, previous);

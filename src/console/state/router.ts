@@ -70,7 +70,7 @@ export interface Sorting {
 }
 
 export interface Paging<Sort extends string, Row> {
-  /** The options of the request, and a key for its poll. */
+  /** `page` holds the request options for the current page, and `key` identifies that request for `usePoll`. */
   readonly page: SortedPageOptions<Sort>;
   readonly key: string;
   readonly filter: string;

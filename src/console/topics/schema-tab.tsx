@@ -127,7 +127,10 @@ function useVersion(subject: string, version: number | undefined): Polled<Schema
   );
 }
 
-/** `part` and `isValidated` are known only on the page of a topic. */
+/**
+ * Shows and compares the schema versions of a subject. Only a topic's page passes `part` (whether the schema is for
+ * keys or values) and `isValidated` (whether the topic rejects invalid records).
+ */
 export function Versions(
   props: Subject & { readonly part?: string; readonly isValidated?: boolean },
 ): VNode {

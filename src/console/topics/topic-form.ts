@@ -98,7 +98,10 @@ export function changedSettings(from: TopicForm, to: TopicForm): TopicSettings {
   return Object.fromEntries(changed.map((name) => [name, after.get(name) ?? ""]));
 }
 
-/** For a new topic, an empty limit means the server's default, so `unlimited` must be stated. */
+/**
+ * Returns an explicit -1 for each retention limit that the user has set to `unlimited`. If the setting were omitted, a
+ * new topic would get the server's default limit instead.
+ */
 export function statedUnlimited({ age, size }: TopicForm): TopicSettings {
   return {
     ...(isUnlimited(age.number) && { [AGE]: "-1" }),

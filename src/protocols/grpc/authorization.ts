@@ -33,7 +33,7 @@ export function authorizing(gate: Gate, connections: GrpcConnections): Intercept
 /** When the permission is rechecked: after the request has arrived, or when its response is ready. */
 type Stage = "asked" | "answered";
 
-/** Converts the code to the enum of grpc-js, which has the same values. */
+/** Converts an error to a gRPC status. Its numeric code is unchanged, but is retyped as the enum of grpc-js. */
 function statusOf(error: ProglogError): Status {
   const { code, ...rest } = toServiceError(error);
   return withFields(rest, { code: status[status[code] as keyof typeof status] });
@@ -55,12 +55,13 @@ class RejectedCall extends InterceptedCall {
 }
 
 /**
- * A unary call whose permission is rechecked, because it may be revoked while the call waits for its request or for a
- * record. The response to an append is always sent.
+ * A unary call whose permission is checked again when its request arrives, and before its response is sent. The
+ * permission may have been revoked meanwhile, for example while a read waited for a record. Appends skip the last
+ * check, so their response is always sent.
  */
 class RecheckedCall extends InterceptedCall {
   readonly #access: CallAccess;
-  /** True for methods that append no records, including operators' changes. */
+  /** True if the method appends no records. That includes admin methods, even though they change state. */
   readonly #appendsNothing: boolean;
   #isRejected = false;
 
@@ -91,8 +92,8 @@ class RecheckedCall extends InterceptedCall {
     const rejection = this.#access.rejectionAfterWait();
     if (rejection === undefined) return false;
     this.#isRejected = true;
-    // When the response is ready, the request has been carried out. An operator's request may have changed something,
-    // so `notAppended` must not be set.
+    // If the response is ready, the handler has already run, and an admin request may have changed state. Drop
+    // `notAppended` from the error in that case, because it would tell the client that nothing happened.
     const { code, message } = rejection;
     const reported = stage === "asked" ? rejection : new ProglogError(code, message);
     super.sendStatus(statusOf(reported));
@@ -126,8 +127,8 @@ class RevocableStream extends InterceptedCall {
   }
 
   /**
-   * The status follows the messages that were sent before. If the client does not read it in time,
-   * the stream is closed.
+   * Ends the stream with the error. The status is queued behind earlier messages, so a client that does not read could
+   * keep the stream open. The stream is therefore reset after `revokedLingerMs`.
    */
   #revoke(error: ProglogError): void {
     const stream = this.#stream;

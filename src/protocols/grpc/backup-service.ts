@@ -110,8 +110,9 @@ export class BackupService {
 }
 
 /**
- * Rejects a client that is too old for the log. Such a client would mark its backup as unfinished before it reaches an
- * entry that it cannot read, or mistake a skip for a diverged history. Clients older than `SPARSE_LEVEL` send no level.
+ * Rejects a backup client that does not support the log's feature level. Such a client would mark its backup as
+ * unfinished and then fail at an entry that it cannot read, or mistake a skip entry for a diverged history. Clients
+ * that predate `SPARSE_LEVEL` do not report their level, so the check applies only from that level on.
  */
 function checkClient(level: number, clientLevelMax = 0): void {
   if (level < SPARSE_LEVEL || level <= clientLevelMax) return;

@@ -45,7 +45,7 @@ export function counted(call: UnaryCall, bytes: Buffer): Buffer {
   return bytes;
 }
 
-/** Like `unary`, for a method that calls `counted` itself. */
+/** Like `unary`, but the handler must charge its response to the memory meter itself, by calling `counted`. */
 export function unaryCounted(
   statusOf: StatusOf,
   handle: UnaryHandler,
@@ -72,9 +72,9 @@ async function reply(
 }
 
 /**
- * Like `unary`, but in two steps, for the most frequent method. The response is encoded where it is sent, so that a
- * call needs one promise. Async functions would create four, which all exist until the fsync. The response must be
- * short, because it is not charged to the memory meter.
+ * A cheaper form of `unary` for the most frequent method: `ask` starts the operation, and `encode` serializes its
+ * result just before it is sent. This needs one promise per call. Async functions would create four, which would all
+ * stay in memory until the fsync. The response must be short, because it is not charged to the memory meter.
  */
 export function unaryInSteps<T>(
   statusOf: StatusOf,

@@ -24,8 +24,8 @@ class CoalescingCall extends InterceptedCall {
 
   override sendMessage(message: Buffer, callback: () => void): void {
     const { length } = message;
-    // The handler charges a message to the memory meter until its callback runs. If the callback runs before the
-    // message is sent, this class takes over the charge.
+    // The handler charges the message to the memory meter only until `callback` runs. If `callback` is called early
+    // (`isAhead`), the message is still in memory, so this class charges it until it has been sent.
     let isAhead = false;
     this.#bytes += length;
     super.sendMessage(message, () => {

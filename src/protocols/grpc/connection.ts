@@ -31,7 +31,8 @@ interface Handle {
 /** The header of a frame (RFC 9113, section 4.1), and some padding. */
 const FRAME_ALLOWANCE_BYTES = 32;
 /**
- * The allowance for a call's headers. HTTP/2's default limit is 64 KiB; clients send about a tenth of this allowance.
+ * The bytes per call that are assumed to be headers, and so do not count as waste (see `GrpcConnection`). HTTP/2's
+ * default header limit is 64 KiB, but clients send only about 1.6 KiB.
  */
 const CALL_ALLOWANCE_BYTES = 16 * 1024;
 /** The allowance for received window updates, settings and ping acknowledgements, as a fraction of the bytes sent. */
@@ -96,8 +97,8 @@ export class GrpcConnection {
   }
 
   /**
-   * Counts the start of a call or request. Returns true if the connection must stay open until it
-   * ends. Calls after `dismiss` are rejected, so the connection does not wait for them.
+   * Counts a new gRPC call or HTTP request. Returns true if it is "awaited": it changes state, so `dismiss` must wait
+   * for it before closing the connection. Calls that start after `dismiss` are rejected, so they are never awaited.
    */
   begin(isUnrepeatable: boolean): boolean {
     this.#calls += 1;
@@ -154,7 +155,8 @@ export class GrpcConnection {
     const last = this.#last;
     const traffic = this.#traffic();
     this.#last = traffic;
-    // Buffered request data counts as waste until it is read, so the limit is larger than a flow-control window.
+    // Valid request data also counts as waste while it is buffered and unread. `wasteBytesMax` exceeds the flow-control
+    // window, so that such data alone cannot close the connection.
     const waste = this.#waste + wasteOf(last, traffic) - limits.wasteBytesPerCheck;
     this.#waste = Math.max(0, waste);
     if (this.#waste > limits.wasteBytesMax) {

@@ -32,17 +32,17 @@ export interface GrpcConnectionsOptions {
 }
 
 /**
- * A private field of grpc-js. If a later version does not have it, a test fails. Connections then
- * have no budgets, and a gate rejects every call because it does not know the caller.
+ * A private field of grpc-js. If a later version removes it, a test fails. Without the field, the per-connection limits
+ * are not enforced, and access control rejects every call because it cannot identify the caller.
  */
 interface Internals {
   readonly http2Servers?: ReadonlyMap<Http2Server, unknown>;
 }
 
 /**
- * The connections of a gRPC server with their callers and budgets. grpc-js exposes neither sessions
- * nor streams, so they are observed at its HTTP/2 server. This class's listener for streams calls
- * that of grpc-js, which runs the interceptors of the same call synchronously.
+ * Tracks each connection of a gRPC server, with its authenticated caller and its resource limits. grpc-js exposes
+ * neither sessions nor streams, so this class listens on the underlying HTTP/2 server. It wraps grpc-js's `stream`
+ * listener, which runs a call's interceptors synchronously. Interceptors can therefore find their call in `beginning`.
  */
 export class GrpcConnections {
   readonly #gate: Gate | undefined;
@@ -74,8 +74,8 @@ export class GrpcConnections {
   }
 
   /**
-   * Serves the connections of `accept` with this server. Call it once. Every grpc-js server must get its connections
-   * through this class: without its guard, one request can crash the process.
+   * Sets the grpc-js server to which `accept` passes connections. Call it once. Every grpc-js server must get its
+   * connections through this class: without `#wrapStreamListener`, one request can crash the process.
    *
    * The server is not a constructor argument, because its interceptors need this object.
    */
@@ -284,7 +284,7 @@ export class GrpcConnections {
     }
   }
 
-  /** Closes the connection. Its account must be closed already. */
+  /** Closes the connection and logs the reason. Its account in the memory meter must already be closed. */
   #reject(connection: GrpcConnection, reason: string): void {
     if (connection.socket.destroyed) return;
     this.#observer.count("connections_cut_total");

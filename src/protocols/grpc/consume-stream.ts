@@ -26,7 +26,7 @@ export function consumeStream(all: Tails, call: Call, options: StreamOptions): v
   void follow(all, call, new CallSink(call, options.statusOf), options.format);
 }
 
-/** Runs synchronously unless this server must first catch up. */
+/** Starts streaming records to `sink`. This happens synchronously, unless this server must first catch up. */
 async function follow(all: Tails, call: Call, sink: CallSink, format: TailFormat): Promise<void> {
   try {
     const signal = lazySignalOf(call);
@@ -93,7 +93,7 @@ export class CallSink implements TailSink {
     return hasCapacity;
   }
 
-  /** Like `write`, but the stream keeps the response slot that it has reserved. */
+  /** Like `write`, but does not release the stream's response slot (its reservation of memory for a response). */
   protected send(chunk: Buffer): boolean {
     // The call's buffer limits the number of messages, not their bytes.
     if (this.#call.writableLength === 0) this.#bytes = 0;

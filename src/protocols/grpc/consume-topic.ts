@@ -50,8 +50,8 @@ class GatheringSink extends CallSink implements TopicSink {
   #count = 0;
   #sentCount = 0;
   /**
-   * The call's buffer is full. The stream sees this only at its next `write`, because it must finish a read that has
-   * begun.
+   * True while the call's send buffer is full. The topic stream is told to pause only by the result of its next
+   * `write`, because it must be able to finish a read that it has already started.
    */
   #isFull = false;
 

@@ -6,7 +6,7 @@
  *
  * Invariants:
  *
- * - A method without a permission in the table of `service` is denied.
+ * - A method that is missing from the permission table in `server/service` is denied.
  * - A stream's responses are sent in request order.
  * - At shutdown, a connection stays open until its mutating calls have finished.
  */

@@ -15,7 +15,10 @@ export const topicMessageBytes: number = 64 * KiB;
 export const topicMessageDelayMsMax = 20;
 /** In-flight requests per stream. */
 export const streamInFlightMax = 1_024;
-/** In-flight request bytes per stream. Large enough for the next group to fill while the previous one is written. */
+/**
+ * In-flight request bytes per stream. Large enough that requests for the next group commit can accumulate while the
+ * previous one is written.
+ */
 export const streamInFlightBytesMax: number = 8 * MiB;
 /** The HTTP/2 flow-control window for received data, per stream and per connection. */
 export const serverWindowBytes: number = 1 * MiB;
@@ -38,8 +41,9 @@ export const connectionCheckIntervalMs = 500;
 /** The waste (received bytes that belong to no call) that a gRPC connection is allowed per check interval. */
 export const wasteBytesPerCheck: number = 512 * KiB;
 /**
- * A connection is closed when its accumulated waste beyond `wasteBytesPerCheck` exceeds this. Unread data counts as
- * waste until it is read, so the limit must be larger than one flow-control window.
+ * Waste in excess of `wasteBytesPerCheck` accumulates across checks, and the connection is closed when the total
+ * exceeds this limit. Valid request data also counts as waste until it is read, so the limit must be larger than one
+ * flow-control window.
  */
 export const wasteBytesMax: number = 4 * MiB;
 /** Calls that a connection may cancel in a burst (Node's limit is 1,000), and then per check interval. */
@@ -47,7 +51,7 @@ export const resetsBurstMax = 500;
 export const resetsPerCheck = 100;
 /** Concurrent calls per health connection. */
 export const healthStreamsMax = 16;
-/** The health port's memory limit. It applies once to the calls themselves, and once to the data that they hold. */
+/** The health port has two memory limits of this size: one for the overhead of open calls, and one for their data. */
 export const healthBytesMax: number = 16 * MiB;
 /** The maximum size of a health check request, which contains only a service name. */
 export const healthMessageBytesMax = 4_096;

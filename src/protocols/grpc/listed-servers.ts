@@ -20,6 +20,7 @@ export function listedServers(
   const listed = serversFrom(localPortOf(call), all, external);
   if (!WORKAROUNDS.omitDeadServers(call.metadata.get("user-agent").join(" "))) return listed;
   const servers = listed.servers.filter(({ id }) => id === name || isConnected?.(id) !== false);
-  // The book's client asks again only after a failed connection, so it would keep a list without a leader forever.
+  // If filtering removed the leader, return the full list. The Go client from _Distributed Services with Go_ refreshes
+  // its list only after a connection fails, so it would keep a list of live followers forever.
   return servers.some(({ isLeader }) => isLeader) ? withFields(listed, { servers }) : listed;
 }

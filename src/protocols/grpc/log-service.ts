@@ -165,7 +165,7 @@ export class LogService {
     if (this.#stopped !== undefined) throw this.#stopped;
   }
 
-  /** Keeps a stream for `stop`, until its `onClose`. */
+  /** Registers a stream so that `stop` can end it. The stream's `onClose` callback unregisters it. */
   #track(stream: RequestStream): void {
     this.#requestStreams.add(stream);
     if (this.#stopped !== undefined) stream.stop(this.#stopped);

@@ -7,8 +7,8 @@ import { isUnrepeatable } from "./connection.ts";
 import type { GrpcConnection } from "./connection.ts";
 
 /**
- * The heap memory that HTTP/2, grpc-js and this server use per call, excluding headers. With typical headers, a call
- * was measured at 5.7 KB, plus 4.5 KB off the heap.
+ * The heap memory that HTTP/2, grpc-js and this server use per call. Headers are charged separately. Including typical
+ * headers, a call was measured at 5.7 KB on the heap, plus 4.5 KB off the heap.
  */
 const CALL_BYTES = 3_700;
 
@@ -127,7 +127,7 @@ export class RequestMeter {
     this.#weight = path.startsWith(REFLECTION) ? REFLECTION_WEIGHT : 1;
   }
 
-  /** Counts a chunk. Returns the change of `held`. */
+  /** Accounts for a received chunk. Returns by how many bytes `held` changed, which can be negative. */
   take(chunk: Buffer): number {
     const before = this.held;
     if (this.#isRequestStream) this.#read(chunk);

@@ -9,7 +9,10 @@ import type { AppendCaller, ReadStream } from "./produce.ts";
 
 export type DuplexCall = ServerDuplexStream<Buffer, Buffer>;
 
-/** The bytes of in-flight requests in all streams of a server. Each subject has a share of them. */
+/**
+ * Limits the bytes of in-flight requests across all append streams of a server. Each client (subject) may use only a
+ * share of that limit.
+ */
 export class InFlightBytes {
   readonly #bytes = new Quota(memoryPlan().grpcAppendingBytes);
   /** The streams that are paused until their subject has capacity again, by subject. */
@@ -112,7 +115,10 @@ export class ProduceCall {
     return this.#pendingCount;
   }
 
-  /** Counts a message against this stream's limits until `respond`, and against the server's limit until `release`. */
+  /**
+   * Counts a received message as in flight. It counts against this stream's limits until `respond` is called, and
+   * against the server-wide limit until `release` is called.
+   */
   count(bytes: number): void {
     this.#pendingCount += 1;
     this.#pendingBytes += bytes;
@@ -142,7 +148,8 @@ export class ProduceCall {
     const { inFlight } = this.#options;
     const isHeld = inFlight.isFullFor(this.#subject);
     if (isHeld) inFlight.hold(this.#subject, this);
-    // Reading resumes only below half of the limits, so that it does not stop and start for each message.
+    // Once paused, resume only when usage falls below half of each limit. Otherwise the stream would pause and resume
+    // for every message.
     const share = this.#isReading ? 1 : 0.5;
     const hasCapacity =
       this.#pendingCount < share * limits.streamInFlightMax &&

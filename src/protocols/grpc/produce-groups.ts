@@ -24,7 +24,7 @@ export class ProduceGroupsCall {
   readonly #grpcCall: DuplexCall;
   readonly #call: ProduceCall;
   readonly #options: ProduceGroupsOptions;
-  /** Why the server has stopped reading groups; undefined if the client has ended the stream. */
+  /** The error that made the server stop reading the stream; undefined if the client ended the stream. */
   #error: ProglogError | undefined;
 
   constructor(call: DuplexCall, options: ProduceGroupsOptions) {
@@ -37,7 +37,7 @@ export class ProduceGroupsCall {
     });
   }
 
-  /** Stops reading groups. Received groups still get responses. */
+  /** Stops reading the stream. Request groups that were already received still get their responses. */
   stop(error: ProglogError): void {
     if (!this.#call.isOpen) return;
     this.#error = error;
@@ -81,7 +81,7 @@ export class ProduceGroupsCall {
   }
 
   #endIfDrained(): void {
-    // No other groups were read, so nothing else was appended.
+    // Every request group that was read has its response, so `notAppended` is true for any others that the client sent.
     if (this.#call.pendingCount === 0) this.#call.end(this.#error, true);
   }
 }

@@ -25,7 +25,7 @@ interface Slot {
  * because only then is it known whether anything after the last response is in the log. It ends with the error of the
  * first request without a response. `notAppended` is set if that request and all later ones were rejected.
  *
- * Requests that share a message are treated exactly like those that do not.
+ * One gRPC message can carry several requests. Each is handled as if it had arrived in its own message.
  */
 export class ProduceStream {
   readonly #call: ProduceCall;
@@ -74,7 +74,8 @@ export class ProduceStream {
     for (const request of requests) {
       this.#receive(request);
       if (this.#call.isReading) continue;
-      // The stream is at a limit. The remaining bytes are a valid `several` message, so they can be read again later.
+      // The stream has reached a limit, so put the unprocessed requests back. They are elements of the repeated
+      // protobuf field `several`, so the remaining bytes form a valid message by themselves.
       const rest = message.subarray(request.byteOffset + request.length - message.byteOffset);
       if (this.#call.isOpen && rest.length > 0) this.#call.putBack(rest);
       return;

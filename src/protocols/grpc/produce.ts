@@ -10,7 +10,7 @@ import { appendPacked, appendRecord, rejectionOf, targetOf } from "#server/servi
 import type { Access, RecordAppend, Topics } from "#server/service";
 import * as baseLimits from "../../base/limits.ts";
 
-/** A stream of appends, with the state of its reader. */
+/** An append stream, with a counter that determines when the server pauses reading from it. */
 export interface ReadStream extends AppendStream {
   /** The decompressed size of the stream's in-flight compressed batches, as their gzip trailers claim. */
   inflatedBytes: number;
@@ -25,12 +25,12 @@ export interface AppendCaller extends Pick<AppendOptions, "span" | "origin"> {
 /** One kind of append request: how to decode and propose it, and how to encode its response. */
 export interface AppendMethod {
   /**
-   * Rejects or throws with `notAppended` if the request is invalid. There is no signal, because a
-   * proposed append continues when its caller disconnects.
+   * Decodes the request and proposes its append. If the request is invalid, rejects or throws an error with
+   * `notAppended`. It takes no abort signal, because a proposed append continues even if its caller disconnects.
    */
   propose(request: Buffer, caller: AppendCaller): Promise<AppendResponse>;
   encode(result: AppendResponse): Buffer;
-  /** Whether a message of a stream can have `several` requests or responses. */
+  /** Whether one stream message can carry multiple requests or responses, in the protobuf field `several`. */
   readonly hasSeveral?: boolean;
 }
 
@@ -70,8 +70,8 @@ export function batchAppends(topics: Topics): AppendMethod {
         return { decoded, to: targetOf(decoded, access, topics) };
       });
       const { batch, expectedOffset } = decoded;
-      // This is a view of a buffer that grpc-js made for this message only, so the log may take
-      // ownership.
+      // `batch` points into a buffer that grpc-js allocated for this message alone, so the log may keep it without
+      // copying.
       const result = topics.appendBatch(batch, { to, expectedOffset, stream, span, origin });
       if (stream === undefined || batchCodec(batch) !== BATCH_CODEC.gzip) return result;
       return countingInflated(batch, stream, result);

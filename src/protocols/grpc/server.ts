@@ -32,27 +32,30 @@ import { addReflection } from "./reflection.ts";
 import { watching } from "./watched-call.ts";
 
 export interface GrpcServerOptions {
-  /** Shared with the HTTP gateway of the same log. */
+  /** Gives access to the topics, and serves streaming reads. The HTTP gateway uses the same instance. */
   readonly tails: Tails;
-  /** Receives internal errors of calls, and closed connections. */
+  /** Logs internal errors of calls, and connections that the server closes. */
   readonly observer?: Observer;
   /** Receives every call, including rejected ones. Default: none. */
   readonly calls?: CallObserver | undefined;
   /** The name of this server in the log's list of servers. */
   readonly name?: string | undefined;
-  /** The operator's operations. Default: the service `cluster.v1.Cluster` is not offered. */
+  /** Handles admin requests. Default: the service `cluster.v1.Cluster` is not offered. */
   readonly control?: ClusterControl | undefined;
   /** Handles `GetServerStatus`. Default: it fails with `UNKNOWN_METHOD`. */
   readonly status?: (() => Promise<ServerStatus>) | undefined;
   /** Handles `CallSchemaRegistry`. Default: it fails with `UNKNOWN_METHOD`. */
   readonly registry?: RegistryControl | undefined;
-  /** The entries for backups. Default: the service `cluster.v1.Backups` is not offered. */
+  /** Supplies log entries to backup clients. Default: the service `cluster.v1.Backups` is not offered. */
   readonly backups?: BackupControl | undefined;
   /** Handles worker calls. Default: they get `UNKNOWN_METHOD`. */
   readonly work?: WorkControl | undefined;
   /** Checks permissions. Default: every caller may call everything. */
   readonly gate?: Gate | undefined;
-  /** The port for clients outside the network. Default: all clients are inside. */
+  /**
+   * The port for external clients, to which the servers are advertised under different addresses. Default: all clients
+   * get the internal addresses.
+   */
   readonly external?: ExternalPort | undefined;
   /** Whether this server is connected to the named server. Default: always true. */
   readonly isConnected?: ((name: string) => boolean) | undefined;

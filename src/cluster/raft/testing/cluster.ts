@@ -154,7 +154,10 @@ export class RaftCluster {
     return brief(this.seat(id).applied);
   }
 
-  /** Does the work of one `Ready`. Asynchronous storage waits for `store`. */
+  /**
+   * Processes one `Ready`. With asynchronous storage, its append and apply tasks are only queued until `store` runs
+   * them.
+   */
   work(id: number): void {
     const seat = this.seat(id);
     const { raft } = seat;
@@ -317,7 +320,8 @@ export class RaftCluster {
   restart(id: number, options: ClusterOptions = {}): Raft {
     const { storage, options: before } = this.seat(id);
     const copy = storage.clone();
-    // The commit index may be lost at any time.
+    // The log may have lost entries, so cap the commit index at its end. Raft tolerates losing the commit index at any
+    // time.
     copy.hardState = {
       ...copy.hardState,
       commit: Math.min(copy.hardState.commit, copy.lastIndex()),

@@ -85,7 +85,10 @@ function measured(expression: string): Subexpression | undefined {
   return outer.length > 0 || whole.steps > limits.gossipExpressionStepsMax ? undefined : whole;
 }
 
-/** Omits subexpressions with zero steps, because RE2 would copy them in each repetition without their being counted. */
+/**
+ * Joins subexpressions into a group, omitting empty ones (zero steps). If the group is repeated, RE2 would copy the
+ * empty ones for each repetition too, and the size limit would not account for that work.
+ */
 function groupOf(parts: readonly Subexpression[]): Subexpression {
   const filled = parts.filter(({ steps }) => steps > 0);
   const text = `(?:${filled.map((part) => part.text).join("")})`;
@@ -108,9 +111,10 @@ function repeated(
 
 function atomOf(token: string): Subexpression | undefined {
   const withoutEscapes = token.replace(/\\(?:[dDwWsS]|[^a-zA-Z0-9])/gu, "_");
-  // Rejects an unterminated class or count, an unsupported escape, and a named class.
+  // Reject an unterminated `[` or `{`, an unsupported escape, and a named character class such as `[[:alpha:]]`.
   if (/^[[{]$|\\|.\[:/su.test(withoutEscapes)) return undefined;
-  // Any punctuation may be escaped, including non-ASCII characters, and an escape never begins a range.
+  // Normalize escapes for RE2. Remove the backslash before a non-ASCII character. Also escape a `-` that follows an
+  // escape, so that it is a literal dash and does not form a character range.
   const text = token.replace(
     /\\(.)(-?)/gsu,
     (_, char: string, dash: string) => (char > "~" ? char : `\\${char}`) + (dash && "\\-"),

@@ -299,7 +299,10 @@ export function struct(type: number, value: Encodable): Uint8Array {
   return writer.finish();
 }
 
-/** The type bytes of values with a length. `short` holds the length in its low bits; a 16-bit length follows `long`. */
+/**
+ * The msgpack type bytes of variable-length values. A length up to `shortMax` is stored in the low bits of the `short`
+ * byte. The `long` byte is followed by a 16-bit length.
+ */
 const HEADS = {
   raw: { short: 0xa0, shortMax: 31, long: 0xda },
   array: { short: 0x90, shortMax: 15, long: 0xdc },

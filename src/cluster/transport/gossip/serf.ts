@@ -323,7 +323,9 @@ function isMap(value: Value | undefined): value is ValueMap {
   return value instanceof Map;
 }
 
-/** Tags are for people and settings, so invalid UTF-8 is shown with replacement characters. */
+/**
+ * Decodes a tag value, replacing invalid UTF-8 instead of rejecting it: tags are used only for display and settings.
+ */
 function shown(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("utf8");
 }

@@ -198,8 +198,9 @@ async function bindBoth(ip: Uint8Array, port: number): Promise<Bound> {
     let udp: UdpSocket | undefined;
     let tcp: Server | undefined;
     try {
-      // TCP and UDP take turns choosing the port. Windows reserves hundreds of adjacent ports for one protocol
-      // (`EACCES`), and assigns the other protocol's ports sequentially.
+      // Alternate between letting TCP and UDP pick the ephemeral port. Windows reserves hundreds of adjacent ports for
+      // one protocol (`EACCES`), and assigns the other protocol's ports sequentially. If the same protocol always
+      // picked, every attempt could fall within the reserved range.
       if (attempt % 2 === 0) udp = await bindUdp(ip, 0);
       tcp = await listen(ip, udp?.address().port ?? port);
       udp ??= await bindUdp(ip, (tcp.address() as AddressInfo).port);

@@ -22,12 +22,12 @@ import * as limits from "../limits.ts";
 import type { Hello, PeerIdentity } from "./hello.ts";
 import type { Call, Reply } from "./message.ts";
 
-/** Requests between servers besides Raft. Their numbers on the wire never change. */
+/** The RPC methods that servers call on each other outside Raft. Their numbers on the wire must never change. */
 export const PEER_METHODS = {
-  /** Asks for the server's state: its log, a grant, and the expected number of servers. */
+  /** Asks whether the server already has cluster state, and how many servers it expects for the bootstrap. */
   bootstrapAsk: 1,
   bootstrapGrant: 2,
-  /** The proposer announces the outcome of its proposal. */
+  /** The server that proposed to bootstrap the cluster announces whether its proposal succeeded. */
   bootstrapDecide: 3,
   /** Asks the proposer for the outcome. */
   bootstrapOutcome: 4,
@@ -35,20 +35,23 @@ export const PEER_METHODS = {
   forwardAppends: 16,
   /** An operator's request, forwarded by a follower. */
   control: 17,
-  /** A worker's call, forwarded by a follower, and a chunk of a long response to it. */
+  /** `work` forwards a consumer worker's call to the leader. `workPiece` fetches a chunk of a long response. */
   work: 18,
   workPiece: 19,
-  /** The leader asks which deleted and compacted records on a disk an erasure must cover. */
+  /**
+   * The leader asks a server to search its disk for records to erase among those that are already deleted or compacted.
+   * Such records remain on disk for a while, so the erasure must include their offsets.
+   */
   findRemoved: 20,
   /** The caller is about to close its connections. The receiver replies once its own calls to the caller have ended. */
   stopping: 21,
-  /** A call with delays, forwarded by a follower. */
+  /** A `Schedule` request (for delayed records), forwarded by a follower. */
   schedule: 22,
   /** A slow follower reports the cause of its slowness to the leader, for the status. */
   slowness: 23,
-  /** Asks whether a server is in service, and for its warnings. */
+  /** Asks whether a server is out of service, and optionally for its status, which includes its warnings. */
   report: 24,
-  /** A follower asks a new leader for the time of a committed entry. */
+  /** A follower asks a new leader for the term and timestamp of a committed entry, to detect diverged logs. */
   fingerprint: 25,
   /** Like `control`, for a request that waits at the leader and changes nothing. */
   longPoll: 26,
@@ -301,8 +304,8 @@ export class PeerCalls {
   }
 
   #replied({ call, from, status, payload }: Reply, hello: Hello): void {
-    // Ignores a reply that is late, or from a server that was not asked. Until there is a
-    // configuration only the name is authenticated, so the replica id alone does not identify the sender.
+    // Ignore a reply that is late, or that comes from another server than the one called. Compare the name as well as
+    // the replica id: until there is a Raft configuration, the handshake can verify only the name.
     const asked = this.#pending.get(call)?.to;
     if (asked?.replicaId !== from || asked.name !== hello.from.name) return;
     const pending = this.#pending.take(call);

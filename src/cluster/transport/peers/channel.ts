@@ -9,7 +9,7 @@ import type { Hello, HelloResponse } from "./hello.ts";
 import { OutgoingConnection } from "./outgoing.ts";
 
 export interface ChannelDeps {
-  /** Called for each connection, because both identities may change. */
+  /** Builds the handshake message. Called for each connection, because either server's identity may have changed. */
   readonly hello: () => Hello;
   /** Opens a connection. Rejects if `signal` is aborted. */
   readonly dial: (signal: AbortSignal) => Promise<Duplex>;
@@ -42,7 +42,7 @@ export class PeerChannel {
   readonly #running: Promise<void>;
   #queue: Frame[] = [];
   #queueBytes = 0;
-  /** A large frame was queued since the connection last had nothing to send. */
+  /** True if a large frame was queued since the queue last drained. `peerQueueLargeFactor` then raises its limits. */
   #hasLarge = false;
   #state: "dialing" | "open" | "away" = "dialing";
   #connection: OutgoingConnection | undefined;
@@ -62,8 +62,9 @@ export class PeerChannel {
   }
 
   /**
-   * Whether this connection received pongs for at least `peerHungMs` of the `silentMs` for which the peer's other
-   * connection was silent.
+   * Called when the other connection to this peer has closed after `silentMs` of silence. Returns true if this
+   * connection kept receiving pongs for at least `peerHungMs` of that time. The peer was then alive, so the other
+   * connection must have hung.
    */
   hasOutlived(silentMs: number): boolean {
     if (!this.isOpen || this.#openedAt === undefined) return false;
@@ -168,7 +169,7 @@ export class PeerChannel {
       const reason = await this.#connect();
       const silentMs = this.#silentMs();
       this.#connection = undefined;
-      // Nothing was sent, so the queue waits for the next attempt.
+      // If the attempt was aborted because the peer's address changed, nothing was sent. Keep the queue and redial.
       if (this.#takeOutdated()) continue;
       this.#state = "away";
       const lost = this.#queue;

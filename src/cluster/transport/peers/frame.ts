@@ -71,7 +71,10 @@ export class PeerFrameReader {
     return this.#frame !== undefined;
   }
 
-  /** Whether `read` would copy all of this chunk, and return no view of it. */
+  /**
+   * Whether `read` would copy this entire chunk into a partly received frame. No frame then references the chunk's
+   * memory, so the caller may free it after `read`.
+   */
   copies({ length }: Uint8Array): boolean {
     return this.#frameBytes + length <= (this.#frame?.length ?? 0);
   }

@@ -31,9 +31,9 @@ export interface Greeter extends PeerIdentity {
 }
 
 /**
- * Why a hello is rejected; undefined if it is accepted. An empty cluster id is accepted on either
- * side: a server without a log asks about bootstrap or is being added. `mayOnlyCall` limits what it
- * may send.
+ * Returns the reason to reject a hello, or undefined to accept it. Either side may have an empty cluster id, because a
+ * server needs connections before it belongs to a cluster: to bootstrap one, or to be added to one. `mayOnlyCall`
+ * limits what such a server may send.
  */
 export function checkHello(own: Greeter, hello: Hello, role: PeerRole): Rejected | undefined {
   const { from, to } = hello;
@@ -75,9 +75,9 @@ export function checkHello(own: Greeter, hello: Hello, role: PeerRole): Rejected
 }
 
 /**
- * The member that has the sender's replica id under another name. The certificate proves the name
- * only, but votes and acknowledgements are counted by replica id. An id that no member has is
- * accepted: it may be that of a server which was added by an entry that has not arrived here yet.
+ * Returns the member whose replica id the sender wrongly claims, if any. A certificate proves only the sender's name,
+ * but votes and acknowledgements are counted by replica id, so the sender could otherwise vote as that member. An
+ * unknown id is accepted, because the entry that added the sender may not have arrived here yet.
  */
 export function otherOwner(
   from: ConfigurationMember,

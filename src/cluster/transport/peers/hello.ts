@@ -21,9 +21,9 @@ export interface PeerIdentity {
   readonly clusterId: string;
   readonly name: string;
   readonly replicaId: ReplicaId;
-  /** The highest feature level that its version supports. */
+  /** The highest feature level that the server's release supports. */
   readonly featureLevelMax: number;
-  /** Absent in release 0.4.0 and earlier ones. */
+  /** The server's version information. Releases up to 0.4.0 do not send it. */
   readonly program?: PeerProgram;
   /** The server may have lost acknowledged data. */
   readonly damaged: boolean;
@@ -31,7 +31,7 @@ export interface PeerIdentity {
   readonly committedIndex: number;
 }
 
-/** The version information at the end of a hello and of a welcome. */
+/** The version information at the end of a hello, and of the response that accepts it (the welcome). */
 export interface PeerProgram {
   /** The highest feature level to which the operator allows the log to be raised. */
   readonly heldLevel: number;

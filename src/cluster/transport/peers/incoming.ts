@@ -17,7 +17,10 @@ export interface IncomingDeps {
   readonly socket: Socket;
   readonly codec: RaftCodec;
   readonly clock: Clock;
-  /** Returns the response to a hello, and the sender, receiver and log of the messages that follow it. */
+  /**
+   * Handles the peer's hello (handshake message). Returns the response to send, and `ends`: the sender, receiver and
+   * log name that apply to all later messages on this connection.
+   */
   readonly greet: (hello: Hello) => { readonly response: HelloResponse; readonly ends: Ends };
   /** The next message is read only after the promise has resolved. It must not reject. */
   readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
@@ -25,7 +28,10 @@ export interface IncomingDeps {
   readonly onEnd: (reason: string | undefined, error?: ProglogError) => void;
 }
 
-/** A peer pings every second, so a connection is closed if it is silent for one to two of these check intervals. */
+/**
+ * The interval between checks for a dead connection. A live peer pings every second, so a connection that receives
+ * nothing between two checks is closed. That takes one to two intervals.
+ */
 const SILENCE_CHECK_MS = limits.peerPingIntervalMs * limits.peerPingsMissedMax;
 
 /** A connection opened by a peer. It receives a hello, responds to it, and then receives messages. */

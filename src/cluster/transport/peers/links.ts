@@ -6,7 +6,10 @@ import { PeerLink } from "./link.ts";
 import type { PeerLinkOptions } from "./link.ts";
 import type { PeerMessage } from "./message.ts";
 
-/** Links to the members of the configuration, and to other replicas that need a response. */
+/**
+ * The outgoing links to all members of the Raft configuration, and to non-members that have contacted this server and
+ * need a response.
+ */
 export class PeerLinks implements AsyncDisposable {
   readonly #options: PeerLinkOptions;
   readonly #members = new Map<ReplicaId, PeerLink>();
@@ -72,8 +75,9 @@ export class PeerLinks implements AsyncDisposable {
   }
 
   /**
-   * Reconnects to all replicas, because this server's identity has changed. This includes the links to members, because
-   * a log prepared from an archive has members before its server has joined.
+   * Reopens all links after this server's identity has changed, so that the peers receive the new identity in a
+   * handshake. Links to members can be outdated too: if the log was prepared from an archive, it already has a Raft
+   * configuration before this server joins the cluster.
    */
   renew(): void {
     if (this.#isClosed) return;
@@ -116,7 +120,7 @@ export class PeerLinks implements AsyncDisposable {
     await this.close();
   }
 
-  /** Drops a link for this replica id under another name, because it leads to another server. */
+  /** Drops a non-member link with the same replica id but a different name: it leads to the wrong server. */
   #forgetOther({ replicaId, name }: ConfigurationMember): void {
     const known = this.#learned.get(replicaId);
     if (known !== undefined && known.member.name !== name) {

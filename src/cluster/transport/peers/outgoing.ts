@@ -16,7 +16,7 @@ export interface OutgoingDeps {
   readonly onResponse: (response: HelloResponse) => void;
   /** Called when the connection accepts frames again. */
   readonly onDrain: () => void;
-  /** Called once, with a reason for the log. */
+  /** Called once, when the connection has closed. `reason` is meant for a log message. */
   readonly onEnd: (reason: string) => void;
 }
 

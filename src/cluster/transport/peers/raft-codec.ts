@@ -2,7 +2,9 @@
  * The format of messages between replicas, little-endian, as described in `docs/internals/format.md`:
  *
  *     0 code u8   1 flags u8   2 small u16   4 count u32 (of entries)   8 term u64   16 free bytes u64
- *     24 the numbers of this kind, u64 each, then entries, a marker, or a payload up to the end
+ *     24 the u64 fields of this message kind, then entries, snapshot data, or a payload up to the end
+ *
+ * Each field is preceded above by its byte offset. `small` holds a call's method or a reply's status.
  *
  * Sender, receiver and log are not part of a message. They are known from the handshake, so a
  * message cannot claim another sender.
@@ -35,7 +37,10 @@ const AT = { code: 0, flags: 1, small: 2, count: 4, term: 8, freeBytes: 16 } as 
 const SMALL_MAX = 0xffff;
 /** The space for entries in a frame, after reserving some for the header and the numeric fields. */
 const ENTRIES_BYTES_MAX = baseLimits.peerEntriesBytesMax - 1024;
-/** A valid frame stays below half of this count, even if `ENTRIES_BYTES_MAX` is filled with empty entries. */
+/**
+ * Limits the number of entries decoded from one frame. A valid frame has less than half as many, even if it is filled
+ * with empty entries.
+ */
 const ENTRIES: ElementLimit = {
   max: baseLimits.requestElementsMax,
   error: () => corrupt("it has too many entries"),
@@ -223,8 +228,9 @@ export class RaftCodec {
   }
 
   /**
-   * Layout: index u64 · term u64 · configuration length u64 · configuration · the marker, up to the end of the frame.
-   * In a sparse snapshot, the length is followed by the index and term of the preceding entry.
+   * Encodes a snapshot message: index u64 · term u64 · configuration length u64 · configuration · snapshot data (the
+   * log's prefix marker), up to the end of the frame. In a sparse snapshot, the configuration length is followed by the
+   * index and term of the preceding entry.
    */
   #withSnapshot(head: Head, snapshot: Snapshot): Frame {
     const { index, term, configuration, data, pieceAfter: snapshotAfter } = snapshot;
@@ -277,7 +283,10 @@ function isSmall(payload: Uint8Array): boolean {
   return payload.length <= limits.peerCopyBytesMax;
 }
 
-/** The first part of a frame: space for its head, the numbers, and `entriesBytes` for entries. */
+/**
+ * Allocates the first buffer of a frame, and writes the message header and the u64 fields into it. Leaves room at the
+ * start for the frame's length and checksum, and `entriesBytes` at the end for entries.
+ */
 function headOf(head: Head, entriesBytes = 0, count = 0): Uint8Array {
   const { code, flag = false, small = 0, term = 0, freeBytes = 0, numbers } = head;
   assert(small >= 0 && small <= SMALL_MAX, "a method or status has 16 bits");

@@ -39,8 +39,8 @@ export const RAFT_LAYOUTS: Readonly<Record<MessageKind, Layout>> = {
 };
 
 /**
- * The wire code of an `installSnapshot` with a sparse snapshot. It has its own code because older releases reject an
- * unknown code, whereas they would ignore a flag and replace their whole log with the marker.
+ * The wire code of an `installSnapshot` with a sparse snapshot. A flag would be unsafe: older releases would ignore it
+ * and replace their whole log, as for an ordinary snapshot. An unknown code makes them reject the message instead.
  */
 export const SPARSE_SNAPSHOT_CODE = 30;
 

@@ -24,7 +24,7 @@ export interface Protocol {
   readonly isEssential?: boolean | undefined;
   /** Whether its port sends RST instead of FIN when it is full or closing, so that clients retry. */
   readonly rejectsWithReset?: boolean | undefined;
-  /** Closes connections without a request. */
+  /** Closes connections that have no request in progress, to make room for new ones. */
   readonly closeIdle?: (() => void) | undefined;
   /** Checks the first bytes. Called again with more bytes while the result is "maybe". */
   sniff(bytes: Uint8Array): Verdict;

@@ -87,7 +87,7 @@ function mutate(original: Uint8Array, frames: readonly Frame[], random: Random):
         if (at < bytes.length) bytes[at] = (bytes[at] ?? 0) ^ (1 << below(random, 8));
         break;
       case 1:
-        // The headers of msgpack values and the type bytes have the greatest effect.
+        // Write a byte from the range of msgpack's type bytes, because those affect decoding the most.
         if (at < bytes.length) bytes[at] = 0xc0 + below(random, 64);
         break;
       case 2:
