@@ -110,7 +110,8 @@ export async function openLog(
       autoLeave: false,
     };
     const initial = { configuration, vote: replicaId };
-    // Each new segment stores this table. It can hold transient producers from plain appends through a server.
+    // The embedded log creates no producers, but each new segment must store the producer table. If a server has used
+    // this directory, the table can contain transient producers, which clients register for `produce()` calls.
     const producers = new ProducerTable();
     const log = await Log.open({
       ...options,

@@ -258,7 +258,10 @@ function plainRecord(cursor: RecordCursor, of: TopicPartition): EmbeddedRecord {
 
 const prototypes = new WeakMap<TopicPartition, object>();
 
-/** Like `plainRecord`, but much faster. Its methods are on a prototype, which strict comparisons detect. */
+/**
+ * Like `plainRecord`, but much faster, because the records share their methods through a prototype. As a result, they
+ * fail a strict deep comparison with an object literal.
+ */
 function sharedRecord(cursor: RecordCursor, of: TopicPartition): EmbeddedRecord {
   let prototype = prototypes.get(of);
   if (prototype === undefined) {

@@ -41,7 +41,10 @@ export class EmbeddedRetention {
     await this.deleteSegmentsBefore(start);
   }
 
-  /** Applies a durable log start. Segments that a program holds through `engine` stay until the next call. */
+  /**
+   * Deletes the segments below `start`, which must already be durable. Segments that the application has pinned with a
+   * `Hold` (through `EmbeddedLog.engine`) are left for a later call.
+   */
   async deleteSegmentsBefore(start: LogStart): Promise<void> {
     for (let before = Infinity; before > 0;) {
       const left = await this.#writer.log.retention.startAt(start);
@@ -54,7 +57,8 @@ export class EmbeddedRetention {
   async freeSegments(): Promise<void> {
     const { log } = this.#writer;
     for (;;) {
-      // This finds the first segment that topics need, a few segments at a time.
+      // Search for the oldest segment with a live record of a named topic. Each call examines only a few segments, so
+      // repeat until the log start stops advancing.
       await log.retention.topics.findFirstNeededIndex();
       const start = log.retention.logStartAt(log.records.lowestOffset);
       if (start.index <= log.control.logStart.index) return;
@@ -95,7 +99,7 @@ export class EmbeddedRetention {
     if (log.topics.size > 0) await this.freeSegments();
   }
 
-  /** Deletes expired records of `default` from a segment that is still needed. */
+  /** Advances the lowest offset of the `default` topic past expired records whose segment cannot be deleted yet. */
   async #expire(): Promise<void> {
     const { log, clock } = this.#writer;
     if (log.retention.planLogStart(clock.now(), log.entries.syncedIndex) !== undefined) return;

@@ -135,7 +135,10 @@ export class EmbeddedTopics {
     });
   }
 
-  /** Forgets the erased ranges whose records have been deleted. Older releases cannot open the log afterwards. */
+  /**
+   * Removes erasure ranges from the topic table if their records have since been deleted. Doing so raises the feature
+   * level, so older releases can no longer open the log.
+   */
   async #forgetErasures(): Promise<void> {
     const { table } = this.#writer.log.committedTopics;
     this.#writer.putForgotten(await goneErasures(table, (id) => this.#partitions.recordsOf(id)));
@@ -152,7 +155,7 @@ export class EmbeddedTopics {
     return rowOf(this.#table, { topic: name, partition });
   }
 
-  /** The topics after the last appended entry, durable or not. */
+  /** The latest topic state, including changes from entries that are not durable yet. */
   get #table(): TopicTable {
     return this.#writer.log.topics;
   }

@@ -40,14 +40,15 @@ export class EmbeddedTruncation {
   async removeFrom(fromIndex: number): Promise<void> {
     const { log } = this.#writer;
     await checkTruncation(log, fromIndex);
-    // Wait for in-flight appends. If one of them fills the disk, the topic table is incomplete until that append is
-    // rejected.
+    // Wait for in-flight appends before saving the topic table. If an append finds the disk full, the log rolls it
+    // back, and the table is incomplete during that rollback.
     await this.#writer.sync().catch(problemOf);
     try {
       const before = await log.truncation.saveDeletions();
       await log.truncation.removeFrom(fromIndex, () => this.#repeatDeletions(before));
     } catch (error) {
-      // A truncation that fails halfway stops the log. Otherwise the log is unchanged, and stays in use.
+      // If the truncation failed halfway, `log.failure` is set, and the log must be closed. After any other error the
+      // log is unchanged, so it stays usable once `deletions.side` is removed.
       if (log.failure !== undefined) await this.#writer.abandon(error);
       await log.truncation.forgetDeletions().catch(() => this.#writer.abandon(error));
       throw error;
@@ -88,12 +89,15 @@ export class EmbeddedTruncation {
     log.committedTopics.commit(log.lastIndex);
   }
 
-  /** The topics after the last appended entry, durable or not. */
+  /** The latest topic state, including changes from entries that are not durable yet. */
   get #table(): TopicTable {
     return this.#writer.log.topics;
   }
 
-  /** Restores the lowest offsets and the erasures from before the truncation. */
+  /**
+   * Appends entries that reapply the record deletions and erasures in `previous`, the topic table from before the
+   * truncation.
+   */
   #putRemovals(previous: TopicTable): void {
     let removals: Removal[] = [];
     const put = (): void => {
@@ -116,7 +120,8 @@ export class EmbeddedTruncation {
     const stored = (erasure: Erasure): Erasure[] => {
       const isDefault = erasure.topicId === DEFAULT_TOPIC_ID;
       const { nextOffset } = isDefault ? this.#writer.log : (this.#table.partition(erasure) ?? {});
-      // The content of a deleted topic can still be on disk, so keep its erasures in full.
+      // Clamp the erasure range to the partition's new end. If the topic was deleted, keep the whole range, because the
+      // erased content can still be on disk.
       const end = nextOffset ?? erasure.to;
       return erasure.from < end ? [{ ...erasure, to: Math.min(erasure.to, end) }] : [];
     };
@@ -132,8 +137,9 @@ export class EmbeddedTruncation {
 }
 
 /**
- * The entry types that must not be truncated, with their text for the error. Nothing would end a reopened transaction,
- * and the records that a compaction round has replaced may no longer be on disk.
+ * The entry types that must not be truncated, each with its wording for the error message. Removing a transaction entry
+ * could reopen a transaction that would then never end. A compaction entry cannot be undone, because the original
+ * records may no longer be on disk.
  */
 const FINAL_ENTRIES: ReadonlyMap<number, string> = new Map([
   [ENTRY_TYPE.transaction, "changed a transaction"],
@@ -142,7 +148,8 @@ const FINAL_ENTRIES: ReadonlyMap<number, string> = new Map([
 
 async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
   if (log.control.featureLevel < TRANSACTIONS_LEVEL) return;
-  // Only servers write such entries, so the entries that are not durable yet need no check.
+  // Checking up to `syncedIndex` is enough. Later entries were appended by this process, and only servers write the
+  // types in `FINAL_ENTRIES`.
   for (let index = fromIndex; index <= log.entries.syncedIndex;) {
     const entries = await log.entries.read(index, { maxBytes: baseLimits.readChunkBytes });
     for (const { type } of entries) {
@@ -151,8 +158,8 @@ async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
       const message = `a server has ${what} since these records were appended, so they cannot be truncated`;
       throw new ProglogError("CONFIGURATION", message);
     }
-    // None of these entries is a skip, which spans several indexes: sparse segments are committed, and the caller
-    // rejects committed entries.
+    // Adding 1 would be wrong after a skip entry, which spans several indexes. None can occur here: skip entries are
+    // always committed, and the caller refuses to truncate committed entries.
     index = (entries.at(-1)?.index ?? log.entries.syncedIndex) + 1;
   }
 }

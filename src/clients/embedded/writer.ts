@@ -131,7 +131,7 @@ export class EmbeddedWriter {
     });
   }
 
-  /** Adds the entries that forget erased ranges. */
+  /** Appends entries that remove these erasure ranges from the topic table, after their records have been deleted. */
   putForgotten(ranges: readonly Erasure[]): void {
     if (ranges.length > 0) this.raiseLevel(SPARSE_LEVEL);
     for (let at = 0; at < ranges.length; at += REMOVALS_MAX) {
@@ -158,12 +158,13 @@ export class EmbeddedWriter {
   }
 
   /**
-   * Runs a change of the log's start or end after the previous one, so that its checks remain
-   * valid.
+   * Runs `work` after all earlier `exclusively` calls have finished. Use it for operations that move the log's start or
+   * end, so that one cannot invalidate the preconditions that another has just checked.
    */
   exclusively<T>(work: () => Promise<T>): Promise<T> {
     const done = this.#changed.then(async () => {
-      // After the disk fills up, the topic table is incomplete until the failed appends are rejected.
+      // If the log is rolling back appends that found the disk full, wait for it to finish. Until then, `work` would
+      // see an incomplete topic table.
       if (this.log.truncation.isRunning) await this.log.sync().catch(() => undefined);
       this.throwIfClosed();
       // Do not run `work` on a failed log, because its topic table reflects entries that were never written.

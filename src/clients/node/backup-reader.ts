@@ -97,7 +97,8 @@ export class BackupReader {
 
   async #send(request: BackupRequest, signal: AbortSignal | undefined): Promise<void> {
     throwIfAborted(signal);
-    // A new session needs a barrier first: its server may lag behind the server that reported the indexes.
+    // A new session may reach a lagging server that lacks entries which the previous server reported. Send a barrier
+    // request first, which waits until the server has caught up.
     if (this.#session === undefined && request.kind !== "barrier") await this.#barrier(signal);
     if (this.#session === undefined) {
       const { call, release } = this.#connection.duplex("Backup");

@@ -35,8 +35,9 @@ interface AnyTopicOptions extends Omit<TopicOptions, "partition"> {
 }
 
 /**
- * The client that `connect` returns for `partition: "all"`. As with `PROGLOG_PARTITION=all`, code that
- * takes it as a `Client` must select a partition for `read` and `batches`.
+ * The client that `connect` returns for `partition: "all"`. Its `topic(name)` returns a `WholeTopic`, even in code that
+ * types the client as `Client`. Such code must pass a partition number to `topic` before it can use `read` or
+ * `batches`. The same applies with `PROGLOG_PARTITION=all`.
  */
 export interface WholeTopicClient extends Client {
   /** One partition of a topic. */

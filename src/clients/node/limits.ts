@@ -30,18 +30,18 @@ export const producePartitionsMax = 100_000;
  */
 export const produceDeadlineGraceMs = 20;
 /**
- * How long a producer's first batch in a partition may be retried. This must stay below the two minutes for which the
- * servers remember the producer's batches there.
+ * How long a transient producer's first batch in a partition may be retried. This must stay below the two minutes for
+ * which servers keep their deduplication state. After that, a retry could store the batch twice.
  */
 export const produceRememberedMs = 100_000;
 /**
- * A producer that has been idle in a partition for this long is replaced. Servers remember it for two minutes, which
- * leaves time for retries.
+ * The client replaces its transient producer before appending to a partition that it has not used for this long.
+ * Servers keep the producer's state for two minutes, so a batch sent within this limit still has time for retries.
  */
 export const produceIdleMsMax = 60_000;
 /**
- * A delayed append is safe to retry only while its record is pending, so the record must be due this long after the
- * call's deadline. The margin allows for clock skew.
+ * Retrying a delayed append after its record has become due could add the record twice. A retry counts as safe only if
+ * the due time is at least this long after the call's deadline. The margin allows for clock skew.
  */
 export const scheduleRepeatMarginMs = 10_000;
 /**
@@ -56,15 +56,18 @@ export const workStreamIdleMs = 100;
 export const blockedLeasesMax = 10;
 /** How many times per lease duration the lease thread checks whether a worker's leases need an extension. */
 export const leaseChecksPerLease = 12;
-/** The size of the request that the lease thread repeats: `workLeasesMax` of the longest tokens, plus the settings. */
+/**
+ * The buffer size for the request that the lease thread repeats. It must fit `workLeasesMax` lease tokens of maximum
+ * length, plus the consumer's settings.
+ */
 export const leasePlanBytesMax = 262_144;
 /** The maximum size of a gRPC response: the largest record of a compressed batch, with the tags of its headers. */
 export const grpcResponseBytesMax: number = readableBatchBytesMax + 8 * readableHeadersMax;
 /** The default timeout of a unary call, including all attempts. */
 export const callTimeoutMs = 30_000;
 /**
- * The minimum time without a record before a stream switches servers. Also the minimum interval at which it asks the
- * leader whether its next record exists.
+ * A read stream waits at least this long for a record before it switches servers. This is also the minimum interval
+ * between its checks of whether the leader has a record that the stream has not received.
  */
 export const followSilenceMsMin = 250;
 /** The maximum number of concurrent calls per client. All of them fail if the connection is lost. */
@@ -105,9 +108,12 @@ export const serversTimeoutMs = 2_000;
 export const healthIntervalMs = 1_000;
 export const healthTimeoutMs = 1_000;
 /**
- * A stream waits for `followSilenceMsMin` before it leaves a server that is not ready. Each move without a record
- * doubles that time, because a slow connection also delays health checks. The doubling is reset if a server stayed
- * ready for this much longer than that wait. Otherwise, occasional restarts would add up over months.
+ * Determines when a read stream resets its backoff for switching servers.
+ *
+ * A stream waits for `followSilenceMsMin` before it leaves a server that fails its health check. The wait doubles with
+ * each switch that yields no record, because the checks may be failing only due to a slow connection. The wait is reset
+ * once a server has stayed healthy for the current wait plus `readyLongMs`. Otherwise, occasional server restarts would
+ * keep doubling the wait of a stream that is idle for months.
  */
 export const readyLongMs = 10_000;
 /** If the last health check of a server is older than this, a read waits for a new one. */
@@ -216,14 +222,17 @@ export const unnamedCloseMs = 250;
 
 /**
  * The maximum total size of the changes in one `Schedule` call, unless a single change is larger. It is small because
- * the leader reads all changes of a call to release one of its records.
+ * each time a delayed record becomes due, the leader must read back the whole call that contained it.
  */
 export const scheduleCallBytes: number = 64 * 1024;
 
 /** The time that a server has to end the stream after the client has ended its side. */
 export const halfCloseTimeoutMs = 1_000;
 
-/** The fields that `StoredForm` probes per value, and the probe results that it caches per schema. */
+/**
+ * `StoredForm` runs trial validations to find out whether a schema strips a field or gives it a default. These limit
+ * the number of fields that it tests per value, and the number of results that it caches per schema.
+ */
 export const probedFieldsMax = 64;
 export const knownFieldsMax = 1_000;
 /**
@@ -231,8 +240,8 @@ export const knownFieldsMax = 1_000;
  */
 export const schemaPartsMax = 20_000;
 /**
- * The rounds in which `StoredForm` corrects the value to store. Most schema libraries report all issues together, so
- * one round is usually enough.
+ * How many times `StoredForm` may adjust a value and validate it again before storing it. Most schema libraries report
+ * all issues together, so once is usually enough.
  */
 export const storedFormRoundsMax = 8;
 /** How long a registered codec caches whether its topic validates records, and the timeout of that lookup. */

@@ -170,7 +170,7 @@ export function endedAfter(last: ProglogError, aborted: ProglogError): ProglogEr
 }
 
 function waitFor(ms: number, last: ProglogError, signal: AbortSignal | undefined): Promise<void> {
-  // An attempt that the caller aborted has already failed with that reason.
+  // If the signal was aborted during the attempt, `last` already reports the abort, so it needs no wrapping.
   if (signal?.aborted) return Promise.reject(last);
   return pause(ms, signal).catch((error: unknown) => {
     throw endedAfter(last, error as ProglogError);

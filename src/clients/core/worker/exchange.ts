@@ -14,7 +14,7 @@ import { RepeatedCall } from "./repeated-call.ts";
 export interface WorkerIdentity {
   readonly topic: string;
   readonly group: string;
-  /** Random, and shorter than the name in `worker`. */
+  /** A random id for this worker, used as the prefix of its request ids. It is shorter than the `worker` name. */
   readonly id: string;
   readonly worker: string;
   readonly settings: WorkerSettings;
@@ -28,7 +28,10 @@ export interface CompletedCall {
   readonly results: readonly WorkResult[];
   readonly response: WorkResponse;
   readonly sentMs: number;
-  /** The call was retried, so the server may have rejected results because an earlier attempt had applied them. */
+  /**
+   * Whether the call was retried. If so, a rejected result is not necessarily lost: an earlier attempt may already have
+   * applied it.
+   */
   readonly isRepeated: boolean;
 }
 
@@ -50,16 +53,20 @@ interface Queued {
 }
 
 const ERROR_BYTES_PER_CHAR = 4;
-/** The messages with which a 0.3.0 server rejects batches, limits and delays, over gRPC and over HTTP. */
+/**
+ * Matches the gRPC and HTTP error messages with which a 0.3.0 server rejects newer consumer features, such as
+ * `runBatch`, rate and concurrency limits, and delayed outputs.
+ */
 export const OLD_SERVER: RegExp =
   /order is 100|an output has no record|needs the order "partition"|"(max_records|rate_per_second|group_concurrency)"|outputs.* has the unknown field/;
 const NO_RESULTS: readonly WorkResult[] = [];
 
 /**
- * Makes one worker's `Work` calls. At most one call with results and one poll are in flight.
+ * Makes one worker's `Work` calls. At most two are in flight: one that reports results, and a poll that only requests
+ * leases.
  *
- * Results are sent in order, one call at a time. Each result finishes the earlier records of its lease, so reordering
- * could drop the outputs of an earlier result.
+ * Results must reach the server in order, because a result for one record also marks all earlier records of its lease
+ * as finished. If it overtook an earlier result, that result's outputs could be lost.
  */
 export class WorkExchange {
   readonly #ports: WorkerPorts;
@@ -110,7 +117,10 @@ export class WorkExchange {
     return !this.hasResults && this.#poll === undefined;
   }
 
-  /** Whether the queued outputs fill a call. No handler should start then, so that the queue stays bounded. */
+  /**
+   * Whether the unsent results exceed the size limit of one `Work` call. While they do, the worker starts no handlers,
+   * which keeps the queue bounded.
+   */
   get isFull(): boolean {
     return this.#queuedBytes > limits.workOutputsBytesMax;
   }
@@ -154,8 +164,8 @@ export class WorkExchange {
   }
 
   /**
-   * Stops requesting leases. An in-flight poll is resent, which makes the server end it and return any leases that it
-   * has acquired.
+   * Stops requesting leases. If a poll is in flight, it is resent under the same request id. The server then stops
+   * waiting and responds with any leases that it has already granted to that poll.
    */
   drain(): void {
     if (this.#state !== "leasing") return;
@@ -205,7 +215,8 @@ export class WorkExchange {
     this.#isSuspended = this.#hasResponse = this.#isListed = this.#isTopicMissing = false;
     this.#topicEpoch = undefined;
     const { settings } = this.#identity;
-    // The server is empty, so all records are newer than this worker, even those appended before its next call.
+    // The test server is empty after its reset, so every record that arrives is new to this worker. Read from the
+    // start: "end" would skip the records that are appended before the worker's next call.
     this.#settings = settings.from === "end" ? { ...settings, from: "start" } : settings;
     this.schedule();
   }
@@ -272,7 +283,10 @@ export class WorkExchange {
     return Math.min(limits.workPollMs, Math.floor(extensionMs));
   }
 
-  /** A result keeps its slot until it is sent, so that a worker takes no more than it can report. */
+  /**
+   * Returns the number of handler slots to request leases for. Unsent results count as occupied slots, so that the
+   * worker does not lease records faster than it can report their results.
+   */
   #wantedSlots(): number {
     if (this.#state !== "leasing") return 0;
     const { size } = this.#identity;
@@ -302,7 +316,8 @@ export class WorkExchange {
         maxLeases: this.#state === "leasing" ? slots * (size ?? 1) : 0,
         maxRecords: size,
         runRecords,
-        // A retry does not wait: a proxy may have ended the idle poll, and a response shows that there is no outage.
+        // A retry asks for an immediate response instead of long polling. The failure may only have been a proxy
+        // closing an idle poll, and a prompt response keeps that from being reported as an outage.
         waitMs: this.#state === "leasing" && call.failures === 0 ? waitMs : 0,
         settings: this.#settings,
       }),
@@ -345,7 +360,8 @@ export class WorkExchange {
       this.#awaitTopic(error);
       return true;
     }
-    // A rejected TLS handshake is a configuration error before the first response, and temporary after it.
+    // Once a call has succeeded, retry every `UNAVAILABLE` error, even a rejected TLS handshake. Before that, a
+    // rejected handshake indicates a configuration error, and stops the worker.
     const isOutage = error.code === "UNAVAILABLE" && this.#hasResponse;
     if (!isOutage && !isRetryable(error, call.failures)) {
       this.#listener.failed(this.#explained(error));
@@ -365,7 +381,8 @@ export class WorkExchange {
   #awaitTopic(error: ProglogError): void {
     if (this.#isTopicMissing) return;
     this.#isTopicMissing = true;
-    // All records of the topic will be newer than this consumer, even those appended before its next call.
+    // The topic does not exist yet, so every record that it gets is new to this consumer. Read from the start: "end"
+    // would skip the records that are appended before the consumer's next call.
     if (this.#settings.from === "end") this.#settings = { ...this.#settings, from: "start" };
     const message = `the consumer is waiting for its topic to be created: ${error.message}`;
     this.#problems.reportWorkerError(reworded(error, message));

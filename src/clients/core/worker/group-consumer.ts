@@ -21,7 +21,10 @@ import type { WorkerPorts } from "./ports.ts";
 import { Problems } from "./problems.ts";
 import { type Handler, LOOP_LEFT, Worker } from "./worker.ts";
 
-/** A record for the body of a loop, with the functions that settle its handler's promise. */
+/**
+ * Passes a record from the worker's internal handler to a `for await` loop. The handler waits until the loop calls
+ * `resolve` (its body has finished) or `reject` (it exited early).
+ */
 interface Handover {
   readonly record: Delivery;
   readonly resolve: () => void;

@@ -19,10 +19,14 @@ export class HeldLease {
   /** The next record is waiting for the server to confirm an extension. */
   isStalled = false;
   isExtending = false;
-  /** The server has rejected a result. Only a late `done` can still count. */
+  /**
+   * Set when the server rejects a result for this lease. The worker no longer extends or releases the lease. It still
+   * reports finished records as `done`, unless `isVoid` is set, because the server may accept them.
+   */
   isLost = false;
   /**
-   * The server may have dropped outputs, so no further `done` may be sent: it would finish their record without them.
+   * Set if the server may have discarded a record's outputs along with a rejected result. The worker must send no more
+   * `done` results for this lease: they would also mark that record as finished, and its outputs would be lost.
    */
   isVoid = false;
   readonly takenMs: number;
@@ -40,8 +44,8 @@ export class HeldLease {
   confirm(sentMs: number, nowMs: number, leaseMs: number): void {
     this.isExtending = false;
     this.deadlineMs = Math.max(this.deadlineMs, sentMs + leaseMs);
-    // Stop starting records after two missed extensions, because a handler that blocks would have too little of the
-    // lease left.
+    // If two extension intervals pass without another confirmation, start no more records. Too little of the lease
+    // would be left for a handler that blocks the event loop.
     const freshMs = (2 * leaseMs) / limits.extensionsPerLease;
     this.startUntilMs = Math.min(this.deadlineMs, nowMs + freshMs);
   }

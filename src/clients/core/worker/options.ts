@@ -20,7 +20,10 @@ import type {
 } from "./consumer-types.ts";
 
 const BACKOFF_OPTIONS = { delayMsMin: true, delayMsMax: true } as const;
-/** The settings that are copied unchanged from options of the same name. Their shapes define the valid values. */
+/**
+ * The `WorkSettings` fields that are copied unchanged from the consumer options of the same name. These options are
+ * validated against the field definitions.
+ */
 const PLAIN_SETTINGS = fieldsOf("WorkSettings").filter(
   ({ name, isConverted }) => isConverted !== true && !(name in BACKOFF_OPTIONS),
 );
@@ -141,7 +144,10 @@ function checkBackoff(backoff: NonNullable<ConsumerOptions["backoff"]>): void {
 
 type Names = Readonly<Record<string, true>>;
 
-/** `other` is a call to which a misplaced option may belong. */
+/**
+ * Throws unless `options` is an object whose option names are all in `known`. If an unknown option belongs to the
+ * method that `other` describes, the error suggests passing it there.
+ */
 export function checkNames(
   call: string,
   options: unknown,

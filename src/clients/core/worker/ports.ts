@@ -42,7 +42,7 @@ export interface WorkerPorts {
   readonly trace?: ((record: Delivery, group: string) => HandlerSpan | undefined) | undefined;
 }
 
-/** Extends leases from a thread that handlers cannot block. */
+/** Extends leases from a separate thread, so that they do not expire while handlers block the event loop. */
 export interface LeaseKeeper {
   /** Repeats this call from the monotonic time `fromMs` on, replacing the previous request. */
   keep(request: WorkRequest, fromMs: number): void;

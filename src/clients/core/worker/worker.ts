@@ -89,7 +89,8 @@ export class Worker {
     this.#problems = problems;
     this.#runRecords = Math.min(options.runRecordsMax, options.size ?? limits.runRecordsFirst);
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
-    // `size` decides which of the two functions is called.
+    // The cast is safe: the handler is called as a `BatchHandler` if `options.size` is set, and as a `RecordHandler`
+    // otherwise.
     const handler = options.handler as RecordHandler & BatchHandler;
     this.#handle = named(HANDLER_PREFIX + options.id, async (held, handling) => {
       const { record } = handling;
@@ -130,8 +131,9 @@ export class Worker {
   }
 
   /**
-   * Returns a test server's view of this worker. A loop keeps its slot when suspended, because it cannot take another
-   * record until its body has finished.
+   * Returns the interface through which a test server inspects and suspends this worker. Suspending normally frees the
+   * slots of running handlers. A `for await` loop (`isLoop`) keeps its slot, because it cannot take another record
+   * until its body has finished.
    */
   link(isLoop: boolean): LinkedWorker {
     const { topic, group, size, concurrency, settings } = this.#options;
@@ -373,13 +375,16 @@ export class Worker {
       this.#turnMs = this.#ports.clock.monotonic();
       this.#advance();
     };
-    // A `Work` call needs several event loop turns. If each took this long, results would fall far behind, so wait
-    // until they are committed.
+    // If handlers blocked the event loop for a long time, pause them until their results are committed. A `Work` call
+    // takes several event loop turns, so reporting would fall far behind if handlers blocked each of those turns.
     const isSlow = busyMs >= limits.runProgressMs;
     nextTurn(this.#ports, isSlow ? () => this.afterResults(resume) : resume);
   }
 
-  /** Returns whether the handler decides the outcome of its record. */
+  /**
+   * Called when a handler returns or throws. Returns false if the caller must ignore that outcome, because the record
+   * already has a result, or because `close` has aborted the handler.
+   */
   #handlerEnded(held: HeldLease, handling: Handling): boolean {
     handling.hasReturned = true;
     if (handling.isDecided) return false;
@@ -529,8 +534,8 @@ export class Worker {
   }
 
   /**
-   * Adapts the number of records per lease to the handler's speed. Short runs let workers take turns on a partition,
-   * and long runs need fewer commits.
+   * Sizes future leases so that handling one takes about `limits.runMs` at the handler's current speed. Smaller leases
+   * let workers take turns on a partition, while larger leases need fewer commits.
    */
   #adaptRuns({ next, takenMs }: HeldLease): void {
     const tookMs = Math.max(1, this.#ports.clock.monotonic() - takenMs);
@@ -547,8 +552,8 @@ export class Worker {
   }
 
   /**
-   * Passes the current leases to the keepers. Call it before handlers start, because they can block one after another
-   * without a turn of the event loop.
+   * Tells the lease keepers which leases to extend if the event loop is blocked. Call it before starting handlers:
+   * several blocking handlers can run back to back without yielding, so there may be no later chance.
    */
   #instructKeeper(): void {
     const { leaseKeeper } = this.#ports;
@@ -558,8 +563,8 @@ export class Worker {
     let deadlineMs = Infinity;
     for (const [lease, held] of this.#held) {
       if (held.isLost) continue;
-      // Extend at the lease's first offset. A later offset would finish earlier records, whose outputs may not be sent
-      // yet.
+      // Use the lease's first offset. An extension also marks the records before its offset as finished, and their
+      // outputs may not have been sent yet.
       results.push({ lease, offset: held.offsetAt(0), outcome: "extend" });
       deadlineMs = Math.min(deadlineMs, held.deadlineMs);
     }
@@ -656,8 +661,9 @@ export class Worker {
   }
 
   /**
-   * Releases the records of handlers that ignore their signals, because lease expiries would make them dead letters.
-   * Redelivery is delayed by one lease duration, so that the process can exit first.
+   * Gives up on handlers that are still running after being aborted, and releases their leases. If the leases were left
+   * to expire, the records could end up as dead letters. Redelivery is delayed by one lease duration, so that this
+   * process can exit first.
    */
   #abandon(reason: string): void {
     this.#cancelTimeout = this.#ports.clock.after(limits.consumerReleaseMs, () => this.#end());

@@ -94,7 +94,10 @@ export interface DirectAccess {
 
 /** A gRPC channel that tracks its open calls and converts every failure to a `ProglogError`. */
 export class Connection {
-  /** Undefined for credentials and addresses that only grpc-js can use. */
+  /**
+   * The settings with which the lease thread connects without grpc-js. Undefined if the application passed its own gRPC
+   * credentials, or an address with a gRPC scheme such as `dns:`.
+   */
   directAccess: DirectAccess | undefined;
   #grpc: GrpcClient;
   #open: () => GrpcClient;

@@ -10,8 +10,9 @@ export interface ListedServer extends HostPort {
 }
 
 /**
- * The known servers of a cluster, and its leader. Responses may be outdated or wrong: one with a
- * lower term is ignored while the known leader is connected and has not denied its role.
+ * The client's view of the cluster's servers and leader, built from `GetServers` responses. These can be outdated or
+ * wrong. A response from an older term is therefore ignored, as long as the known leader is connected and has not
+ * reported that it is no longer the leader.
  */
 export class Directory {
   #servers: ReadonlyMap<string, ListedServer> = new Map();

@@ -4,9 +4,11 @@ import type * as Grpc from "@grpc/grpc-js";
 const require = createRequire(import.meta.url);
 
 /**
- * The `@grpc/grpc-js` that the application has installed, if any; without `loads`, only if it is
- * loaded already. The bundle has a copy of its own, and `scripts/bundle.mjs` leaves only the
- * imports of this file as they are.
+ * Returns the application's own installation of `@grpc/grpc-js`, if any. If `loads` is false, the package is returned
+ * only if it is already loaded.
+ *
+ * All other files use proglog's bundled copy of grpc-js. `scripts/bundle.mjs` leaves this file's imports unbundled, so
+ * that they resolve to the application's copy.
  */
 export function installedGrpc({ loads }: { readonly loads: boolean }): typeof Grpc | undefined {
   try {

@@ -148,7 +148,8 @@ function suspicionOf(
   const error = fromServiceError({ code, details: "", metadata });
   if (error.code === "NOT_LEADER") return route === "leader" ? "not-leader" : undefined;
   if (!error.notAppended) return undefined;
-  // A follower also returns this for an append that it cannot forward to a leader.
+  // `UNAVAILABLE` with `notAppended` usually means that the server is shutting down. But a follower also returns it
+  // when it cannot forward an append to a leader.
   return route === "leader" && !isLeader ? "not-leader" : "leaving";
 }
 

@@ -10,9 +10,9 @@ export type Route = "leader" | "follower" | "any";
 export const ROUTE_KEY = "proglog.route";
 
 /**
- * Appends and the calls of consumers go to the leader, and reads to followers. `GetOffsets` also goes to followers: on a
- * learner that is still copying the log, the log would seem too short. Other calls go to any
- * server.
+ * Appends and consumer group calls go to the leader, reads go to followers, and other calls go to any server.
+ * `GetOffsets` counts as a read, because "any" includes learners, and a learner that is still catching up would report
+ * too low an end offset.
  */
 export function routeOf(path: string): Route {
   const [, service, method = ""] = path.split("/");

@@ -116,8 +116,8 @@ export class ClientConsumers {
   }
 
   /**
-   * Records a call with results, and returns whether it closely follows the previous one. For an isolated call, a
-   * stream would cost more than it saves.
+   * Call this for each `Work` call that carries results. Returns true if the previous such call was recent enough to
+   * justify a stream. For infrequent calls, opening a stream costs more than it saves.
    */
   #followsClosely(): boolean {
     const beforeMs = this.#resultsSentAtMs;

@@ -14,8 +14,10 @@ import type { DirectAccess } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 
 /**
- * A worker's *plan* consists of these 32-bit words and an encoded request. It is in shared memory, because a message
- * would wake the thread for each call of the worker. The serial is odd while the plan is written.
+ * The layout of a `Plan`'s header, as indexes of 32-bit words. A plan is the lease extension request that the thread
+ * repeats for one worker. It is kept in shared memory, because posting each update would wake the thread.
+ *
+ * `serial` is a seqlock: it is odd while the main thread is writing the plan.
  */
 const WORDS = { serial: 0, requestBytes: 1, delayMs: 2 } as const;
 
@@ -27,9 +29,9 @@ interface PlanResult {
 }
 
 /**
- * The thread's code. It keeps extending for half of `leaseMs` per lease that the process holds, up to
- * `blockedLeasesMax` lease durations, and not at all for a single lease. A handler that blocks forever therefore still
- * loses its record.
+ * The thread's source code. It extends leases only for a limited time, so that a handler that blocks forever still
+ * loses its record. The limit is `leaseMs / 2` for each lease that the process holds, capped at
+ * `blockedLeasesMax * leaseMs`. If the process holds only one lease, the thread does not extend it.
  */
 const SOURCE = `
   import("node:worker_threads").then(({ parentPort, workerData }) => {
@@ -74,7 +76,7 @@ const SOURCE = `
         if (request.length === 0 || afterMs + intervalMs < delayMs) return;
         const leases = Atomics.load(total, 0);
         if (leases < 2 || afterMs > leaseMs * Math.min(leases / 2, blockedLeasesMax)) return;
-        // Counted first, so that the next call does not wait for a server that hangs.
+        // Advance to the next address before the call, so that the next check tries another server if this one hangs.
         const at = next++ % access.addresses.length;
         const response = await call(access.addresses[at], access, request, leaseMs).catch(() => undefined);
         if (response === undefined) return;
@@ -147,8 +149,9 @@ export class Plan {
   }
 
   /**
-   * Polls for the latest response. An event would come too late: after the event loop was blocked, the worker's timer
-   * runs first, and would abort the handlers.
+   * Returns the thread's latest response for the current request, reading the port synchronously. A `message` event
+   * would arrive too late: once the event loop is unblocked, the worker's timer fires first, and would abort the
+   * handlers because their leases appear to have expired.
    */
   takeLastResult(): PlanResult | undefined {
     const port = this.#port;

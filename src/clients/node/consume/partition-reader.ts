@@ -83,7 +83,8 @@ export class PartitionReader implements TopicPartition {
       visibleEnd,
     } = isLinearizable ? await this.#linearizableEnd(options) : known;
     const next = Math.max(known.next, end);
-    // A lagging server cannot search the records that it lacks, so the first missing offset is the result.
+    // If a lagging server found no record at or after the timestamp, the match may be among the records that it has not
+    // received yet. Return that server's end offset, which may be too early but is never too late.
     const isAsked = options.timestampMs !== undefined && next > known.next;
     const atTimestamp = known.atTimestamp ?? (isAsked ? known.next : undefined);
     return {

@@ -45,7 +45,7 @@ export type BatchSource = AsyncGenerator<readonly Uint8Array[], void, undefined>
  */
 export class BatchCursor {
   next: number;
-  /** The batch before `next`. */
+  /** The header of the last batch received. */
   last: BatchHeader | undefined;
   /** Equals `last` until the resumed stream has sent that batch again. */
   #awaited: BatchHeader | undefined;
@@ -67,7 +67,8 @@ export class BatchCursor {
     if (first === undefined) return batches;
     const known = this.#awaited;
     this.#awaited = undefined;
-    // A whole-topic stream does not repeat the last batch if it has been deleted, so check whether it was repeated.
+    // A resumed stream normally starts by repeating the last batch. A whole-topic stream omits that batch if it has
+    // been deleted, so compare the two only if the first batch starts before `next`.
     if (known !== undefined && batchBaseOffset(first) < this.next) {
       checkContinues(first, this.next - 1);
       const isSame = isDecoded
@@ -83,7 +84,10 @@ export class BatchCursor {
     return batches;
   }
 
-  /** Forgets the last batch if the error may concern only that batch, because the batches after it may still exist. */
+  /**
+   * Returns true if a resumed stream may have failed only because the batch that it had to repeat is deleted or
+   * damaged. In that case it clears `last`, so that the retry requests only the later batches, which may be intact.
+   */
   forgetsLast({ code }: ProglogError): boolean {
     if (this.#awaited === undefined || !GONE.includes(code)) return false;
     this.last = undefined;
@@ -170,7 +174,10 @@ function isSameBatch(one: BatchHeader, other: BatchHeader): boolean {
   return one.baseOffset === baseOffset && one.leaderEpoch === leaderEpoch && one.crc === crc;
 }
 
-/** Compares the stored batches behind two decoded batches, because each read splits decoded batches differently. */
+/**
+ * Whether two schema-decoded batches may come from the same stored batch. They cannot be compared directly, because
+ * each read may split the decoded records differently, so this compares the checksums of the stored originals.
+ */
 function mayHaveSameSource(one: BatchHeader, other: BatchHeader): boolean {
   const crc = storedCrcOf(one);
   const otherCrc = storedCrcOf(other);
@@ -183,7 +190,7 @@ function wasSetBack(offset: number): ProglogError {
   return new ProglogError("DATA_LOSS", message, { details: { offset: String(offset) } });
 }
 
-/** Throws unless the batch has the offset `next`. Returns the offset after the batch. */
+/** Throws unless the batch's offset range contains `next`. Returns the offset after the batch. */
 function checkContinues(batch: Uint8Array, next: number): number {
   const baseOffset = batchBaseOffset(batch);
   const end = batchEndOffset(batch);

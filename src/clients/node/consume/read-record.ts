@@ -28,8 +28,8 @@ export interface ReadRecord extends LogRecord, TopicPartition, ValueReader {}
 export type RecordAt = (cursor: RecordCursor, term: number, of: TopicPartition) => ReadRecord;
 
 /**
- * `plain` makes object literals. `shared` is ten times cheaper, but its methods are on a prototype, which strict
- * comparisons detect.
+ * Two ways to create a record. `plain` returns an object literal. `shared` is ten times cheaper because its methods are
+ * on a prototype, but its records fail a strict deep comparison with an object literal.
  */
 export interface RecordMakers {
   readonly plain: RecordAt;

@@ -63,8 +63,8 @@ export class Silence {
   }
 
   /**
-   * Whether the server stayed ready long after `mayLeave` became true. If so, the failed health check was not caused by
-   * a slow connection.
+   * Whether this stream has waited for `limits.readyLongMs` beyond the point where it could have left an unready
+   * server. If so, health checks passed for all that time, so a failure now is not due to a slow connection.
    */
   get wasLongReady(): boolean {
     return performance.now() - this.#beganMs >= this.#unreadyMs + limits.readyLongMs;

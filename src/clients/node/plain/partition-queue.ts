@@ -39,19 +39,23 @@ const PRODUCER_ERRORS: ReadonlySet<ErrorCode> = new Set([
 ] as const);
 
 /**
- * The partition queue: sends a client's plain appends (`produce()` calls) to one partition, as batches of its transient
- * producer. Unlike the records of a `Producer`, each call has its own deadline, signal and outcome.
+ * Sends a client's `produce()` calls to one partition. It groups them into batches, and stamps each batch with the
+ * client's transient producer so that retries are deduplicated. Unlike the records of a `Producer`, each call has its
+ * own deadline, signal and outcome.
  *
- * 1. At most `producerBatchesMax` batches are open, counted from the oldest that is not stored, because the servers
- * remember only that many.
- * 2. After a failure nothing is sent until all attempts have ended. The oldest batch's error then determines the
- * recovery.
- * 3. A batch that may be stored is only ever sent again unchanged, unless its topic was deleted since.
- * 4. If a batch is certainly not stored, no later one is, because sequences have no gaps. Their calls return to the
- * queue.
- * 5. A sequence is used for other records only if no earlier attempt with it can still arrive. Otherwise the producer
- * is retired.
- * 6. An unstamped call waits until no batch is open, or it would overtake calls that are sent again.
+ * Invariants:
+ *
+ * 1. At most `producerBatchesMax` batches are outstanding, counted from the oldest unacknowledged batch. Servers can
+ *    detect duplicates only among that many recent batches.
+ * 2. After a failure, nothing is sent until all in-flight attempts have ended. The oldest batch's error then determines
+ *    how to recover.
+ * 3. A batch that may already be in the log is only ever resent unchanged, unless its topic has since been deleted.
+ * 4. If a batch is known not to be in the log, neither is any later batch, because servers reject sequence gaps. The
+ *    calls of all these batches return to the queue.
+ * 5. A sequence number is reused for other records only if no earlier request with that number can still reach a
+ *    server. Otherwise the client switches to a new producer.
+ * 6. A call that is sent without a stamp waits until no batch is outstanding. Otherwise it could overtake earlier calls
+ *    that need a retry.
  */
 export class PartitionQueue {
   readonly #host: PartitionQueueHost;
@@ -188,8 +192,8 @@ export class PartitionQueue {
   /** Resends the due batches, even those whose calls have ended, because later batches need their sequences. */
   #resend(oldest: StampedBatch, nowMs: number): void {
     const deadlineMs = lastDeadlineOf(this.#batches.flatMap(({ calls }) => calls));
-    // Only sequence 0 risks a duplicate: a server that has forgotten the producer in this partition rejects all other
-    // sequences.
+    // Once a server has expired the producer's state for this partition, it accepts sequence 0 as new, so a late retry
+    // could be stored twice. Other sequences are safe to retry, because that server rejects them.
     const mayBeForgotten =
       oldest.stamp.sequence === 0 && nowMs - oldest.stampedAtMs > limits.produceRememberedMs;
     if (deadlineMs <= nowMs || mayBeForgotten) {
@@ -227,8 +231,9 @@ export class PartitionQueue {
     if (outcome instanceof ProglogError) {
       batch.fail(outcome);
     } else if (outcome.duplicate && !batch.mayBeStored) {
-      // No earlier attempt explains this duplicate. The stored records may be another client's identical records,
-      // because a restored log can assign the same producer epoch again.
+      // The server reports a duplicate, although no earlier attempt of this batch can have been stored. Do not report
+      // success: a log restored from a backup can assign the same producer epoch twice, so the match may be another
+      // client's identical records.
       const message = `the server already has this append: either the request was delivered twice, or another client is using producer ${batch.stamp.id}. Read offset ${outcome.baseOffset} before you retry`;
       this.#host.registration.retire(batch.producer);
       batch.state = "stored";
@@ -250,7 +255,8 @@ export class PartitionQueue {
     if (maySucceedLater(error)) {
       this.#retryLater(error, performance.now());
     } else if (error.code === "PERMISSION_DENIED" || error.code === "UNAUTHENTICATED") {
-      // Do not fall back to unstamped appends: they need the same permission, and would be audited as further denials.
+      // Fail the calls instead of sending them without a producer stamp. Appending needs the same permission as
+      // registering, so each append would only add another denial to the audit log.
       for (const call of this.#queue) call.fail(error);
     } else {
       this.#sendQueuedUnstamped();
@@ -274,7 +280,8 @@ export class PartitionQueue {
       this.#dissolveFrom(0);
       return;
     }
-    // These errors prove that the batch is not stored, because the leader checks for a duplicate first.
+    // The leader checks for a duplicate before it checks the expected offset or the partition count. A mismatch in
+    // either therefore proves that no earlier attempt of this batch was stored.
     const isDisproved =
       error.code === "OFFSET_MISMATCH" || partitionCountIn(error, first.target.log) !== undefined;
     const unstoredFrom = isDisproved
@@ -286,14 +293,15 @@ export class PartitionQueue {
     if (wasAborted || (wasPipelined && PRODUCER_ERRORS.has(error.code))) return;
     if (unstoredFrom === 0) this.#recoverUnstored(oldest, rejection ?? error, nowMs);
     else if (maySucceedLater(error)) this.#retryLater(error, nowMs);
-    // The leader validates records before it looks for a duplicate, so a probe must show whether the batch is stored.
+    // The leader validates records before it checks for a duplicate, so an earlier attempt may be stored despite this
+    // error. Setting `rejection` makes the next attempt send `StampedBatch.probe` to find out.
     else if (rejection === undefined && mayBeCausedByOneRecord(error)) oldest.rejection = error;
     else this.#giveUp(rejection ?? error);
   }
 
   /**
-   * Whether the batch continues a sequence of a deleted topic. The topic's successor accepts only sequence 0 as a
-   * first batch, so no attempt can have been stored there.
+   * Whether the topic was deleted and recreated after this producer last appended to the partition. If so, the batch
+   * cannot be in the new topic: it continues the old sequence numbers, and the new topic requires them to start at 0.
    */
   #isTopicRecreated({ producer }: StampedBatch, { code, details }: ProglogError): boolean {
     const storedEpoch = producer.topicEpochs.get(this.#key) ?? Infinity;

@@ -33,7 +33,10 @@ export class PlainAppends implements PartitionQueueHost {
   readonly #queues = new Map<string, PartitionQueue>();
   /** Caches the partition key for consecutive calls with the same target. */
   #last: { readonly target: RequestedTopic; readonly key: string } | undefined;
-  /** One deadline timer for all calls. It fails calls that are queued, or that share a request with later calls. */
+  /**
+   * One timer enforces the deadlines of all calls. Request timeouts are not enough: a call may still be queued, or may
+   * share its request with calls that have later deadlines.
+   */
   #timer: NodeJS.Timeout | undefined;
   #dueAtMs = Infinity;
 

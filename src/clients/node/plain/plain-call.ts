@@ -27,13 +27,16 @@ export interface ProduceCall {
 export class PlainCall {
   given: ProduceCall;
   isOver = false;
-  /** The record is in a batch that may be in the log. */
+  /** Whether the record may be in the log: its batch is in flight, or an attempt had an unknown outcome. */
   isSent = false;
   /** The maximum record count of this call's batch. It is halved after a rejection, to isolate the invalid record. */
   batchRecordsMax: number = apiLimits.produceRecordsMax;
   backoff: Backoff | undefined;
   lastError: ProglogError | undefined;
-  /** When this call's backoff ends. Earlier attempts are made for other calls, and do not count against its limit. */
+  /**
+   * When this call's backoff ends. Another call with a shorter backoff can trigger a retry sooner. Such a retry does
+   * not count against this call's attempt limit.
+   */
   retryAtMs = 0;
   readonly #slots: Semaphore;
   #forget: (() => void) | undefined;
@@ -71,7 +74,10 @@ export class PlainCall {
     this.given = withFields(given, { reject });
   }
 
-  /** Marks the call as over for its partition queue, but keeps its slot. Returns false if it was already over. */
+  /**
+   * Sets `isOver`, so that the partition queue ignores this call from now on. Does not settle the call or release its
+   * concurrency slot. Returns false if `isOver` was already set.
+   */
   leave(): boolean {
     if (this.isOver) return false;
     this.isOver = true;

@@ -93,7 +93,10 @@ export class ProduceGroups {
     return attempt.state === "queued";
   }
 
-  /** Sends the calls that wait for the end of the turn, and keeps their order as far as the network does. */
+  /**
+   * Sends the calls that were queued during this event loop turn, in order. Calls that use different gRPC streams can
+   * still arrive out of order.
+   */
   readonly #flush = (): void => {
     const nowMs = performance.now();
     const shared: Attempt[] = [];

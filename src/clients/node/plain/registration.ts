@@ -18,7 +18,10 @@ export interface TransientProducer extends ProducerIdentity {
   readonly topicEpochs: Map<string, number>;
 }
 
-/** Called when a registration has ended. An error that is not retryable concerns the listener's topic. */
+/**
+ * Called when a registration request has finished. A non-retryable error may be specific to the topic in the request,
+ * so it is passed only to the listeners for that topic.
+ */
 type Listener = (error: ProglogError | undefined) => void;
 
 /** The transient producer that all plain appends of a client share. It is registered on demand. */
@@ -33,8 +36,9 @@ export class Registration {
   #usedAtMs = 0;
   #thawCount = 0;
   /**
-   * Drops the producer after a freeze. Clones of a snapshotted process would otherwise share sequences, and a new
-   * record could be mistaken for a duplicate.
+   * Discards the producer when the process resumes after being suspended, because it may now be one of several clones
+   * of a snapshot. Clones that shared a producer would use the same sequence numbers, and the server could mistake a
+   * new record for a duplicate.
    */
   readonly #freezes = new FreezeWatch(() => {
     this.#current = undefined;
@@ -46,8 +50,10 @@ export class Registration {
   }
 
   /**
-   * The producer for a new batch in a partition. It is retired if the servers may have forgotten it
-   * there: after a lost request, their rejection would leave the outcome unknown.
+   * Returns the producer for a new batch in a partition, or undefined if one must be registered first.
+   *
+   * A producer that has been idle for too long is discarded, because the servers may have expired its state for the
+   * partition. If a request were then lost, they would reject the retry, and the append's outcome would stay unknown.
    */
   use(key: string): TransientProducer | undefined {
     const nowMs = Date.now();
@@ -77,7 +83,10 @@ export class Registration {
     if (this.#current === producer) this.#current = undefined;
   }
 
-  /** Registers a producer with the permission for `log`, unless a request is already running. */
+  /**
+   * Starts registering a producer, unless a request is already running, and calls `listener` when the request ends. The
+   * server checks the client's permission for the topic `log`.
+   */
   request(log: string, timeoutMs: number, listener: Listener): void {
     this.#listeners.set(listener, log);
     if (this.#running === undefined) void this.#register(log, timeoutMs);

@@ -18,9 +18,12 @@ export class StampedBatch {
   mayBeStored = false;
   /** An earlier batch was in flight during the last attempt, so this batch may have overtaken it. */
   wasPipelined = false;
-  /** The last attempt was ended by the signal of its calls. */
+  /** Whether the last attempt was cancelled by an `AbortSignal` that all calls in the batch share. */
   wasAborted = false;
-  /** The server's rejection of the records. While it is set, `probe` is sent instead of the records. */
+  /**
+   * The error with which the server rejected the records on a retry. While it is set, the queue sends `probe()` instead
+   * of the records, to find out whether an earlier attempt was stored.
+   */
   rejection: ProglogError | undefined;
 
   /** Takes at least one call from the queue. */
@@ -43,8 +46,9 @@ export class StampedBatch {
   }
 
   /**
-   * A request that appends nothing, and gets `OFFSET_MISMATCH` only if the batch's sequence is unused.
-   * A null value passes every schema.
+   * Builds a request that tests whether this batch is stored, without appending anything. It has the batch's stamp and
+   * an impossible expected offset. The server checks the stamp first, so `OFFSET_MISMATCH` proves that the sequence
+   * number is unused. The record's value is null, which passes every schema.
    */
   probe(): Buffer {
     const { log, partition } = this.first.target;
@@ -61,8 +65,8 @@ export class StampedBatch {
   fail(error: ProglogError): void {
     this.state = "failed";
     this.error = error;
-    // `DUPLICATE_SEQUENCE` does not mean that this attempt was stored: it lacks `notAppended` only because an earlier
-    // attempt may have been.
+    // An error without `notAppended` normally means that this attempt may have been stored. `DUPLICATE_SEQUENCE` is the
+    // exception: this attempt was rejected, and `mayBeStored` already accounts for the earlier attempts.
     this.mayBeStored ||= !error.notAppended && error.code !== "DUPLICATE_SEQUENCE";
     for (const call of this.calls) call.isSent = this.mayBeStored;
   }

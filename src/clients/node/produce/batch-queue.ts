@@ -90,13 +90,16 @@ export class BatchQueue {
   /** While `#uncounted` is not empty, all new records wait in this open batch, so that they keep their order. */
   readonly #unplaced: Destination;
   readonly #unplacedTargets: SendTarget[] = [];
-  /** The records that were placed in whole topics so far. */
+  /** The number of records in whole topics that have been assigned to a partition so far. */
   #placedCount = 0;
   readonly #builders: Builders;
   readonly #sealed = new Deque<PendingBatch>();
   #sealedBytes = 0;
   #sealedRecords = 0;
-  /** The total size of all batches sealed so far, in multiples of the buffer. It measures the age of open batches. */
+  /**
+   * A logical clock that measures how long a batch has been open. It advances by 1 for each buffer's worth of data that
+   * is sealed.
+   */
   #turnover = 0;
   #checkedTurnover = 0;
   /** The partitions with an open batch, in the order in which the batches were opened. */
@@ -118,9 +121,9 @@ export class BatchQueue {
   /** The bytes that were added to open batches since `steps` last changed. */
   #stepBytes = 0;
   /**
-   * Changes when the sender should let the event loop run: after each sealed batch. Batches spread over many partitions
-   * never fill up, so it also changes after every `batchBytesMax` bytes, once the open batches are large or numerous
-   * enough.
+   * A counter that tells `Producer.send` when to yield to the event loop. It increases whenever a batch is sealed.
+   * Records that are spread over many partitions may never fill a batch. So once the open batches are large or numerous
+   * enough, it also increases after every `batchBytesMax` bytes.
    */
   steps = 0;
   /** Changes when accepted records have moved to other batches. */
@@ -209,12 +212,13 @@ export class BatchQueue {
   }
 
   /**
-   * Repartitions all buffered records of a whole topic, after the oldest batch was rejected and `rewind` was called.
-   * Returns false, and changes nothing, if that could append a record twice.
+   * Repartitions all buffered records of a whole topic, after the server rejected the oldest batch for its outdated
+   * partition count. Call `rewind` first. Returns false, and changes nothing, if a record could be appended twice.
    *
-   * The server detects a duplicate batch before it checks the partition count, and a stream has no gaps. So no batch
-   * with the rejected count is in the topic. A batch with another count can be, if its response was lost and the oldest
-   * batch went to a topic that has since been deleted.
+   * The rejected batch is not in the topic, because the server checks for a duplicate before it checks the count.
+   * Neither are later batches with the same count, because a stream's batches are appended without gaps. But a batch
+   * with a different count may be stored, if its response was lost and the oldest batch went to a topic that has since
+   * been deleted.
    */
   placeAgain(topic: string, count: number): boolean {
     assert(this.#sentCount === 0, "no batch is in flight");
@@ -314,7 +318,8 @@ export class BatchQueue {
     const isUncounted = target.isWholeTopic === true && !this.#wholeTopics.has(target.log);
     if (!isUncounted && this.#uncounted.size === 0) return this.#place(record, target, nowMs);
     if (this.#unplacedTargets.length >= limits.producerUnplacedRecordsMax) return undefined;
-    // Check the partition limit now, so that exceeding it fails this call rather than the later move of all records.
+    // `#destinationOf` throws if the producer uses too many partitions. Call it now, so that only this record fails.
+    // Otherwise it would throw later, while all records in `#unplaced` are being moved to their partitions.
     if (target.isWholeTopic !== true) this.#destinationOf(target);
     if (!this.#add(this.#unplaced, record, nowMs)) return undefined;
     if (isUncounted && !this.#uncounted.has(target.log)) this.#uncounted.set(target.log, target);
@@ -414,9 +419,11 @@ export class BatchQueue {
   }
 
   /**
-   * Seals open batches, the oldest first. The overhead of a batch equals the cost of dozens of records, so the
-   * remaining batches keep growing while the server is busy. Full batches of hot partitions can keep it busy forever,
-   * so `producerTurnoversMax` limits the wait.
+   * Seals open batches, oldest first, until enough data is in flight to keep the server busy. The rest stay open and
+   * grow, because each batch has a fixed overhead equal to dozens of records.
+   *
+   * Full batches from hot partitions could keep the server busy forever and starve the other partitions. A batch is
+   * therefore sealed regardless once its age reaches `producerTurnoversMax`.
    */
   #sealDue(): void {
     const areAllSent = this.#sentCount === this.#sealed.length;

@@ -20,7 +20,10 @@ export class Compressor {
     this.#codec = codec;
   }
 
-  /** Rejects a single record early, because the server's rejection of its batch would stop the producer. */
+  /**
+   * Throws if the topic does not accept this codec. Checking on the client fails only one record, whereas a rejection
+   * by the server would stop the whole producer.
+   */
   checkTopic(topic: string): void {
     if (this.#codec === "gzip" || (topic || DEFAULT_TOPIC) !== DEFAULT_TOPIC) return;
     const message = `the topic "${DEFAULT_TOPIC}" does not accept ${this.#codec}: use gzip, or another topic`;

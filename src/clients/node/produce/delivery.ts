@@ -154,8 +154,9 @@ export class Delivery {
       together.push(batch.message);
       bytes += batch.bufferBytes;
     }
-    // A server sends one response per message until it receives a multi-batch (`several`) message. If each response
-    // frees capacity for only one batch, that would never happen, so `several` is forced at the limit.
+    // The server combines its responses only after it has received a message in the multi-batch (`several`) format. At
+    // the in-flight limit, each single response makes room for just one batch, so the client would never send such a
+    // message. Break that cycle by using the format even for one batch.
     const isAtLimit = this.#queue.sentCount === limits.producerBatchesSentMax;
     write(call, together, isAtLimit && bytes <= bytesMax);
     // Fetch partition counts only when no batch is in flight, so that a missing topic does not fail earlier batches.
@@ -247,8 +248,8 @@ export class Delivery {
   }
 
   async #identify(): Promise<void> {
-    // `register` is asynchronous even without a request: `onCapacity` must not be called before
-    // `#running` is set.
+    // This method must yield even if it needs no request. Otherwise it would call `onCapacity` before `#running` is
+    // set.
     const { target, partitionsCount } = this.#options;
     const count = await (target.isWholeTopic
       ? partitionsCount(target, this.#stop.signal)
@@ -372,8 +373,8 @@ export class Delivery {
       this.#events.onCapacity();
     }
     this.#queue.rewind(error);
-    // Repartition only if nothing was appended. Otherwise the batches are resent, and the next stream gets a rejection
-    // that covers all of them.
+    // Repartitioning is safe only if the error guarantees that none of the in-flight batches was appended. Otherwise
+    // resend them unchanged. The server rejects them again on the next stream, this time with that guarantee.
     if (correction !== undefined && error.notAppended) {
       const { topic, count } = correction;
       if (!this.#queue.placeAgain(topic, count)) return false;

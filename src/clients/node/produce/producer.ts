@@ -298,7 +298,8 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       // Loop, because responses free buffer space, which lets waiting `send` calls add more records.
       while (!this.#queue.isEmpty) await this.#settled(signal);
     } catch (error) {
-      // `#throwUnreported` throws the failure with the outcome of the records.
+      // Do not rethrow here. `#throwUnreported` below throws an error that also says whether the records may have been
+      // appended.
       await this.#delivery.abort(ProglogError.from(error));
     }
     await this.#delivery.end();
@@ -357,8 +358,8 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     const sent = this.#queue.put(record, target) as Sent<A> | undefined;
     if (isEmpty && sent !== undefined) this.#calls.buffering.add(this);
     if (this.#queue.steps !== steps) {
-      // Must be scheduled before the new batch's own `setImmediate`, so that the sender continues
-      // first.
+      // Schedule this before `opened()` below schedules the new batch for sending. Both use `setImmediate`, so the
+      // caller of `send` resumes first, and can add more records to that batch.
       this.#turn ??= this.#nextTurn();
       this.#delivery.pump();
     }

@@ -141,7 +141,8 @@ export class Schedules {
     const isRepeatable = (error: ProglogError): boolean => {
       if (!error.notAppended) {
         for (const each of open) each.mayBeApplied = true;
-        // Fail the changes to an id together, because retrying only some of them could undo a later one.
+        // If a change cannot safely be retried, also fail the other changes to the same id. Retrying an earlier change
+        // on its own could overwrite a later change that the server has already applied.
         const ids = new Set(
           open
             .filter((each) => !each.isIdempotent || each.change.dedupeId !== undefined)

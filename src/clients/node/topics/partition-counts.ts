@@ -102,8 +102,8 @@ export class PartitionCounts {
   }
 
   /**
-   * Fetches the partition count. With `create`, a missing topic is created first: another program may be creating it at
-   * the same time, with more than one partition.
+   * Fetches the partition count. With `create`, a missing topic is created first. Its count cannot be assumed to be 1,
+   * because another program may be creating the same topic with more partitions.
    */
   async forAppend(
     { log, create }: RequestedTarget,

@@ -7,7 +7,7 @@ interface Waiting {
 }
 
 interface TopicCalls {
-  /** The number of partitions that the latest call knew. */
+  /** The partition count that was passed to the most recent `enter` call. */
   count: number;
   running: number;
   /** The running appends use a different partition count, so new appends wait. */
@@ -24,8 +24,10 @@ export class PlacementOrder {
   readonly #topics = new Map<string, TopicCalls>();
 
   /**
-   * Returns undefined if the append can be sent now. Otherwise resolves with the partition count to use. Unless it
-   * rejects, call `leave` after the append. `serial` is the position of the call among all calls.
+   * Registers an append. Returns undefined if it can be sent now. Otherwise returns a promise that resolves, once the
+   * append may be sent, with the partition count to use. Waiting appends resume in ascending order of `serial`.
+   *
+   * Call `leave` when the append has finished, unless the promise was rejected.
    */
   enter(
     topic: string,
@@ -63,7 +65,8 @@ export class PlacementOrder {
     const calls = this.#topics.get(topic) as TopicCalls;
     calls.running -= 1;
     if (calls.running > 0) return;
-    // Deferred, because the append that leaves may enter again, and must keep its position.
+    // Resume the waiting appends in a microtask. If this append was rejected, its retry can call `enter` before then,
+    // and so is not overtaken by later appends.
     if (calls.isHeld) queueMicrotask(() => this.#resume(topic, calls));
     else this.#topics.delete(topic);
   }

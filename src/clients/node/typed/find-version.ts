@@ -10,9 +10,11 @@ type Version = Required<SchemaVersion>;
 const REJECTION_CODES = /^(4040[13]|409|4220[15])$/;
 
 /**
- * `given[0]` is the program's JSON Schema. The others are what other versions of its libraries generate from the same
- * source. An unchanged program must start even if it cannot add a version: it may lack the permission, or the subject
- * may have newer versions whose records it cannot read.
+ * Returns the subject's version for the program's schema, registering it if necessary. `given[0]` is the program's JSON
+ * Schema. The other elements are the same schema as other library versions would generate it.
+ *
+ * An existing version that matches any of them can be used, so that an unchanged program still starts if it cannot
+ * register a version. It may lack the permission, or its schema may be incompatible with newer versions.
  */
 export async function versionFor(
   calls: Calls,
@@ -27,10 +29,10 @@ export async function versionFor(
     // property.
     const fields = { schemaType: "JSON", schema, compatibilityPolicy: "LENIENT" };
     const request = encodeRequest({ method, path, body: schema ? JSON.stringify(fields) : "" });
-    // A registration is retried like a read, because repeating it returns the same version.
+    // Registering a schema is idempotent, so it can use the same retries as a read.
     const response = await calls.reading(signal, (timeoutMs) => {
-      // Ask the leader. Each server responds from its own log, so if one has lost schemas, an operator can make another
-      // the leader.
+      // Each server responds from its own log, and one may have lost schemas. Always asking the leader gives operators
+      // a remedy: they can transfer leadership to a server that still has the schemas.
       const options = { signal, timeoutMs, route: "leader" } as const;
       return calls.connection.unary("CallSchemaRegistry", request, decodeResponse, options);
     });

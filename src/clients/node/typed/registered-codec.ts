@@ -1,8 +1,10 @@
 /**
- * The codec of a registered schema. A library accepts more than its JSON Schema: it trims, coerces, and has fallbacks.
- * Such values are therefore checked as the server would check them. If one fails, and the topic validates its records,
- * the codec stores the library's output, or rejects the value: a rejection by the server would stop a whole producer.
- * Other topics get the value as it was passed.
+ * The codec of a registered schema.
+ *
+ * A schema library trims, coerces and applies fallbacks, so it accepts values that its JSON Schema rejects. If the
+ * server rejected such a value, the whole producer would stop. The codec therefore runs the server's check itself. If
+ * that check fails and the topic has schema validation, the codec stores the library's corrected output, or else
+ * rejects that one value. In topics without validation, the value is stored as it was passed.
  */
 import {
   headerList,
@@ -114,7 +116,7 @@ class TopicValidation {
     return this.#isOn === false && performance.now() < this.#knownUntilMs;
   }
 
-  /** Returns undefined if no server has listed the topic yet. */
+  /** Whether the topic validates its values. Undefined if no lookup has found the topic yet. */
   isOn(): boolean | undefined | Promise<boolean | undefined> {
     if (performance.now() < this.#knownUntilMs) return this.#isOn;
     return (this.#asking ??= this.#ask());
