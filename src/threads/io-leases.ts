@@ -1,12 +1,16 @@
 /**
- * Worker threads use the same libuv pool as the main thread, but cannot call its scheduler. So they ask it for a *lease*
- * of one pool thread, by message. A lease serves consecutive calls, because a busy event loop responds slowly.
+ * Worker threads share libuv's pool with the main thread, but cannot call its scheduler directly. Instead, a worker
+ * sends a message to request a *lease*: the right to use one pool thread. It reuses a lease for consecutive calls,
+ * because a round trip to a busy main thread for every call would be slow.
  */
 import type { MessagePort } from "node:worker_threads";
 import type { AcquireThread, IoFlow } from "./io-scheduler.ts";
 import * as limits from "./limits.ts";
 
-/** A message with a flow requests a lease, and one without ends it. The main thread grants a lease by sending its id. */
+/**
+ * A message from a worker to the main thread. With `flow`, it requests a lease; without, it returns lease `id`. The
+ * main thread grants a request by replying with the id.
+ */
 interface LeaseMessage {
   readonly id: number;
   readonly flow?: IoFlow;
@@ -55,7 +59,8 @@ export function requestLeases(port: MessagePort): AcquireThread {
     port.postMessage({ id: lease.id } satisfies LeaseMessage);
   };
   const release = (lease: Lease): void => {
-    // Return the lease if requests are waiting, because it could hold the only thread available to them.
+    // Do not keep the lease idle while this worker's other lease requests are pending, because it may occupy the only
+    // pool thread that they could get.
     if (waiting.size > 0 || performance.now() >= lease.expiresAtMs) giveBack(lease);
     else idle.set(lease, setTimeout(giveBack, limits.threadLeaseIdleMs, lease));
   };

@@ -8,9 +8,12 @@
 import { type Clock, RoundRobinQueue } from "#base";
 import * as limits from "./limits.ts";
 
-/** Says how a call is scheduled. */
+/** Classifies a thread pool call for scheduling. Calls with the same kind and name form a *flow*. */
 export interface IoFlow {
-  /** A `write` is any call for which appends wait. `metadata` reads a small file, and a `lookup` a few records. */
+  /**
+   * Selects the call's queue (see `LANES`). Use `write` for any call that appends must wait for: it is never queued.
+   * `metadata` is for reading a small file, and `lookup` for reading a few records.
+   */
   readonly kind:
     | "write"
     | "catch-up"
@@ -31,7 +34,10 @@ export type AcquireThread = (flow: IoFlow, start: (release: () => void) => void)
 type Resource = "disk" | "cpu" | "dns" | "archive";
 type LaneName = Exclude<IoFlow["kind"], "write"> | "replay";
 
-/** Waiting lanes get threads in proportion to their weights (stride scheduling), so none of them starves. */
+/**
+ * A *lane* is the queue for one kind of call. Lanes with waiting calls get threads in proportion to their weights
+ * (stride scheduling), so none starves. `replay` takes the calls of clients that read heavily while the pool is busy.
+ */
 const LANES: Readonly<Record<LaneName, { readonly resource: Resource; readonly weight: number }>> =
   {
     compute: { resource: "cpu", weight: 32 },
@@ -53,7 +59,7 @@ interface Lane {
   readonly resource: Resource;
   readonly weight: number;
   readonly waiting: RoundRobinQueue<Parameters<AcquireThread>[1]>;
-  /** The virtual time of its next turn. */
+  /** The lane's virtual time. The eligible lane with the lowest value runs next, and each call adds `1 / weight`. */
   dueAt: number;
 }
 
@@ -61,7 +67,7 @@ export class IoScheduler {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #lanes = new Map<string, Lane>();
   readonly #running: Record<Resource, number> = { disk: 0, cpu: 0, dns: 0, archive: 0 };
-  /** The recent calls that had to wait, by the name of a client's flow. */
+  /** For each `client` flow, by name: how many of its recent calls had to wait for a thread. */
   readonly #recentCalls = new Map<string, number>();
   #countedCalls = 0;
   #freeThreads: number;
@@ -95,16 +101,17 @@ export class IoScheduler {
       !this.#mayStart(resource, nowMs) &&
       this.#count(name) > limits.shortFlowCallsMax;
     const lane = this.#lanes.get(isReplay ? "replay" : kind) as Lane;
-    // A lane accumulates no credit while it is idle.
+    // Advance an idle lane to the current virtual time. Otherwise its old `dueAt` would put it ahead of lanes that have
+    // been waiting.
     if (lane.waiting.length === 0) lane.dueAt = Math.max(lane.dueAt, this.#virtualTime);
     lane.waiting.push(name, start);
     this.#dispatch(nowMs);
   };
 
   /**
-   * Call this while appends wait for an edit, such as a truncation. The thread for writes then serves the edit's reads
-   * (priority inheritance), because Raft would mistake their queueing time for a stalled disk. Returns a function that
-   * ends the loan.
+   * Lets the reads of a log edit, such as a truncation, use the thread reserved for writes (priority inheritance). Call
+   * it while appends are blocked by the edit: if those reads queued behind others, Raft would mistake the delay for a
+   * stalled disk. Returns a function that restores the reservation.
    */
   lendWriteThread(): () => void {
     this.#lenders++;
@@ -156,8 +163,8 @@ export class IoScheduler {
     // A DNS server or a network file system can hang. If they hold all shared threads, local calls use the thread that
     // is reserved for writes.
     if (isLocal && running.disk + running.cpu === 0) return true;
-    // A resource with no running call may take any free thread. The exception is DNS or the archive while the disk has
-    // several threads: they respect the reserve computed below, so that the disk gives up a thread instead.
+    // A resource with no running call may take any free thread, even one of those reserved below. DNS and archive calls
+    // may not do so while disk calls occupy several threads: they wait for a disk call to finish instead.
     if (running[resource] === 0 && (isLocal || running.disk < 2)) return this.#freeThreads > 0;
     // Reserve a thread for zlib, so that compressed appends do not wait for slow reads. Also reserve one for the disk,
     // so that reads do not wait for the other resources.
@@ -165,7 +172,7 @@ export class IoScheduler {
     return this.#freeThreads > Number(keptForCpu) + Number(running.disk === 0);
   }
 
-  /** Counts a call of a flow, and returns the number of its recent ones. */
+  /** Records that a call of the flow `name` has to wait, and returns how many of its recent calls had to. */
   #count(name: string): number {
     const recent = this.#recentCalls;
     if (++this.#countedCalls % limits.flowHalfLifeCalls === 0) {

@@ -2,12 +2,19 @@
 export const libuvThreadsDefault = 4;
 export const libuvThreadsMax = 1_024;
 /**
- * One thread is reserved for writes. From this pool size on, two are, so that a vote can be stored during an append.
+ * The minimum pool size at which two threads are reserved for writes instead of one. The second lets Raft persist a
+ * vote while an append is in progress.
  */
 export const twoWriteThreadsFrom = 6;
-/** A client's flow counts as a replay after this many recent calls that had to wait. */
+/**
+ * Once more than this many of a client's recent calls have had to wait for a thread, its further waiting calls go to
+ * the lower-priority `replay` queue.
+ */
 export const shortFlowCallsMax = 32;
-/** The per-flow call counts are halved after this many waiting calls in total, which also bounds their table. */
+/**
+ * The counts for `shortFlowCallsMax` are halved each time this many calls, across all clients, have had to wait. Counts
+ * that reach zero are deleted, which bounds their memory.
+ */
 export const flowHalfLifeCalls = 1_024;
 /** One shared thread stays free for zlib and password hashes for this long after their last call. */
 export const computeReserveMs = 60_000;

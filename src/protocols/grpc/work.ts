@@ -1,4 +1,7 @@
-/** The calls for the consumers on the leader: `Work`, `WorkStream` and `Schedule`. */
+/**
+ * The gRPC handlers for `Work`, `WorkStream` and `Schedule`. These calls serve consumer groups, which the leader
+ * manages.
+ */
 import {
   decodeScheduleRequest,
   decodeWorkRequest,
@@ -49,7 +52,10 @@ export class WorkStream {
   readonly #options: WorkStreamOptions;
   readonly #signal: () => AbortSignal;
   #isResponding = false;
-  /** Set when no further request is read. Without an error, the client has ended the stream. */
+  /**
+   * Set once the stream is ending, after which new requests are ignored. `error` is absent if the client ended the
+   * stream normally.
+   */
   #ending: { readonly error?: ProglogError } | undefined;
   #isClosed = false;
 

@@ -79,7 +79,8 @@ export class BodyReader {
       const defaultsToEmpty = type === "message" && absent === undefined && field.isList !== true;
       if (defaultsToEmpty) value = {};
       else if (field.isRequired !== true) return undefined;
-      // The type check below rejects a missing required field. With a path, its error reports null as "absent" too.
+      // A required field is missing, which the type check below rejects. If the object has a `path`, convert null to
+      // undefined, so that the error describes both as "absent".
       else if (path !== undefined) value = undefined;
     }
     if (field.isList !== true) return this.#value(field, value, path, "");
@@ -107,8 +108,8 @@ export class BodyReader {
     }
     if (type === "string") return textOf(value, json, path) || (field.fallback ?? "");
     if (type === "uint32" || type === "uint64") {
-      // The error of `asWholeNumber` says "from 0", so a range with a higher minimum is checked later, by the
-      // validation shared with gRPC.
+      // If the field has a minimum, leave its range check to the validation that is shared with gRPC. `asWholeNumber`
+      // would report the wrong range, because its error message always says "from 0".
       const max = field.min === undefined ? field.max : undefined;
       return asWholeNumber(value, json, max ?? highestOf(field), path);
     }

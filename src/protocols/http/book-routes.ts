@@ -83,8 +83,8 @@ function readBookRecord(json: unknown, warnings: string[]): RecordInput {
   const record = asObject(fieldOf(body, "record"), '"record"');
   reportUnknownFields(body, BODY_FIELDS, "the body", warnings);
   reportUnknownFields(record, RECORD_FIELDS, '"record"', warnings);
-  // An empty record may be `{}`. A record that has other fields but no value probably has a
-  // misspelled name.
+  // Accept `{}` as a record with an empty value. If the record has any field, require `value`: its absence probably
+  // means that the client misspelled it.
   if (Object.keys(record).length === 0) return { value: new Uint8Array() };
   const value = readBytes(record, "value", "");
   if (value === undefined) {

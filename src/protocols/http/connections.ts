@@ -88,8 +88,8 @@ export class HttpConnections {
     // Charging the headers may have exceeded the memory limit, which closes the account.
     if (account.isClosed) return;
     response.once("close", () => open.end());
-    // Node assigns the connection to one response at a time. It responds to some invalid requests itself, without an
-    // event.
+    // Node attaches the socket to one response at a time, so a response that has the socket can start now. Checking
+    // `last` alone is not enough: Node responds to some invalid requests itself, without emitting a `request` event.
     if (response.socket !== null || last === undefined || last.closed) {
       begin(open);
     } else if (open.isRejected || connection.waiting === this.#requestsAheadMax) {

@@ -25,8 +25,8 @@ import type { Headers } from "./origin.ts";
 export const JSON_TYPE = "application/json";
 
 /**
- * The origin of unauthenticated appends. Appends without an origin count as the server's own, and would wait for each
- * other's validation.
+ * The origin of appends from unauthenticated clients. Leaving the origin undefined would mark them as the server's own
+ * appends, and each would then have to wait for the schema validation of the others.
  */
 const ANONYMOUS: AppendOrigin = { subject: "", deadlineMs: undefined };
 
@@ -49,13 +49,16 @@ export class HttpExchange {
   /** The query string, without the `?`. */
   readonly search: string;
   /**
-   * The log was asked to append, so only the log can tell whether it did. Before that, every
-   * failure of a POST carries `proglog-not-appended`.
+   * Whether the handler has submitted its append or other change. Until then, nothing can have changed, so every failed
+   * POST gets the header `proglog-not-appended`. Afterwards, only errors with `notAppended` get it.
    */
   proposed = false;
-  /** The caller of the append. */
+  /** Identifies the client on whose behalf this request appends. */
   origin: AppendOrigin = ANONYMOUS;
-  /** Replaces the caller of the connection, if the server accepts passwords. */
+  /**
+   * The client that this request authenticated as, if the server accepts passwords. It takes precedence over the
+   * connection's identity.
+   */
   caller: Caller | undefined;
   /** The caller's permissions, or undefined without access control. */
   access: CallAccess | undefined;
@@ -184,12 +187,18 @@ export class HttpExchange {
     this.#stream = stream;
   }
 
-  /** Call it after each wait that a client can prolong, before the request is carried out. */
+  /**
+   * Throws if the client's permission was revoked after the request began. Call it after any wait that the client can
+   * prolong, or a client could stall its request and have it executed after losing the permission.
+   */
   throwIfRevoked(): void {
     if (this.#revoked !== undefined) throw this.#revoked;
   }
 
-  /** Ends a stream. Closes the connection if the client does not read the end in time. */
+  /**
+   * Marks the client's permission as revoked. If the response is a stream, ends it with `error`, and closes the
+   * connection unless the client reads the rest within `revokedLingerMs`.
+   */
   revoke(error: ProglogError): void {
     this.#revoked = error;
     if (this.#stream === undefined) return;

@@ -13,7 +13,8 @@ export interface ResponseRange {
 }
 
 /**
- * Sets `HELD_BACK_HEADER` if committed records are held back beyond the end of a read. A `limit` of 0 means no limit.
+ * Sets `HELD_BACK_HEADER` if the read ends before committed records that an open transaction makes unreadable for now.
+ * The header is omitted if the read reaches its record `limit` anyway (0 means no limit).
  */
 export function setHeldBackHeader(
   { topics }: GatewayContext,

@@ -16,7 +16,7 @@ interface Http2Connection {
   readonly socket: Duplex;
   readonly account: Account;
   readonly responseSlots: ResponseSlots;
-  /** Counts a chunk of a request. */
+  /** Reports received bytes of a request body to the connection. See `CountedRequest`. */
   received(bytes: number): void;
 }
 
@@ -45,7 +45,10 @@ export type RequestReceiver = (
 /** The connection of each stream that is handled here. */
 const connections = new WeakMap<ServerHttp2Stream, Http2Connection>();
 
-/** Counts the body as received data, so that the connection does not treat it as waste. */
+/**
+ * Reports each chunk of the request body to the connection. The gRPC server closes connections that receive too many
+ * bytes belonging to no request, and an unreported body would count toward that limit.
+ */
 class CountedRequest extends Http2ServerRequest {
   override push(chunk: Buffer | null): boolean {
     if (chunk !== null) connections.get(this.stream)?.received(chunk.length);
@@ -66,7 +69,8 @@ export class Http2Requests {
   constructor(limits: HttpLimits, receive: RequestReceiver) {
     this.#limits = limits;
     this.#receive = receive;
-    // This server never listens. Its listener for streams creates the requests.
+    // This server never listens on a port. `receive` emits `stream` events on it, so that Node's compatibility API
+    // wraps each stream in a request and a response object.
     this.#server = createServer({ Http2ServerRequest: CountedRequest });
     this.#server.on("request", (request, response) => this.#begin(request, response, false));
     this.#server.on("checkContinue", (request, response) => this.#begin(request, response, true));

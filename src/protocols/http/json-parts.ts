@@ -55,7 +55,10 @@ export function largeStep<T>(step: () => T): Promise<T> {
  */
 const largeParses = new Semaphore(1);
 
-/** Parses the bytes that `scan` has checked and returns, and gives the value to `read`, each as a `largeStep`. */
+/**
+ * Parses large JSON in separate `largeStep`s. `scan` checks the input and returns the bytes to parse, and `read`
+ * converts the parsed value to the result.
+ */
 export function readLargeJson<T>(
   scan: () => Buffer,
   name: string,
@@ -101,8 +104,9 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
   if (!isUtf8(bytes)) throw invalid(`${name} is not UTF-8`);
   const loop = new SharedLoop(options.clock);
   const scanner = new JsonScanner(bytes, options.depthMax, name);
-  // List entries are parsed one at a time, so each has its own budget, and counts as one element of the body's budget.
-  // That budget covers two full lists, because a body may repeat a field name.
+  // Limit the number of JSON elements. List entries are parsed one at a time, so each has a separate limit
+  // (`entryBudget`) and counts as only one element of the body (`budget`). The body's limit has room for two lists of
+  // maximum length, because a body may repeat a field name.
   const budget = new ElementBudget(
     jsonLimit(name, apiLimits.jsonMarksMax + 2 * options.entriesMax),
   );

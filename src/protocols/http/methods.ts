@@ -39,7 +39,7 @@ export async function call<Name extends ControlMethodName>(
   context: GatewayContext,
   exchange: HttpExchange,
 ): Promise<ControlResponse<Name>> {
-  // From now on, only the error tells whether something was changed.
+  // The call may take effect even if it fails, so stop marking every failure as `proglog-not-appended`.
   exchange.proposed = true;
   const signal = METHODS[name].longPoll && exchange.signal;
   const response = await callMethod(context, name, request, exchange.access, signal);

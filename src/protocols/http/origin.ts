@@ -28,7 +28,10 @@ const CORS_METHODS = "GET, HEAD, POST, OPTIONS";
 const CORS_REQUEST_HEADERS = "content-type, last-event-id, authorization, traceparent, tracestate";
 /** The topic's partition count. Sent when a request names no partition, and so gets partition 0 of several. */
 export const PARTITIONS_HEADER = "proglog-partitions";
-/** Ranges of the form `partition:from-to`, joined by commas. */
+/**
+ * Lists the committed offsets that cannot be read yet because of an open transaction, as comma-separated
+ * `partition:from-to` ranges.
+ */
 export const HELD_BACK_HEADER = "proglog-held-back";
 const EXPOSED_HEADERS = `${NOT_APPENDED_HEADER}, ${PARTITIONS_HEADER}, ${HELD_BACK_HEADER}`;
 const PREFLIGHT_SECONDS = "600";
@@ -44,10 +47,12 @@ export type Headers = Readonly<Record<string, string>>;
 const NO_HEADERS: Headers = Object.freeze({});
 
 /**
- * Keeps web pages out of the HTTP API unless their origin is allowed or the server's own; other programs
- * are not affected. Requests of another origin's page have an `Origin`, or say so in `Sec-Fetch-Site`. A
- * page whose own domain resolves to this server (DNS rebinding) sends neither with GET, but its
- * `Host` is wrong.
+ * Rejects requests from web pages, unless the page's origin is allowed or is the server's own. Clients other than
+ * browsers are not affected.
+ *
+ * A cross-origin request is recognized by its `Origin` or `Sec-Fetch-Site` header. That fails under DNS rebinding,
+ * where the page's own domain resolves to this server and a GET looks same-origin. Such a request has the page's domain
+ * in `Host`, so that header is checked too.
  */
 export class OriginCheck {
   readonly #origins: ReadonlySet<string>;
@@ -101,7 +106,10 @@ export class OriginCheck {
     };
   }
 
-  /** Throws `PERMISSION_DENIED` for a page that only `*` allows. */
+  /**
+   * Throws `PERMISSION_DENIED` for a cross-origin request, unless `--http-allow-origin` lists its origin explicitly.
+   * The wildcard `*` is not enough.
+   */
   requireNamed(request: IncomingMessage, what = "topics"): void {
     const { origin } = request.headers;
     if (origin === undefined || this.#isOwn(request, origin)) return;
@@ -161,9 +169,12 @@ function isAmong(
 }
 
 /**
- * Whether a request without `Origin`, such as for an image or a frame, comes from a page of another origin. A same-site
- * page, such as one on another port, may embed responses, which it cannot read. If the request has the user's
- * credentials, such a page may only link here, because it can tell whether an embedded response was an error.
+ * Whether to treat a request without `Origin`, such as for an image or a frame, as coming from another origin's page.
+ * This is true for every cross-site request.
+ *
+ * A same-site page, such as one on another port, may link to this server. It may also embed responses, since it cannot
+ * read them. The exception is an embedded request with the user's password or certificate, because the page could
+ * detect whether it succeeded for that user.
  */
 function isFromOtherPage(
   { headers }: IncomingMessage,
@@ -172,7 +183,8 @@ function isFromOtherPage(
 ): boolean {
   const site = headers["sec-fetch-site"];
   if (site !== "same-site") return site === "cross-site";
-  // In `cors` mode browsers always send `Origin`, so a proxy must have removed it and applies its own policy.
+  // Exempt `cors` requests. Browsers always send `Origin` with them, so its absence means that a proxy has removed the
+  // header and enforces its own CORS policy.
   const isEmbedded =
     headers["sec-fetch-dest"] !== "document" && headers["sec-fetch-mode"] !== "cors";
   return isEmbedded && (hasPassword || (socket as Partial<TLSSocket>).authorized === true);

@@ -41,8 +41,8 @@ import { largeRecordBytesMax } from "../../base/limits.ts";
 import { namesAllPartitions, TARGET_PARAMETERS, targetIn, setPartitionsHeader } from "./topics.ts";
 
 /**
- * The conditions of an append. JSON has them in the body, NDJSON in the query, because its lines
- * are records.
+ * The preconditions of an append. A JSON request has them in its body. An NDJSON request has them in the query string,
+ * because every line of its body is a record.
  */
 interface Conditions {
   readonly expectedOffset: number | undefined;

@@ -1,4 +1,4 @@
-/** The encodings of records in streams. Streams share encoded records if they use the same object. */
+/** Encodes records for HTTP streams. Streams that use the same `RecordFormat` object share the encoded bytes. */
 import { recordToJson, recordToJsonChunks } from "#api/codecs";
 import type { RecordCursor, TopicPartition } from "#base";
 import type { PartitionReader, RecordFormat } from "#server/service";
@@ -6,8 +6,8 @@ import type { PartitionReader, RecordFormat } from "#server/service";
 export type StreamKind = "ndjson" | "sse";
 
 /**
- * The formats for single-partition streams. Records omit their topic and partition, because released programs compare
- * records, or append them to servers that reject these fields.
+ * The formats for single-partition streams. Records have no `topic` and `partition` fields, because adding them would
+ * break released programs that compare whole records, or that append them to a server that rejects these fields.
  */
 export const FORMATS: Readonly<Record<StreamKind, RecordFormat>> = {
   ndjson: lineFormat(undefined),

@@ -59,7 +59,10 @@ function withMethods(own: ReadonlyMap<string, Route>): Map<string, Route> {
   return routes;
 }
 
-/** These routes can destroy records, so a web page needs the server's own origin, or one that is allowed by name. */
+/**
+ * Routes that can destroy records. A web page may call them only if it has the server's own origin, or one that
+ * `--http-allow-origin` lists explicitly (not through `*`).
+ */
 export const NEED_NAMED_ORIGIN: ReadonlySet<string> = new Set(
   Object.values(METHODS).flatMap(({ http, changes, anyOrigin }) =>
     changes && !anyOrigin ? (http ?? []) : [],

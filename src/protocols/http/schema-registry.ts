@@ -6,7 +6,10 @@ import type { HttpExchange } from "./exchange.ts";
 
 const CONTENT_TYPE = "application/vnd.schemaregistry.v1+json";
 
-/** Confluent's serializers ask for associations first, and need a 404 in the registry's form. */
+/**
+ * The paths that are routed to the schema registry. `/associations` is not implemented, but Confluent's serializers
+ * request it first and need the 404 to have the registry's error format.
+ */
 const PATHS = /^\/(?:schemas|subjects|compatibility|config|mode|contexts|associations)(?:\/|$)/;
 
 export const REGISTRY_METHODS = "GET, HEAD, POST, PUT, DELETE, OPTIONS";

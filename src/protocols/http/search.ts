@@ -71,7 +71,7 @@ function readSearch(bytes: Buffer): SearchQuery {
 
 function pageToJson(page: SearchPage, topic: string): string {
   const json = toJson("SearchResponse", page, {
-    // The record is nested, so that it can be appended as it is.
+    // Put the record in its own `record` field, so that a client can pass that object to an append unchanged.
     "SearchResponse.records": (found) =>
       toJson("FoundRecord", withFields(found, { record: found }), {
         "FoundRecord.record": () => recordToJson(found, { topic, partition: found.partition }),

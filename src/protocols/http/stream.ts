@@ -28,7 +28,10 @@ type StreamExchange = Pick<
   "request" | "response" | "call" | "open" | "startStream" | "fail"
 >;
 
-/** The id of the last event of a complete stream. */
+/**
+ * The last server-sent event id of a stream that has reached its end. An `EventSource` that reconnects with this id
+ * gets status 204, which stops it from reconnecting again.
+ */
 export const LAST_OF_ALL = "end";
 
 /**
@@ -89,8 +92,8 @@ export class HttpRecordStream implements TopicSink {
   }
 
   /**
-   * Starts the stream. Nothing is written before the next turn of the event loop. Throws the errors
-   * of `PartitionTails.follow`.
+   * Starts streaming one partition's records to the response. The first write happens in a later event loop turn.
+   * Throws the errors of `PartitionTails.follow`.
    */
   follow(tails: PartitionTails, options: Omit<TailOptions, "format">): void {
     this.#hasEnd = Number.isFinite(options.endOffset);

@@ -48,7 +48,10 @@ export class Payloads {
   readonly #length: number;
   readonly #known = { key: new Map<unknown, number>(), value: new Map<unknown, number>() };
 
-  /** Advances the cursor, whose next record is at position `first`, and stops before position `to` at the latest. */
+  /**
+   * Collects keys and values from the cursor until it reaches the record at position `to` (exclusive) or a limit for
+   * one job. `first` is the position of the cursor's next record.
+   */
   constructor(cursor: RecordCursor, parts: readonly RecordPart[], first: number, to: number) {
     const { buffer, byteOffset, length } = cursor.bytes;
     this.#batch = Buffer.from(buffer, byteOffset, length);

@@ -61,7 +61,7 @@ interface Reading extends Requester {
   readonly count?: number;
 }
 
-/** The result of one use of a thread. The records before `end` are finished. */
+/** The result of one time slice on a schema thread. All records before position `end` have been processed. */
 interface Slice {
   readonly end: number;
   readonly outcomes: readonly Outcome[];
@@ -105,7 +105,9 @@ export class SchemaFormats implements AsyncDisposable {
     return reasons.map(printable);
   }
 
-  /** The first invalid record of a batch in any codec. Rejects if the batch itself cannot be read. */
+  /**
+   * Returns the first invalid record of a batch, which may be compressed. Rejects if the batch itself is unreadable.
+   */
   async checkBatch(
     batch: Uint8Array,
     parts: readonly RecordPart[],
@@ -158,7 +160,10 @@ export class SchemaFormats implements AsyncDisposable {
     return found.filter(({ position }, at) => position !== found[at - 1]?.position);
   }
 
-  /** Decodes the next records of a cursor: at least one, and up to `count` if they fit into one slice. */
+  /**
+   * Decodes up to `count` records from the cursor. Stops early when the thread's time slice or size limit is used up,
+   * but not before one record is decoded.
+   */
   async decode(
     cursor: RecordCursor,
     count: number,
@@ -244,9 +249,11 @@ interface Job extends Pick<ReadJob, "goal" | "spans" | "from"> {
 }
 
 /**
- * Reads the payloads whose schemas the thread has, or can parse within one slice. If a schema or a payload kills the
- * thread, a problem replaces its entry in `schemas`, and nothing counts as read. The next slice then reads the other
- * payloads again.
+ * Validates or decodes payloads for one time slice. First loads their schemas into the thread; if that uses up the
+ * slice, only the payloads before the first unloaded schema are processed.
+ *
+ * If a schema or payload kills the thread, it is marked with a `Problem` in `job.schemas`, and the result reports no
+ * progress. The next call then reports that problem and processes the other payloads again.
  */
 async function readIn(thread: Thread, job: Job): Promise<ReadResult> {
   const { goal, payloads, schemas, spans, from } = job;

@@ -16,7 +16,10 @@ export interface Candidate {
   readonly content: SchemaContent;
   readonly schema: Schema;
   readonly hash: string;
-  /** The hash without normalization. A client that enables normalization must still find its version. */
+  /**
+   * The hash of the schema without normalization. It lets a client that enables normalization find a version that was
+   * registered without it.
+   */
   readonly plainHash: string;
   /** Why the schema is rejected as a new version. */
   readonly ambiguity: string | undefined;
@@ -195,7 +198,8 @@ async function findEquivalent(
   { schema }: Candidate,
   versions: readonly Version[],
 ): Promise<Version | undefined> {
-  // Two Avro or Protobuf schemas can read each other's records and still have different fields.
+  // Equivalence is tested as compatibility in both directions, which works only for JSON Schema. Two Avro or Protobuf
+  // schemas can be mutually compatible and still have different fields.
   if (schema.type !== "JSON") return undefined;
   const options = { ...call, leniency: "spelling" } as const;
   const reads = async (reader: Schema, writer: Schema): Promise<boolean> =>

@@ -103,7 +103,10 @@ export class Decoding {
     });
   }
 
-  /** Adds a stored batch to the read. A read that is still empty advances by at least one offset. */
+  /**
+   * Decodes a stored batch and adds the result to `read.batches`. If that list is still empty, `read.offset` advances
+   * by at least one, so that every read makes progress.
+   */
   async #add(batch: Uint8Array, read: Read): Promise<void> {
     const open = await openerOf(batch, read.client);
     if (open === undefined) push(read, [batch]);
@@ -115,7 +118,8 @@ export class Decoding {
     const cursor = open();
     for (const each of [ahead, cursor]) each.skipTo(read.offset);
     const countMax = Math.max(1, Math.ceil(read.leftBytes / RECORD_BYTES));
-    // Yield to the event loop: a slice without a known schema never waits for a thread, so it would starve other calls.
+    // Yield to the event loop explicitly. If none of the records has a known schema, `decode` returns without waiting
+    // for a thread, and a series of such batches would starve other requests.
     await nextTurn();
     const { end, outcomes } = await this.#formats.decode(ahead, countMax, read.find, read);
     const header = readBatchHeader(batch);
@@ -161,8 +165,8 @@ function push(read: Read, batches: readonly Uint8Array[]): void {
 }
 
 /**
- * Returns a function that opens a cursor on the batch. Returns undefined if the batch is passed on unchanged, because
- * it names no schema or is unreadable, which its reader will report.
+ * Returns a function that opens a cursor on the batch, or undefined if the batch should be passed on undecoded. That is
+ * the case if no record names a schema, or if the batch is unreadable: its recipient will report that error.
  */
 async function openerOf(
   batch: Uint8Array,

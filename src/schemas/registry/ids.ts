@@ -11,9 +11,9 @@ import type { StubRow } from "./rows.ts";
 import type { RegistryTable } from "./table.ts";
 
 /**
- * The id for a new schema. Every restore and recovery makes a new cluster, and the previous cluster may have assigned
- * ids beyond the rows that this one has. So may the source of an import. A cluster therefore skips ahead before it
- * assigns its first id.
+ * Returns the id for a new schema. If the table's highest id came from another cluster, leaves a large gap after it,
+ * because that cluster may have assigned further ids that are missing here. This happens after an import, and after a
+ * restore or recovery, both of which create a new cluster id.
  */
 export function newId(table: RegistryTable, clusterId: string): number {
   const { nextId, lastGiven } = table;
@@ -33,7 +33,10 @@ function skipFrom(id: number): number {
   return next <= limits.idMax ? next : id;
 }
 
-/** A row that records that another registry has assigned the ids up to `id`. Imports can still use all of them. */
+/**
+ * Returns a placeholder row that marks the ids up to `id` as assigned by another registry. New schemas get higher ids,
+ * but imported schemas can still use the reserved ones.
+ */
 export function reservation(id: number): StubRow {
   return { kind: "stub", id, hash: "", cluster: "" };
 }
@@ -45,8 +48,8 @@ export function highestIdIn(batch: Uint8Array): number {
 }
 
 /**
- * The `reservation` record that a restore appends, or undefined if no higher id is left. It skips ahead too, so that it
- * cannot overwrite a row that the restore was unable to read.
+ * Returns the `reservation` record that a restore appends, or undefined if no higher id is left. The reserved id is far
+ * above `highestId`, so that the record does not overwrite a higher id's row that the restore could not read.
  */
 export function recordReserving(highestId: number): RecordInput | undefined {
   const id = skipFrom(highestId + 1);

@@ -33,7 +33,10 @@ export const decodedReadMs = 100;
 /** The distinct rejection reasons that are kept per topic, and the number of topics for which they are kept. */
 export const keptRejectionsMax = 10;
 export const rejectionTopicsMax = 500;
-/** The rate limit of `schemas.record-refused`: the interval, and its events in total and per topic. */
+/**
+ * Rate limits for the log event `schemas.record-refused`: the length of an interval, the maximum number of events per
+ * interval, and the maximum per topic within it.
+ */
 export const rejectionLogIntervalMs = 60_000;
 export const loggedRejectionsMax = 100;
 export const loggedRejectionsPerTopicMax = 5;

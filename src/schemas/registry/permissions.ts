@@ -73,7 +73,10 @@ export class SubjectAccess {
     return table.subjectsById.of(id).some((subject) => this.allows("read", subject));
   }
 
-  /** The error does not name the subjects, whose topics are hidden from the client. */
+  /**
+   * The error for a schema that the client may not read. It omits the schema's subjects, because they would reveal the
+   * names of topics that the client may not see.
+   */
   denialOf(schema: number | string): ProglogError {
     const message = `${this.#access?.caller.subject} is not permitted to read schema ${schema}: this requires access to a topic that uses the schema`;
     return new ProglogError("PERMISSION_DENIED", message, { notAppended: true });

@@ -93,7 +93,10 @@ function incompatible(subject: string, reasons: readonly string[]): Error {
   return registryError("incompatible", `${message}: ${reasons.join("; ")}`);
 }
 
-/** The decision has no rows if the subject has the schema already. */
+/**
+ * Returns the response to a registration and the rows to append. There are no rows if the subject already has this
+ * schema.
+ */
 function decide(
   call: Call,
   table: RegistryTable,
@@ -126,7 +129,8 @@ function decide(
   const added = { version: versionFor(table, wanted, isImport), id: schema.id };
   const previous = table.subject(subject);
   const versions = [...previous.versions, added].sort((a, b) => a.version - b.version);
-  // Count only live versions, because a soft-deleted subject keeps its versions but loses its policy.
+  // The request's compatibility policy applies only to a new subject without a policy. A subject with only soft-deleted
+  // versions counts as new, because deleting a subject also removes its policy.
   const takesPolicy =
     table.versions(subject).length === 0 &&
     table.configOf(subject).compatibilityPolicy === undefined;

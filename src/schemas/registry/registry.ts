@@ -81,7 +81,8 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
     const reader = new SubjectAccess(access, this.#topics);
     const find: FindSchema = async (_part, name) => {
       if (name === undefined) return "the record does not specify a schema";
-      // A schema precedes its records in the log, so this needs no leader.
+      // No read barrier is needed: a schema precedes its records in the log, so a server that has the record also has
+      // the schema.
       const table = await this.#store.local();
       const [row] = readableSchemas(reader, table, name);
       return row === undefined ? `the schema ${name} is unknown` : table.resolved(row);

@@ -90,7 +90,8 @@ export function setConfig(call: Call, subject?: string): Promise<object> {
   const response = { compatibility: compatibilityLevel, ...others };
   return call.store.change(call, (table) => {
     const inForce = table.configOf(subject);
-    // kafkajs producers set the level after their first registration, so a no-op needs only the produce permission.
+    // A request that leaves a subject's configuration unchanged needs only the produce permission. kafkajs producers
+    // set the compatibility level after their first registration, and would otherwise be denied.
     const isRepeated =
       subject !== undefined && isDeepStrictEqual({ ...inForce, ...given }, inForce);
     call.access.check(isRepeated ? "produce" : "administer", subject);

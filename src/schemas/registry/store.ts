@@ -52,7 +52,10 @@ const PARTITION = { topic: SCHEMAS_TOPIC, partition: 0 };
 /** Keeps the table up to date with its topic, and appends changes. */
 export class RegistryStore {
   readonly #deps: StoreDeps;
-  /** One change at a time, because concurrent ones would expect the same offset. */
+  /**
+   * Serializes this server's changes. Concurrent ones would append with the same `expectedOffset`, and all but one
+   * would have to retry.
+   */
   readonly #writeLock = new Semaphore(1);
   readonly #closed = new AbortController();
   #table = new RegistryTable();
@@ -88,7 +91,10 @@ export class RegistryStore {
     return this.local();
   }
 
-  /** Commits the rows of a decision. `decide` is called again if another server has written meanwhile. */
+  /**
+   * Calls `decide` with the up-to-date table, appends the rows that it returns, and resolves with its response. If
+   * another server appends first, `decide` is called again with the updated table.
+   */
   change<Result>(
     writer: Writer,
     decide: (table: RegistryTable) => Decision<Result>,
@@ -112,7 +118,10 @@ export class RegistryStore {
     this.#closed.abort(shutdownError());
   }
 
-  /** Applies all rows after the scan, because a prefix of a compacted topic may describe a state that never existed. */
+  /**
+   * Reads new rows from the registry's topic, and applies them all together at the end. Compaction removes old rows, so
+   * applying them during the scan could expose a state that the registry never had.
+   */
   async #read(log: PartitionReader, table: RegistryTable): Promise<void> {
     const latest = new Map<string, SizedRow>();
     const onBatch = (batch: Uint8Array, from: number): void => {
@@ -127,7 +136,10 @@ export class RegistryStore {
     for (const sized of latest.values()) table.apply(sized);
   }
 
-  /** Resolves with false if the table was outdated. */
+  /**
+   * Appends the rows as one batch. Resolves with false, without appending, if the topic has changed since `table` was
+   * read.
+   */
   async #append(
     table: RegistryTable,
     rows: readonly Row[],
@@ -154,7 +166,9 @@ export class RegistryStore {
 
   #recordsOf(table: RegistryTable, rows: readonly Row[], client: string): RecordInput[] {
     let grownBytes = 0;
-    // An import or a deletion assigns no id. Keep the last cluster id, so that `newId` still skips ahead if it must.
+    // Imports and deletions write rows without assigning a new schema id, so those rows keep the cluster id of
+    // `lastGiven`. With this cluster's id, `newId` would assume that it had already skipped past the other cluster's
+    // ids.
     const cluster = table.lastGiven?.cluster ?? this.clusterId;
     const records = rows.map((row) => {
       const previous = table.rows.get(keyOf(row));
@@ -165,7 +179,8 @@ export class RegistryStore {
         const message = `Schema is too large: it is ${bytes} bytes as JSON, but at most ${baseLimits.recordBytesMax} are allowed`;
         throw registryError("tooLarge", message);
       }
-      // Changed settings and soft deletions are exempt, because they are needed to clean up a full registry.
+      // Only new rows and added schemas are checked against the quota. Setting changes and soft deletions must succeed
+      // even when the registry is full, because they are needed to free up space.
       if (previous === undefined || addsSchema(row, table)) {
         grownBytes += bytes - (previous?.bytes ?? 0);
       }

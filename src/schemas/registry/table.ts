@@ -44,7 +44,10 @@ export class RegistryTable {
   nextOffset = 0;
   /** Greater than every id in the table. */
   nextId = 1;
-  /** The highest id whose row names a cluster, and that cluster. */
+  /**
+   * The highest schema id among the rows with a `cluster` field, and the value of that field. `newId` leaves a gap in
+   * the ids if it differs from this cluster's id.
+   */
   lastGiven: { readonly id: number; readonly cluster: string } | undefined;
   global: GlobalRow = { kind: "global" };
   readonly rows: Map<string, SizedRow> = new Map();

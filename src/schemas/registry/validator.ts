@@ -64,8 +64,11 @@ export class Validator implements RecordValidator {
   }
 
   /**
-   * A leader can accept records based on its local table: it has all schemas, and if it was deposed, its append fails
-   * anyway. A rejection is final, so it needs a read barrier.
+   * Returns the invalid records. The leader first validates against its local table, without a read barrier. Accepting
+   * records this way is safe: a current leader has all schemas, and a deposed leader's append fails anyway.
+   *
+   * A rejection is final, so it must not rest on a stale table. If any record is invalid, this waits for a read barrier
+   * and validates again if the table has changed.
    */
   async #check(topic: string, check: Check): Promise<readonly InvalidRecord[]> {
     const parts = validatedParts(this.#deps.latestSettingsOf(topic));
@@ -95,7 +98,10 @@ function finderIn(table: RegistryTable, topic: string): FindSchema {
   };
 }
 
-/** Only an `invalid` record is `INVALID_ARGUMENT`. An `unchecked` record can pass if it is sent again. */
+/**
+ * A record that violates its schema gets `INVALID_ARGUMENT`, and one whose validation hit a limit gets
+ * `RESOURCE_EXHAUSTED`. The latter is retryable for an `unchecked` record, where earlier records used up the time.
+ */
 function errorOf(
   topic: string,
   { kind, message, position, part, field }: InvalidRecord,

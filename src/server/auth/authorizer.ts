@@ -84,7 +84,7 @@ export class AuthorizedCaller {
     return rejection;
   }
 
-  /** Like `rejection`, but returns an error only if the caller has none of these actions on any topic. */
+  /** Like `rejection`, but also allows a caller that has one of these actions on some topic other than `log`. */
   rejectionEverywhere(actions: readonly Action[], log: string): ProglogError | undefined {
     const rejection = this.rejection(actions, log);
     if (rejection === undefined) return undefined;
@@ -142,8 +142,8 @@ export class AuthorizedCaller {
   }
 
   /**
-   * Builds the same error message as the book's Go server, with `*` in place of the log. If the model supports deny
-   * rules, the message names the log instead.
+   * Builds the permission error. For an allow-only policy, the message has `*` instead of the topic name, to match the
+   * server in "Distributed Services with Go". If the model supports deny rules, it names the topic.
    */
   #notPermitted(actions: readonly Action[], log: string): ProglogError {
     const named = this.#policy?.value.isAllowOnly === false ? log : ANY_LOG;
@@ -166,7 +166,8 @@ export class AuthorizedCaller {
     try {
       return actions.some((action) => isNamed(action) && question(policy, subject, action));
     } catch (error) {
-      // Casbin failed on a line that the trial requests at load time did not reach. Clients must not see its message.
+      // Casbin could not evaluate a policy line, and the checks at load time missed it. Return "undecided" instead of
+      // rethrowing, because clients must not see Casbin's error message.
       if (!(error instanceof ProglogError)) throw error;
       return undefined;
     }
@@ -174,7 +175,8 @@ export class AuthorizedCaller {
 }
 
 /**
- * `backup` can read every topic, so a line must name it explicitly: wildcards that predate the action do not grant it.
+ * Whether the policy allows the action. `backup` gives read access to every topic, so it requires a policy line that
+ * names it explicitly. Otherwise wildcards written before this action existed would grant it.
  */
 function isAllowed(policy: Policy, subject: string, log: string, action: Action): boolean {
   return namesOf(log, policy).some(

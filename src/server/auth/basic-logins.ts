@@ -129,7 +129,10 @@ export class BasicLogins {
   }
 }
 
-/** Only accepted passwords are evicted, so a connection has a limited number of guesses. */
+/**
+ * Makes room in a connection's cache of login attempts by evicting a successful one. Returns false if the cache is full
+ * and has none. Failed attempts are never evicted, which limits the password guesses per connection.
+ */
 function ensureCapacity(attempts: Map<string, Attempt>): boolean {
   if (attempts.size < limits.connectionPasswordsMax) return true;
   const [oldest] = [...attempts].find(([, { isAccepted }]) => isAccepted) ?? [];

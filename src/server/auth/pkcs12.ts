@@ -72,7 +72,8 @@ export function createPkcs12(pair: PemPair, label: string): Pkcs12 {
 
 function macOf(content: Buffer, password: string): Buffer {
   const salt = randomBytes(16);
-  // Appendix B.2. The key has the size of one hash, so the first round is the only one.
+  // Derive the MAC key as in RFC 7292, appendix B.2. The key is exactly one SHA-256 output long, so the RFC's outer
+  // loop, which produces further output blocks, is not needed.
   let key = Buffer.concat([
     Buffer.alloc(SHA256_BLOCK_BYTES, MAC_PURPOSE),
     inWholeBlocks(salt),

@@ -17,7 +17,10 @@ export interface ScramKeys {
 export interface ScramOpening {
   readonly user: string;
   readonly nonce: string;
-  /** The parts that the proof and the last message repeat. */
+  /**
+   * `header` is RFC 5802's `gs2-header`, which the client must repeat in its final message. `bare` is the rest of the
+   * first message, which is an input to the client's proof.
+   */
   readonly header: string;
   readonly bare: string;
 }

@@ -19,7 +19,7 @@ export interface CallsOptions {
 interface KindState {
   readonly kind: CallKind;
   readonly labels: Labels;
-  /** By status code; each has its own series. */
+  /** The metric labels for each status code. Every code is counted in a separate series. */
   readonly outcomes: Map<string, Labels>;
   inFlight: number;
   // These counters accumulate between collections. Updating the registry for every message would be too slow.
@@ -125,7 +125,7 @@ class RunningCall implements ObservedCall {
     if (accessLog === "all" || (accessLog === "errors" && !isGood)) this.#log(code, error, ms);
   }
 
-  /** The field names are those of the book, chapter 6. */
+  /** Writes the call's access log line, with the field names from chapter 6 of "Distributed Services with Go". */
   #log(code: string, error: string | undefined, ms: number): void {
     const { logger, clock } = this.#options;
     const { system, service, method } = this.#state.kind;

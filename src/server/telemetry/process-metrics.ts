@@ -52,7 +52,7 @@ export class ProcessMetrics {
 
   #reportLoop(): void {
     for (const [percentile, labels] of STATISTICS) {
-      // The timer fires after its resolution; only the time beyond that is delay.
+      // Node measures the whole time between two timer ticks, so subtract the timer's interval to get the delay.
       const ns = percentile === 100 ? this.#loop.max : this.#loop.percentile(percentile);
       const seconds = Math.max(0, ns / 1e9 - LOOP_RESOLUTION_MS / 1e3);
       const isMeasured = this.#loop.count > 0;

@@ -60,7 +60,10 @@ export class Registry {
     this.#refreshers.push(refresh);
   }
 
-  /** The series of one metric as they are, without the callbacks of a collection. */
+  /**
+   * Returns the series of one metric. It does not run the `onCollect` callbacks, so the gauges that they set may be
+   * stale.
+   */
   readonly read = (name: string): readonly Series[] => this.#metrics.get(name)?.all() ?? [];
 
   /** Sorted by name, so that two collections can be compared. */
@@ -72,7 +75,7 @@ export class Registry {
       .sort((a, b) => (a.definition.name < b.definition.name ? -1 : 1));
   }
 
-  /** If a name is used with another kind, the first kind is kept. */
+  /** Returns the metric with this name, and creates it on first use. `kind` is ignored if the metric already exists. */
   #metric(name: string, kind: MetricKind): SeriesOfMetric {
     const known = this.#metrics.get(name);
     if (known !== undefined) return known;

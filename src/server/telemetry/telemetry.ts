@@ -45,7 +45,7 @@ export interface TelemetryOptions {
 export interface Telemetry {
   /** For all parts of the server, including its services. */
   readonly observer: CallObserver;
-  /** Whether calls have to be reported at all. */
+  /** Whether metrics, traces or the access log are enabled. If not, calls need not be reported to `observer`. */
   readonly observesCalls: boolean;
   /** Returns the content of `/metrics`; undefined without metrics. */
   readonly render: (() => string) | undefined;

@@ -5,7 +5,10 @@ import { COMMENTS } from "./gen/comments.ts";
 import { ref, TEXT, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
-/** Whole numbers for which generated clients have the type `number`. */
+/**
+ * Integer fields that were released with the OpenAPI type `number`. They keep it, so that the types in generated
+ * clients do not change.
+ */
 const RELEASED_AS_NUMBER: readonly string[] = [
   "Archive.lag_ms",
   "MemberStatus.behind_entries",

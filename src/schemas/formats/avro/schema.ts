@@ -54,7 +54,8 @@ const NAME = /^[\p{L}_][\p{L}\p{N}_]*$/u;
 const STRING_OR_COMMENT = /"[^"\\]*(?:\\[^][^"\\]*)*"?|(\/\/[^\n\r]*|\/\*[^]*?\*\/)|\/\*[^]*/g;
 
 /**
- * Caches the types that a reference list defines, by name and by schema text. Schemas with the same list share them.
+ * Caches the parsed types of referenced schemas, so that schemas with the same `references` array parse them only once.
+ * `named` holds the types by name, and `roots` holds each schema's top-level type by schema text.
  */
 const referenced = new WeakMap<object, Record<"named" | "roots", ReadonlyMap<string, AvroType>>>();
 

@@ -40,7 +40,8 @@ class Comparison {
 
   of(reader: Rules = ANYTHING, writer: Rules = ANYTHING, path: Path = []): string[] {
     if (isEmpty(reader)) return [];
-    // Each branch of a recursive union has its own reference, and all of them share this result.
+    // Resolve a bare `$ref` before the cache lookup. Each branch of a recursive union has its own `$ref` object for the
+    // same target, so caching by target lets them share one result.
     if (reader.$ref && Object.keys(reader).length === 1) return this.of(reader.$ref, writer, path);
     return this.#results.once(reader, writer, [], () => {
       const reasons = isSame(reader, writer, this.#differences)
@@ -114,7 +115,8 @@ class Comparison {
   /** Returns the incompatibilities of the reader's best-matching branch. */
   #compareUnion(branches: readonly Rules[], writer: Rules, kind: string, path: Path): string[] {
     const union = Union.of(branches);
-    // A branch must accept all constants of the writer, so any one of them selects the candidates.
+    // For each property that the writer restricts to fixed values, pick one of those values. A compatible reader branch
+    // must accept all of them, so any branch that rejects the picked value can be ruled out.
     const constants = new Map<string, string | undefined>();
     for (const [name, rules] of kind === "object" ? (writer.properties ?? []) : []) {
       const isWritten = (text: string): boolean =>

@@ -12,8 +12,9 @@ const MAYBE_SECONDS = raw`${MINUTE}(?::[0-5]\d(?:\.\d+)?)?`;
 const OFFSET = `([+-]${MINUTE})`;
 
 /**
- * Fragments of zod's patterns, each with its replacement in later zod versions. `SAMPLES` is not enough, because a
- * pattern has no `format` if it comes from a template literal, is one of several patterns, or describes a local time.
+ * Regular expression fragments that zod generates, each paired with its replacement in later zod versions. They
+ * identify equivalent patterns that have no `format` keyword, and so cannot be compared using `SAMPLES`. zod omits
+ * `format` for template literals, for strings with several patterns, and for local times.
  */
 const REWRITES: readonly (readonly [earlier: string, later: string])[] = [
   [
@@ -89,7 +90,7 @@ export function withImpliedLimits(writer: Rules, reader: Rules): Rules {
     }
     return { ...writer, minItems: length, ...(writer.items ? {} : { maxItems: length }) };
   }
-  // zod 4.2 does not state that a record needs all keys of its enum.
+  // A `z.record()` with enum keys requires every key, but zod 4.2 omits `required` from the generated schema.
   const keys = writer.propertyNames?.enum ?? writer.propertyNames?.const;
   if (!keys || !reader.propertyNames || writer.required || writer.properties) return writer;
   return { ...writer, required: keys.map((key) => String(JSON.parse(key))) };
@@ -102,7 +103,10 @@ const NUMERIC_NAMES: ReadonlyMap<unknown, Rules> = new Map(
   ]),
 );
 
-/** zod before 4.5.4 describes the numeric keys of a record as numbers, although names are strings. */
+/**
+ * Returns the rules for an object's property names. For a `z.record()` with numeric keys, zod before 4.5.4 gives the
+ * names a numeric type. JSON property names are always strings, so that type is converted to a string pattern.
+ */
 export function namesOf({ propertyNames }: Rules): Rules | undefined {
   return NUMERIC_NAMES.get(propertyNames?.type?.join()) ?? propertyNames;
 }

@@ -6,8 +6,8 @@
  */
 export class Pattern {
   /**
-   * The source of the compiled expression. Other members are private, because the comparison of schemas reads all
-   * public ones.
+   * The source of the compiled expression. Keep this the only public field: the schema comparison checks all public
+   * fields to decide whether two patterns are equal.
    */
   readonly source: string;
   readonly #text: string;
@@ -15,7 +15,10 @@ export class Pattern {
   readonly #format: unknown;
   readonly #ambiguity: string | undefined;
 
-  /** Throws a `SyntaxError` if the text compiles neither with the flag `u`, nor translated, nor without the flag. */
+  /**
+   * Tries to compile `text` with the `u` flag, then after translation from another language's syntax, and finally
+   * without flags. Throws a `SyntaxError` if all three fail.
+   */
   constructor(text: string, format?: unknown) {
     try {
       this.#expression = compiled(text, "u") ?? foreign(text);

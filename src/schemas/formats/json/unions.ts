@@ -50,7 +50,10 @@ export class Union {
     }
   }
 
-  /** The branches that can match a value. All others certainly reject it. Only an object has constants. */
+  /**
+   * Returns the branches that may accept a value of the given JSON type. All other branches are certain to reject it.
+   * For an object, pass `constantOf` to also rule out branches by the values of its properties.
+   */
   candidates(type: string, constantOf?: ConstantOf): readonly Rules[] {
     if (constantOf !== undefined && this.tag !== undefined) return this.#select(type, constantOf);
     return this.#byType.get(type) ?? remembered(this.#byType, type, () => this.#select(type));
@@ -84,7 +87,8 @@ function agrees(constants: Constants, constantOf: ConstantOf): boolean {
 }
 
 function tagOf(branches: readonly Branch[]): string | undefined {
-  // Equal lists count once: an enum that all branches share does not distinguish them.
+  // Choose the property with the most distinct lists of allowed values across the branches. Duplicates count once,
+  // because an enum that all branches share does not help to tell them apart.
   const lists = new Map<string, Set<string>>();
   let tag: string | undefined = undefined;
   let most: number = 0;

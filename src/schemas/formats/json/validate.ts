@@ -315,8 +315,8 @@ function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
 }
 
 /**
- * A property's value as a constant. Objects and lists are left to the branches, because serializing them would cost
- * their size at each level.
+ * Returns a primitive property value as JSON text, which is used to rule out union branches. Returns undefined for
+ * objects and arrays, which the branches check themselves: serializing them here would repeat at every nesting level.
  */
 function constantIn(object: JsonObject, name: string): string | undefined {
   const value = Object.hasOwn(object, name) ? object[name] : undefined;

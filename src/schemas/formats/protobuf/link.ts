@@ -195,7 +195,8 @@ function findOption(
   const found = names.find(name, [file.package && `.${file.package}`, ...scope].join("."), [
     "extension",
   ]);
-  // A package such as `io.confluent.shop` hides the package `confluent`, except in Confluent's parser.
+  // Fall back to the root scope for Confluent's own options. Inside a package such as `io.confluent.shop`, Protobuf
+  // resolves `confluent` to `io.confluent` and misses the option, but Confluent's parser accepts it.
   return found ?? (isMetaOption(name) ? names.find(name, "", ["extension"]) : undefined);
 }
 

@@ -27,7 +27,10 @@ interface Layout {
   readonly fields: Map<number, Field>;
   readonly required: Field[];
   readonly extensions: readonly { start: number; end: number }[];
-  /** The library does not skip an unknown field in the entry of a map, and would misread what follows. */
+  /**
+   * Whether this is the layout of a map entry. Unknown fields in a map entry are always rejected, because the Protobuf
+   * library does not skip them and would misread the bytes that follow.
+   */
   readonly isEntry: boolean;
 }
 
@@ -98,7 +101,8 @@ function readIndexes({ file }: ProtoSchema, input: Payload): DescMessage | undef
     if (input.at === input.end) return undefined;
     const index = readZigzag(input);
     const messages = found?.nestedMessages ?? file.messages;
-    // Descriptors count the entries of maps as nested messages. Confluent's JavaScript client does not.
+    // A descriptor lists each map's entry type among the nested messages, but Confluent's JavaScript client leaves them
+    // out when it computes indexes. Try the descriptor's numbering first, then the client's.
     const counted = found?.proto.nestedType[index];
     found = messages.find(({ proto }) => proto === counted) ?? messages[index];
     if (found === undefined) return undefined;

@@ -1,4 +1,6 @@
-/** Checks that the tests run with a few seeds, and the proofs with many. */
+/**
+ * Randomized checks of the schema formats. Tests run them with a few seeds, and `schema-formats.prove.ts` with many.
+ */
 import assert from "node:assert/strict";
 import { fromJson, toBinary } from "@bufbuild/protobuf";
 import { below, seededRandom } from "#base";

@@ -60,7 +60,10 @@ export interface ReadJob {
   readonly spans: Int32Array;
   readonly from: number;
   readonly to: number;
-  /** A `Problem` applies to all payloads that name this schema. Payloads whose entry is null are skipped. */
+  /**
+   * The schemas that `spans` refers to. If an element is a `Problem`, every payload that refers to it fails with that
+   * problem. If it is null, those payloads are skipped.
+   */
   readonly schemas: readonly (LoadedName | Problem | null)[];
 }
 

@@ -48,8 +48,8 @@ export class TooCostly extends ProglogError {
 export class Threads implements AsyncDisposable {
   readonly #slots = new Semaphore(memoryPlan().schemaThreads, { perSubjectMax: 1 });
   /**
-   * Anonymous clients cannot be told apart, so they are served round robin by topic. Together they leave one thread
-   * free.
+   * The queue for anonymous clients. They cannot be told apart, so their jobs are served round robin by topic. It has
+   * one slot fewer than there are threads, so that they cannot occupy every thread.
    */
   readonly #unnamedSlots = new Semaphore(memoryPlan().schemaThreads - 1, { perSubjectMax: 1 });
   readonly #all = new Set<Thread>();
@@ -113,7 +113,10 @@ function stopped(cause?: unknown): ProglogError {
 export class Thread {
   /** See `Jobs`. */
   readonly progress: Int32Array = new Int32Array(new SharedArrayBuffer(4));
-  /** The heap filled up while it held schemas from earlier uses, so the last job may not be the cause. */
+  /**
+   * Whether the thread ran out of heap while it still cached schemas from earlier jobs. The failed job may not be the
+   * cause, so `Threads.use` retries it on a new thread.
+   */
   wasCrowded = false;
   /** The thread's CPU time so far. Reading it takes as long as a small job. */
   processorMs: () => number = () => 0;

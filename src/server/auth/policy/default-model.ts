@@ -1,6 +1,9 @@
 import type { PolicyModel } from "./model.ts";
 
-/** The model of the book: subject, object and action must each be equal. */
+/**
+ * The Casbin model from the book "Distributed Services with Go". A policy line matches if its subject, object and
+ * action equal those of the request.
+ */
 export const DEFAULT_MODEL = `[request_definition]
 r = sub, obj, act
 

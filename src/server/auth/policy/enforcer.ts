@@ -96,7 +96,8 @@ export class PolicyEnforcer {
         (linesLeft -= lines.length) >= 0 &&
         this.#enforce(request, lines, standingFor(object, sample))[0];
       if (isTopicName(object)) return allowsAs(object);
-      // A model that only compares names treats a pattern as a literal name, which no topic can have.
+      // `object` is not a valid topic name, so it can grant access only as a pattern. That requires a matcher that
+      // passes the object to a function or uses `eval`; with `==`, it matches no topic.
       const isPattern = matcher.includes(`(${parts[1]},`) || matcher.includes("eval(");
       return (
         isPattern &&
@@ -158,9 +159,9 @@ export class PolicyEnforcer {
   }
 
   /**
-   * Whether a line denies the request because of its object. A line that also matches `default`, such as a last line
-   * that denies everything, does not count, unless it fails to match `derived`, a topic that holds copies of the
-   * object's records. Throws like `decide`.
+   * Whether the request is denied by a policy line that targets its topic, rather than by a catch-all such as a final
+   * deny-everything line. A line counts as a catch-all if it also matches both the `default` topic and `derived`, a
+   * topic that holds copies of the requested topic's records. Throws like `decide`.
    */
   deniesObject(request: Request, derived: string = DEFAULT_TOPIC): boolean {
     if (this.#model.isAllowOnly) return false;
@@ -202,9 +203,9 @@ export class PolicyEnforcer {
 }
 
 /**
- * Returns a rule under which the pattern `object` represents `sample`, a name that it should match. `object` then
- * matches every pattern that matches the sample. It also matches itself, so that its own line applies even if the
- * sample is wrong.
+ * Returns a match rule for a request whose `object` is itself a pattern, such as `orders-*`. The policy's patterns are
+ * tested against `sample` instead, a name generated to fit `object`. A pattern identical to `object` always matches, so
+ * that the line it came from applies even if the generated name does not fit.
  */
 function standingFor(object: string, sample: string): MatchRule {
   return (match, name, pattern) =>

@@ -9,7 +9,10 @@ const PLACEHOLDERS: readonly (readonly [functions: RegExp, start: string, whole:
   [/\bkey(?:Match|Get)2\(/, "/:", /(.*):[^/]+(.*)/],
   [/\bkeyMatch[345]\(/, "/{", /(.*)\{[^/]+\}(.*)/],
 ];
-/** The text with which Casbin replaces a placeholder. It can complete an unfinished placeholder before it. */
+/**
+ * The text that Casbin substitutes for a placeholder. `problemOfPattern` must use the same text, because its characters
+ * can turn a preceding incomplete placeholder into a complete one.
+ */
 const REPLACEMENT = "[^/]+";
 const LITERAL = /"[^"]*"|'[^']*'/g;
 

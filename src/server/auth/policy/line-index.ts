@@ -11,7 +11,10 @@ export type Line = string[];
 
 const OBJECT = 1;
 
-/** Line positions, keyed by the values that a request needs for `terms` in order to match the line. */
+/**
+ * An index of the policy lines for one alternative of the matcher. `positions` maps the values of the fields that
+ * `terms` compare (see `keyOf`) to the positions of the lines with those values.
+ */
 interface TermTable {
   readonly terms: readonly Term[];
   readonly positions: Map<string, number[]>;
@@ -24,7 +27,10 @@ interface TermTable {
 export class LineIndex {
   readonly #lines: readonly Line[];
   readonly #tables: readonly TermTable[] | undefined;
-  /** Subjects that the matcher itself names: every line can match them. */
+  /**
+   * Subjects that are hard-coded in the matcher, as in `r.sub == "root"`. Any line can match their requests, so they
+   * bypass the index.
+   */
   readonly #named: ReadonlySet<string>;
   /** The directly assigned roles, keyed by role definition and name. */
   readonly #roles = new Map<string, string[]>();
@@ -67,7 +73,10 @@ export class LineIndex {
     return index;
   }
 
-  /** All lines that match the request, in order, and perhaps others. Empty only if the policy has no lines. */
+  /**
+   * Returns a superset of the lines that match the request, in evaluation order. It is empty only if the policy has no
+   * lines.
+   */
   candidates(request: Request): readonly Line[] {
     if (this.#tables === undefined || this.#named.has(request[0])) return this.#lines;
     const positions = new Set<number>();
@@ -119,7 +128,10 @@ function addTo<T>(lists: Map<string, T[]>, key: string, value: T): void {
   else known.push(value);
 }
 
-/** Uses at most one term that gives a request several lookup keys, which bounds the number of keys. */
+/**
+ * Creates an empty index on all `==` terms and at most one other term. A role or `keyMatch` term needs one lookup per
+ * role or prefix, so combining several would multiply the lookups per request.
+ */
 function tableOf(terms: readonly Term[]): TermTable {
   const equations = terms.filter(({ by }) => by === "==");
   const others = terms.filter(({ by }) => by !== "==");

@@ -26,7 +26,8 @@ export interface PolicyModel {
   /** Whether the model's effect ignores deny lines, so that a line can only add permissions. */
   readonly isAllowOnly: boolean;
   /**
-   * Unless this is `none`, the first matching line decides. Lines are then in file, priority or role hierarchy order.
+   * How policy lines are ordered if the first matching line decides. `priority` uses their priority field, or else the
+   * file order. `subject` uses the role hierarchy. `none` means that the order does not affect the decision.
    */
   readonly order: "none" | "priority" | "subject";
 }

@@ -67,9 +67,11 @@ const DENY_ALL: Policy = {
 };
 
 /**
- * The names of a log in requests to the policy. The book's model compares names with `==`, and its policy names `*`, so
- * both the log and `*` are tried. `*` is not tried if lines can deny: a line that denies `default` does not match `*`,
- * so it would be bypassed. The same applies to a pattern that excludes the log.
+ * Returns the object names to try when checking access to a topic. The default model compares names with `==`, so a
+ * line such as `p, root, *, produce` matches only if the literal name `*` is tried as well.
+ *
+ * `*` is not tried if the model has deny rules or matches objects by pattern. A request for `*` would bypass a line
+ * that denies this topic, or a pattern that excludes it.
  */
 export function namesOf(
   log: string,
@@ -159,7 +161,10 @@ class CasbinPolicy implements Policy {
     string,
     { readonly request: Request; readonly isAllowed: boolean }
   >();
-  /** Cached results of the methods other than `allows`. They are not precomputed for the next version. */
+  /**
+   * Cached results of the methods other than `allows`. Unlike `#decisions`, they are not recomputed in advance when the
+   * policy is reloaded.
+   */
   readonly #results = new Map<string, boolean>();
 
   constructor(enforcer: PolicyEnforcer, model: PolicyModel, lines: readonly PolicyLine[]) {
@@ -218,7 +223,10 @@ class CasbinPolicy implements Policy {
     return result;
   }
 
-  /** Precomputes decisions. Slow ones are skipped, because most clients of the previous version may be gone. */
+  /**
+   * Warms the decision cache with requests that the previous policy version decided. Requests that need many lines
+   * evaluated are skipped: most of those clients may have disconnected, so the work could be wasted.
+   */
   async prepare(requests: Iterable<Request>): Promise<void> {
     let count = 0;
     for (const request of requests) {
@@ -252,7 +260,10 @@ function checkSubjectOrder({ casbin, fields }: PolicyModel): void {
   }
 }
 
-/** Finds errors that the matcher reports only during an evaluation, such as a broken pattern. */
+/**
+ * Evaluates sample requests against a new policy, because Casbin detects some errors, such as an invalid pattern, only
+ * during evaluation.
+ */
 async function tryLines(
   enforcer: PolicyEnforcer,
   model: PolicyModel,

@@ -13,7 +13,7 @@ export interface Term {
 export type Alternative =
   /** Only lines that meet all terms can match. `terms` is never empty. */
   | { readonly terms: readonly Term[] }
-  /** Every line matches, but only for this subject. */
+  /** A check such as `r.sub == "root"`. It matches every policy line for this subject, and none for other subjects. */
   | { readonly subject: string };
 
 /** Matcher syntax that this simple parser cannot handle. Casbin gives `in` the precedence of `||`. */

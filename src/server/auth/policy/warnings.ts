@@ -16,7 +16,7 @@ export interface UnmatchedLine {
 }
 
 interface Condition extends Pick<Term, "part" | "field"> {
-  /** Whether some request meets the condition with this value in the field. */
+  /** Whether any request can satisfy the condition for a policy line that has `value` in this field. */
   readonly canHold: (value: string) => boolean;
 }
 
@@ -48,7 +48,10 @@ export async function findUnmatchedLines(
   return found;
 }
 
-/** One list for each side of an `||` in the matcher; a line needs all conditions of one of them. */
+/**
+ * Returns one list of conditions for each `||` alternative of the matcher. A policy line can match only if it satisfies
+ * every condition in at least one list.
+ */
 async function conditionsOf(
   model: PolicyModel,
   lines: readonly PolicyLine[],
