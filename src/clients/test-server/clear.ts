@@ -33,7 +33,8 @@ export async function clear(
         for (const log of logsOf(topics, name)) fetches.noteCleared(log);
       }),
     );
-    // Clear again, because a delayed record may have been released and leased in the meantime.
+    // Clear the consumer state again: since the first call, a delayed record may have become due, been appended to its
+    // topic, and been leased to a worker.
     await consumers.clear();
     await replicas.caughtUp();
   } finally {

@@ -30,7 +30,7 @@ export class Failures {
   readonly #link: ServerLink;
   readonly #options: FailuresOptions;
   readonly #warned = new Map<string, true>();
-  /** The sources of the failures that have rejected a wait since the last `clear` or `reset`. */
+  /** The workers and Kafka groups whose failures have been thrown to the test since the last `clear` or `reset`. */
   readonly #reported = new Set<string>();
   #hasTimedOut = false;
   /** The failure that `peek` has thrown. */
@@ -90,12 +90,13 @@ export class Failures {
     );
   }
 
-  /** Yields the events that may still turn out to be failures. */
+  /** Yields the events whose outcome `idle` and `advance` must wait for, because each may turn out to be a failure. */
   *pending(): Generator<Pending, void> {
     const { strict, failOnError } = this.#options;
     if (!strict) return;
     for (const departure of this.#replicas.kafka.crashes.undecided()) {
-      // Without `failOnError`, a crash only causes a warning, so waiting for it must not cause a timeout.
+      // Without `failOnError`, a crash only causes a warning. So yield an `Expected` item, which delays the wait but
+      // cannot make it fail with a timeout.
       yield failOnError ? departure : { untilMs: Infinity };
     }
     if (!failOnError) return;
@@ -108,8 +109,9 @@ export class Failures {
   }
 
   /**
-   * For `clear` and `reset`: a failure that the finished test has not seen. Further errors of a reported source, and
-   * those after a timeout, are the aftermath of a rejection, and must not fail the next test.
+   * Returns a failure that was never thrown to the finished test, so that `clear` or `reset` can throw it. Ignores
+   * workers and groups that have already failed that test, and ignores all failures if a wait has timed out. These are
+   * follow-on errors, which must not fail the next test.
    */
   takeUnseen(): Error | undefined {
     const unseen = this.#take().find(

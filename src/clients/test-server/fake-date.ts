@@ -14,7 +14,10 @@ const CLIENT_TIMEOUTS =
 const realNow = Date.now;
 let isInstalled = false;
 
-/** The system time, even while `Date` follows a server. At other times, it follows a test's own mock of `Date.now`. */
+/**
+ * The current time, unaffected by the `fakeDate` option. While that option is not active, a test's own mock of
+ * `Date.now` does affect the result.
+ */
 export function unfakedNow(): number {
   return isInstalled ? realNow() : systemClock.now();
 }

@@ -1,4 +1,4 @@
-/** How long `idle` waits for workers by default. In `advance`, it applies to each point in time. */
+/** How long `idle` waits for workers by default. In `advance`, the timeout restarts at each step of the clock. */
 export const idleTimeoutMs = 10_000;
 /**
  * How long `advance` waits for handlers that were already running. The wait is limited because the test may let them
@@ -15,7 +15,10 @@ export const retentionPassesMax = 100;
 export const namedInErrorMax = 10;
 /** The maximum number of connections that may wait at a port for the end of a reset. Further ones are closed. */
 export const heldConnectionsMax = 1_024;
-/** Each reset shifts the server's producer ids by this amount. */
+/**
+ * Each reset raises new producer ids by this amount, so that they cannot collide with the ids of producers that are
+ * still running from before the reset.
+ */
 export const producerIdsPerReset: number = 2 ** 32;
 /** The largest argument of `advance`: a thousand years, so that times stay within the range of `Date`. */
 export const advanceMsMax: number = 1_000 * 365 * 24 * 3_600_000;
@@ -45,8 +48,8 @@ export const trackedMax = 100_000;
 /** The pause after a table has failed to catch up. */
 export const tableRetryMs = 250;
 /**
- * `SelfScheduling` considers `advance` stuck at real-time speed while the total skipped time changes by at most this
- * much.
+ * During `advance`, the server's clock should gain on real time. While its lead changes by no more than this,
+ * `SelfScheduling` considers it stuck at real-time speed.
  */
 export const creepToleranceMs = 1_000;
 /** How many steps of `advance` must schedule a record with `at` before a job counts as scheduling itself. */

@@ -1,4 +1,7 @@
-/** Decides how long a call waits for Kafka consumers and tables, which release 0.5.0 did not wait for. */
+/**
+ * Decides how long `idle`, `advance` and `clear` wait for Kafka consumers and tables. Release 0.5.0 did not wait for
+ * them, so for compatibility a call that is not strict only warns if they stall.
+ */
 import { foregroundClock } from "#base";
 import * as limits from "./limits.ts";
 
@@ -12,14 +15,20 @@ export interface Unfinished {
   readonly isAbandoned?: boolean;
 }
 
-/** A sign that work may follow. It expires silently at this monotonic time. */
+/**
+ * An event that may lead to work, such as an in-flight request. It delays a wait until the monotonic time `untilMs` at
+ * most, and never causes a warning or an error.
+ */
 export interface Expected {
   readonly untilMs: number;
 }
 
 export type Pending = Unfinished | Expected;
 
-/** Each call has one instance, so that `advance` gives up on a consumer once, and not at each point in time. */
+/**
+ * Tracks stalled work during one call of `idle`, `advance` or `clear`. All clock steps of an `advance` share the
+ * instance, so that a stalled consumer delays the call only once.
+ */
 export class Patience {
   readonly #call: string;
   readonly #isStrict: boolean;
@@ -28,8 +37,8 @@ export class Patience {
   /** When the wait with the deadline `endMs` began, or last saw unfinished work. */
   #lastWork = { endMs: NaN, atMs: 0 };
   /**
-   * Set once only `Expected` items have delayed the wait for too long. A producer that never pauses always has a
-   * request in flight.
+   * Set when the call has waited too long for nothing but `Expected` items, which it ignores from then on. Otherwise a
+   * producer that always has a request in flight would delay the call until its timeout.
    */
   #ignoresExpected = false;
 

@@ -111,7 +111,7 @@ export class Replicas {
     if (count > 1) await this.caughtUp();
   }
 
-  /** Replaces all agents by new ones, with new data and the start time. */
+  /** Restarts all agents with an empty data directory, and sets the clock back to its initial time. */
   async reset(): Promise<void> {
     this.#previousTerm = Math.max(0, ...this.up.map(({ replica }) => replica.consensus.term));
     await Promise.all(this.#replicas.map((replica) => this.#crash(replica, "wait")));

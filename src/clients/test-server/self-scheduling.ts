@@ -20,7 +20,10 @@ export class SelfScheduling {
     this.#patienceMs = patienceMs;
   }
 
-  /** Advice for a timeout within one step. A self-scheduling job causes that if the server is even further ahead. */
+  /**
+   * A hint for the timeout error if a self-scheduling job is the likely cause. Once the server's clock is ahead by more
+   * than the job's interval, each new run is due immediately, so the current step of `advance` never ends.
+   */
   get advice(): string | undefined {
     const isRepeated = this.#overdue > 1 || (this.#creep?.steps ?? 0) >= limits.creepStepsMin;
     return isRepeated && this.#topic !== undefined ? causeIn(this.#topic) : undefined;

@@ -81,12 +81,15 @@ export function isUnreadable({ topics, consumers }: Controls, name: string): boo
   return groups?.some((each) => each.topic === topic && each.group === group) === false;
 }
 
-/** A dead-letter topic is created with its first record, so it counts as empty if its source exists. */
+/**
+ * Whether a topic is missing. A dead-letter topic is only created with its first record, so it does not count as
+ * missing if its source topic exists.
+ */
 function isMissing(topics: Topics, topic: string): boolean {
   return [topic, ...sourcesOf(topic)].every((name) => topics.named(name) === undefined);
 }
 
-/** `subject` starts the message, and is followed by the topic. */
+/** Builds the error for a missing topic. `subject` is the text before the topic name, such as "records() reads". */
 export function missingTopic(subject: string, topics: Topics, topic: string): ProglogError {
   const message = `${subject} "${topic}", which does not exist. ${describeTopics(topics, topic)}. Correct the name, or add it to startTestServer({ topics })`;
   return new ProglogError("UNKNOWN_LOG", message);

@@ -11,7 +11,10 @@ interface SyncState {
   isSyncing: boolean;
 }
 
-/** Brings the tables of this process up to date. Their streams alone would not show deleted records. */
+/**
+ * Brings this process's tables up to date with explicit syncs. Waiting for a table's record stream is not enough,
+ * because the stream does not report that records were deleted.
+ */
 export class TableSyncs {
   readonly #tables: ReadonlySet<LinkedTable>;
   readonly #onSynced: () => void;

@@ -35,7 +35,10 @@ export class TestClock implements Clock {
     this.#heldAtMs = Math.max(atMs, this.now());
   }
 
-  /** Restarts the clock from the held time. If real time has advanced further meanwhile, the clock catches up. */
+  /**
+   * Lets the clock run again after `holdAt`. It continues from the frozen time, or from the time that it would have
+   * reached without the freeze, whichever is later.
+   */
   release(): void {
     this.#skippedMs = Math.max(this.#skippedMs, this.skippedMs());
     this.#heldAtMs = undefined;

@@ -103,7 +103,7 @@ export interface InternalOptions extends TestServerOptions {
 
 export interface IdleOptions {
   /**
-   * How long to wait for workers. In `advance`, it applies to each point in time.
+   * How long to wait for workers. In `advance`, the timeout restarts at each step of the clock.
    * @defaultValue 10,000
    */
   readonly timeoutMs?: number | undefined;

@@ -99,11 +99,11 @@ export class Waits {
       };
       const rest = await this.#moveTo(clock.now(), wait);
       const { compaction } = rest.leader.replica;
-      // Compact before the clock moves, because a tombstone's expiry starts with the first compaction round that sees
-      // it.
+      // Run compaction before the clock moves. A tombstone's retention period starts when compaction first processes
+      // it, so the skipped time would otherwise not count towards that period.
       await compaction.look();
-      // Suspend compaction while the clock moves: its rounds follow real time, and each would postpone retention in its
-      // partition.
+      // Suspend compaction while the clock moves. It runs on a real-time timer, so it could start during any step, and
+      // retention is postponed in a partition that is being compacted.
       await compaction.without(() => this.#passTo(endMs, rest, wait));
       await applyRetention(this.#replicas.leader ?? rest.leader);
       await compaction.look();
@@ -118,7 +118,7 @@ export class Waits {
     await this.#replicas.caughtUp();
   }
 
-  /** Resolves when each worker whose topic exists has its group. */
+  /** Waits until the server has created each worker's consumer group. Ignores workers whose topic does not exist. */
   async workersStarted(): Promise<void> {
     const endMs = foregroundClock.monotonic() + limits.idleTimeoutMs;
     while (foregroundClock.monotonic() < endMs) {
@@ -242,8 +242,9 @@ export class Waits {
         continue;
       }
       isConfirming = false;
-      // Repeat the workers' polls, because on a follower they would find a due attempt only at their next interval. Do
-      // so only once, because each repetition asks the leader again.
+      // Make the servers retry the workers' pending polls now. Otherwise a poll on a follower would find a record that
+      // has become due only at its next periodic check. Do this only once, because each retry is a request to the
+      // leader.
       if (!hasRepeated && activity?.groups.some(({ hasRecords }) => hasRecords) === true) {
         hasRepeated = true;
         for (const each of this.#replicas.up) each.repeatPolls();
@@ -313,7 +314,10 @@ export class Waits {
     }
   }
 
-  /** A worker has no poll between two calls, so `hasPolls` is used only if this process has no worker of the group. */
+  /**
+   * Whether a worker of the group can take another record. Workers in this process are asked directly. A pending poll
+   * on the server (`hasPolls`) is only the fallback, because even a free worker has none between two requests.
+   */
   #hasFreeSlot({
     topic,
     group,

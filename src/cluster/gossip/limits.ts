@@ -15,8 +15,9 @@ export const gossipRelaysMax = 1_024;
 /** The maximum number of concurrent TCP exchanges that the gossip core opens. */
 export const gossipStreamsMax = 128;
 /**
- * A member's incarnation is accepted up to `gossipIncarnationStepMax` above `gossipIncarnationMax` or above its known
- * incarnation, whichever is higher. It must stay below `gossipIncarnationLast`, the 32-bit maximum.
+ * Limits that keep forged messages from exhausting a member's incarnation numbers. The highest accepted incarnation is
+ * `max(gossipIncarnationMax, known incarnation) + gossipIncarnationStepMax`. It must also be below
+ * `gossipIncarnationLast`, the 32-bit maximum.
  */
 export const gossipIncarnationMax: number = 2 ** 31;
 export const gossipIncarnationStepMax = 64;

@@ -18,7 +18,10 @@ export interface SwimMember {
   suspicionTask: Task | undefined;
   /** Another address that claims the name while the member is considered alive. */
   claimant: Address | undefined;
-  /** The earliest tick at which a process that claims this departed member's name is sent its incarnation again. */
+  /**
+   * If this member returns with too low an incarnation, it is sent a reminder of the incarnation that it must exceed.
+   * Reminders are rate-limited, and this is the earliest tick for the next one.
+   */
   reminderTick: number;
 }
 

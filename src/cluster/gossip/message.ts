@@ -21,7 +21,10 @@ export type MemberState = "alive" | "suspect" | "dead" | "left";
 /** The state in Serf. */
 export type MemberStatus = "alive" | "leaving" | "left" | "failed";
 
-/** Protocol versions: [pmin, pmax, pcur, dmin, dmax, dcur]. Other lengths are rejected. */
+/**
+ * Six bytes: the minimum, maximum and current protocol version of memberlist (pmin, pmax, pcur), and then those of Serf
+ * (dmin, dmax, dcur). Other lengths are rejected.
+ */
 export type Versions = Uint8Array;
 
 export type Tags = Readonly<Record<string, string>>;

@@ -43,7 +43,7 @@ export class PushPuller {
     this.#context.repeat(intervalMs, () => this.#sync());
   }
 
-  /** Exchanges states with the member at an address. Returns the number of the stream. */
+  /** Starts a push/pull with the member at `to`, in order to join its cluster. Returns the id of the TCP stream. */
   join(to: Address, ignoreOld: boolean, end: ExchangeEnd): number {
     return this.#exchange(to, true, ignoreOld, end);
   }

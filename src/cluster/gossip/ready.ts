@@ -11,9 +11,12 @@ import type {
 
 export interface OutgoingPacket {
   readonly to: Address;
-  /** The name of the receiver, if known. Its `pmax` determines whether the packet has a CRC. */
+  /** The name of the receiver, if known. */
   readonly name: string;
-  /** The protocol versions of the receiver; undefined if it is not a known member. */
+  /**
+   * The receiver's protocol versions; undefined if it is not a known member. The packet gets a CRC only if the
+   * receiver's maximum memberlist version supports it.
+   */
   readonly versions: Versions | undefined;
   /** Encoded messages that fit into one packet. Several are sent as a compound message. */
   readonly parts: readonly Uint8Array[];

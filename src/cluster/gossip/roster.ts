@@ -19,7 +19,7 @@ export interface RosterEntry {
   meta: Uint8Array;
   versions: Versions;
   status: MemberStatus;
-  /** The Lamport time of the latest accepted intent. */
+  /** The Lamport time of the latest accepted intent, which is Serf's announcement that a member joins or leaves. */
   statusTime: number;
   /** The tick when the member failed or left. */
   goneTick: number;
@@ -150,7 +150,7 @@ export class Roster {
     return true;
   }
 
-  /** Removes members that have been gone for a day, and intents whose members never appeared. */
+  /** Removes members that left or failed over a day ago, and expired join or leave intents for unknown members. */
   sweep(): void {
     const { now } = this.#context;
     const keptTicks = this.#context.ticks(limits.gossipMemberKeptMs);

@@ -99,8 +99,8 @@ export class Serf implements StatesListener {
     const { name } = this.#context;
     const before = this.roster.get(name)?.statusTime ?? 0;
     this.#mergeAdmitted(state, join && ignoreOld);
-    // A newer status time for this member comes from an earlier run, which may have ended with a
-    // leave.
+    // If the peer has a newer status for this member than we do, that status dates from before a restart and may be a
+    // leave. Broadcast a new join intent to override it.
     if ((state.statusTimes.get(name) ?? 0) > before && this.phase === "alive") this.announceJoin();
   }
 
@@ -206,7 +206,8 @@ export class Serf implements StatesListener {
   /** Starts a local query, whose responses become events. */
   query(options: QueryOptions): number {
     const { outbox } = this.#context;
-    // Read before the call, because the local acknowledgement is emitted during it.
+    // The query's id is the current Lamport time. `ask` returns it too late for the callbacks, because it already calls
+    // `acked` for this member's own acknowledgement.
     const query = this.queries.clock.time;
     this.queries.ask(options, {
       acked: (from) => outbox.event({ kind: "query-ack", query, from }),

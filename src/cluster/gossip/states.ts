@@ -175,7 +175,8 @@ export class MemberStates {
     if (member.state !== "dead" && member.state !== "left") return false;
     const { now, profile } = this.#context;
     if (this.#context.ms(now - member.stateTick) <= profile.gossipToDeadMs) return false;
-    // The roster knows of a leave even if the final message was lost, and others reported a death.
+    // Check Serf's roster too. If a leaving member's final message was lost, SWIM marks it as dead, but its leave
+    // intent still shows that it left gracefully.
     const status = this.#listener.roster.get(member.name)?.status;
     if (member.state === "left" || status === "left") this.tombstones.add(member);
     return true;
@@ -200,11 +201,14 @@ export class MemberStates {
   }
 
   /**
-   * Whether a name may move to another address. If its owner is alive, the claim comes from a
-   * second member with this name, or from a restart before the crash was detected. A member that is
-   * dead or has left may return from any address, but only with a higher incarnation; so an
-   * outdated message does not revive it, and a returning member with a low incarnation is sent the incarnation that it
-   * must exceed. (memberlist waits for a configurable time, which is unlimited by default.)
+   * Whether to accept an `alive` message that gives a known member a different address.
+   *
+   * If the member is considered alive, the message is rejected as a conflict. Either two processes use the same name,
+   * or the member restarted before its crash was detected.
+   *
+   * If the member is dead or has left, the message needs a higher incarnation, so that an outdated message cannot
+   * revive the member. If the incarnation is too low, the new address is sent the incarnation that it must exceed.
+   * (memberlist instead reserves the name for a configurable time, which is unlimited by default.)
    */
   #mayMove(member: SwimMember, claim: Alive): boolean {
     if (member.state === "dead" || member.state === "left") {
@@ -310,7 +314,7 @@ function supports(one: Versions, other: Versions, first: number): boolean {
 /** The number of pings before a suspect is declared dead, `probeTimeoutMs` apart. */
 const FINAL_PINGS = 4;
 
-/** The time from a suspicion until the member is declared dead, unless it refutes. */
+/** Runs the suspicion timers. A suspect that has not refuted the suspicion by the deadline is declared dead. */
 class Countdown {
   /** Pings a suspect again before it is declared dead; set by the prober. */
   pingAgain: (member: SwimMember) => void = () => undefined;

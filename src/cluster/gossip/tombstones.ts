@@ -37,7 +37,10 @@ export class MemberTombstones {
     this.#byName.set(member.name, { member, tick, reminderTick: 0 });
   }
 
-  /** Returns true if the claim is stale, which means that its incarnation does not exceed the tombstone's. */
+  /**
+   * Returns true if an `alive` message must be ignored, because its incarnation does not exceed that of the member's
+   * tombstone. The member is then sent the incarnation that it must exceed. A higher incarnation deletes the tombstone.
+   */
   remember(claim: Alive): boolean {
     const tombstone = this.#byName.get(claim.name);
     if (tombstone === undefined) return false;

@@ -39,7 +39,10 @@ export class Ticker {
     this.arm();
   }
 
-  /** Call before each input: reports the time until now, but stops before the next due action. */
+  /**
+   * Call before each input, to advance the state machine to the current time. It stops one tick short of the next
+   * scheduled action, so that only the timer runs actions.
+   */
   sync(): void {
     const ticks = Math.min(this.#elapsed(), this.#ticking.ticksUntilDue() - 1);
     if (ticks <= 0) return;

@@ -40,20 +40,21 @@ export function acceptAppend(core: Core, message: AppendEntries): StepResult {
 }
 
 /**
- * The index of a committed entry that the leader's log contradicts, or 0. Raft rules that out (paper 5.4), unless a
- * disk was reverted to an earlier state and its server then elected a leader that lacks committed entries.
+ * Returns the index of a locally committed entry that differs in the leader's log, or 0. Raft rules this out (paper
+ * 5.4), unless a server's disk was reverted to an earlier state and that server then helped to elect a leader that
+ * lacks committed entries.
  *
- * Only the term of the last committed entry is used, because earlier ones can be compacted. Terms never decrease, so
- * the leader's entries up to that index cannot have a higher term.
+ * Only the term of the last committed entry is compared, because earlier entries may be compacted. Terms never decrease
+ * along a log, so the logs also differ if the leader has a higher term at an earlier index.
  *
- * `previousTerm` is evidence only if it is the leader's own term. An earlier term may merely have been assumed for lost
- * entries (`join-segments.ts`, `Indexes.termRuns`). The append is then rejected as usual, and the driver compares the
- * entries.
+ * `previousTerm` is checked only if it equals the leader's current term. An older value may be a guess that the
+ * leader's storage made for lost entries (`join-segments.ts`, `Indexes.termRuns`). A mismatch with such a value leads
+ * to an ordinary rejection of the append, and the driver compares the entries themselves.
  */
 function contradictedIndex({ log, damage }: Core, message: AppendEntries): number {
   const { committed } = log;
   const { previousIndex, previousTerm, entries } = message;
-  // A damaged log may have lost the term.
+  // Skip the check for a damaged log, which may no longer have the true term of its last committed entry.
   if (previousIndex > committed || damage !== undefined) return 0;
   const ownTerm = log.term(committed);
   if (ownTerm === undefined) return 0;
@@ -130,16 +131,16 @@ function restore(core: Core, { snapshot }: InstallSnapshot): boolean {
   const { log } = core;
   const { index, term, configuration } = snapshot;
   if (index <= log.committed) return false;
-  // No entry contains the initial configuration, so a leader that joined later does not know it. A snapshot without a
-  // configuration therefore covers no membership change, and this replica keeps its own configuration.
+  // A snapshot's configuration can be empty: the initial configuration is not in any entry, so a leader that joined
+  // later does not have it. Such a snapshot precedes all membership changes, so this replica keeps its configuration.
   const isKnown = configuration.voters.length > 0;
-  // A sparse snapshot can end before the applied configuration, if this replica has lost the end of its log to damage.
+  // If damage has truncated this replica's log, a sparse snapshot can end before a configuration entry that the replica
+  // has already applied. Do not switch back to the snapshot's older configuration in that case.
   const isSparse = snapshot.pieceAfter !== undefined;
   const switches = isKnown && !(isSparse && index < core.configurationIndex);
-  // A member ignores a snapshot whose configuration omits it. A replica that waits to be added
-  // accepts such snapshots: the leader may send several that are older than the addition if it
-  // compacts faster than it copies. A sparse snapshot is never ignored, because the leader has no other way to send its
-  // entries.
+  // Ignore a snapshot whose configuration omits this replica, with two exceptions. First, a replica that is waiting to
+  // be added accepts it: a leader that compacts faster than it replicates may send several snapshots from before the
+  // addition. Second, a sparse snapshot is accepted, because the leader has no other way to send those entries.
   const mayIgnore = isKnown && !isSparse && core.membership.has(core.id);
   if (mayIgnore && !new SortedConfiguration(configuration).has(core.id)) return false;
   if (log.matches(index, term)) {

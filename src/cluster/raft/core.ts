@@ -85,8 +85,8 @@ export class Core {
   }
 
   /**
-   * The commit index at startup. It includes the applied configuration, because only committed entries are applied. It
-   * is capped for a damaged log, which may end before the stored commit index.
+   * The commit index at startup. It is at least the index of the applied configuration entry, because only committed
+   * entries are applied. A damaged log may have lost committed entries, so the result is then capped at its last index.
    */
   #knownCommit({ hardState, configurationIndex }: InitialState): number {
     const known = Math.max(hardState.commit, configurationIndex);
@@ -127,8 +127,8 @@ export class Core {
   }
 
   /**
-   * A leader serves reads and decides on appends only after it has committed an entry of its own
-   * term.
+   * Whether an entry of the current term is committed. Until then, a new leader's commit index may be behind the
+   * previous leader's, so it must not serve reads or validate client appends.
    */
   get committedInTerm(): boolean {
     return this.log.term(this.log.committed) === this.term;

@@ -1,13 +1,14 @@
 /**
- * Recovery of a replica that may have lost acknowledged entries or its vote. It copies the log like
- * any other replica, but it does not vote or campaign, and its acknowledgements do not count. This
- * ends when the leader has committed, without this replica, an entry proposed after the damage was
- * reported, and this replica holds that entry.
+ * Recovery of a *damaged* replica, which may have lost acknowledged entries or its vote. It replicates the log as
+ * usual, but it does not vote or campaign, and its acknowledgements do not count towards a quorum. After the replica
+ * reports the damage, the leader proposes a new entry, the *repair entry*. The restrictions end once that entry is
+ * committed without the damaged replica's help, and the replica has stored it.
  *
- * Why this is safe: the majority that holds this entry also holds everything before it, so each
- * entry that was committed with this replica's help has a majority without it. A candidate of a
- * later term that received a forgotten vote cannot win: that majority acknowledged the entry in the
- * leader's term and does not vote for a log without it.
+ * Lost entries are then harmless: the majority that stores the repair entry also stores all earlier entries, including
+ * those that were committed with the damaged replica's help.
+ *
+ * A lost vote is harmless too. If it went to a candidate of a later term, that candidate cannot win: a majority
+ * acknowledged the repair entry in the leader's term, and rejects any candidate whose log lacks that entry.
  */
 import type { Core } from "./core.ts";
 import type { ReplicaId } from "./entry.ts";
@@ -36,8 +37,8 @@ export function noteDamage(
 }
 
 /**
- * Leader: counts a damaged follower towards the quorum again, once it acknowledges the repair entry and no longer
- * reports damage.
+ * On the leader: counts a damaged follower towards the quorum again, once the follower has acknowledged the entry at
+ * `repairIndex` and no longer reports damage.
  */
 export function noteCure(core: Core, progress: Progress, message: AppendEntriesResponse): void {
   if (progress.damageId === 0 || message.damageId !== 0 || message.index < progress.repairIndex) {
@@ -48,8 +49,8 @@ export function noteCure(core: Core, progress: Progress, message: AppendEntriesR
 }
 
 /**
- * Follower: marks the damage as cured if the log matches the leader's up to the repair entry, and that entry
- * is committed.
+ * On a damaged follower: sets `damage.cured` once the entry at `repairIndex` is committed, and the local log matches
+ * the leader's up to that entry.
  */
 export function cureBy(core: Core, message: AppendEntries, matched: number): void {
   const { damage } = core;

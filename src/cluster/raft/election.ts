@@ -109,8 +109,8 @@ export function handleVoteRequest(core: Core, message: RequestVote): StepResult 
 }
 
 /**
- * A grant carries the candidate's planned term. It records no vote and resets no timer (thesis
- * 9.6).
+ * Grants or rejects a pre-vote. A positive response carries the term in which the sender plans to campaign. Unlike a
+ * real vote, a pre-vote is not recorded and does not reset the election timer (thesis 9.6).
  */
 export function handlePreVoteRequest(core: Core, message: RequestPreVote): StepResult {
   const free =
@@ -148,8 +148,8 @@ export function isLeaseHeld(core: Core, message: RequestVote | RequestPreVote): 
   if (message.kind === "requestVote" && message.transfer) return false;
   if (message.kind === "requestPreVote" && isStoringVote(core)) return true;
   if (!core.settings.checkQuorum || core.leader === 0) return false;
-  // A leader always holds the lease. Its timer cannot be compared as below, because it runs until the next quorum
-  // check, which the adaptive timeout can delay.
+  // A leader always ignores the request. The check below would be wrong here: on a leader, `electionElapsedTicks`
+  // counts up to the next quorum check, which the adaptive timeout can delay beyond `electionTimeoutTicks`.
   if (core.role.name === "leader") return true;
   return core.electionElapsedTicks < core.settings.electionTimeoutTicks;
 }

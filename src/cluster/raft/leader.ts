@@ -66,7 +66,8 @@ function onAppendResponse(
   // A follower cannot hold entries that the leader lacks; the response is about another log.
   if (message.index > core.log.lastIndex) return core.reject(message.kind, from, "brokenChain");
   noteCure(core, progress, message);
-  // Progress of a voter that is catching up counts as commit progress, however long the catch-up takes.
+  // Reset the stall timer when a voter that lacks the next entry to commit acknowledges more entries. Otherwise a long
+  // catch-up would look like a stalled commit, and the leader would resign.
   const isAwaited = progress.match <= core.log.committed && core.membership.isVoter(from);
   if (isAwaited && message.index > progress.match && from !== core.id) {
     role.commits.stalledTicks = role.commits.storingTicks = 0;
@@ -81,9 +82,9 @@ function onAppendResponse(
 }
 
 /**
- * The follower's log does not match before this append. Its response names the highest index that
- * may match. If the term there is lower than the leader's, entries of higher terms cannot match
- * either, so one probe per term is enough (paper 5.3, last part).
+ * Moves the follower's next index back after a rejected append. The response has the index and term of the follower's
+ * last entry that may match. Its earlier entries cannot have a term above `hintTerm`, so the leader skips its own
+ * entries with such terms. This takes one probe per term instead of one per entry (paper 5.3, last part).
  */
 function onRejection(
   core: Core,
@@ -105,8 +106,8 @@ function resumeReplication(core: Core, progress: Progress, index: number): void 
   } else if (progress.state === "probe") {
     progress.becomeReplicate();
   } else if (progress.match + 1 >= core.log.firstIndex) {
-    // The leader's log continues from here, even if the entries did not come from the snapshot.
-    // `becomeProbe` sets `next` after a snapshot that may still be in flight.
+    // The follower is in the `snapshot` state, but the leader's log has all entries after `match`. So resume appends
+    // from there, even if the follower caught up without the snapshot, which may still be in flight.
     progress.becomeProbe();
     progress.becomeReplicate();
   } else if (progress.match >= progress.pendingSnapshot) {
@@ -179,8 +180,9 @@ export function tickLeader(core: Core, role: LeaderState): void {
 }
 
 /**
- * Steps down after a stall. This replica has the longest log, and could win the next election. The stall is recorded as
- * a slow response, which stretches its timeout, so that the other voters time out first.
+ * Steps down because storage or a commit has stalled. This replica has the longest log, so it could be re-elected. To
+ * let the other voters campaign first, it records the stall as a response time, which lengthens its own adaptive
+ * election timeout.
  */
 function resign(core: Core, kind: "storageStalled" | "commitStalled", waitedTicks: number): void {
   core.emit({ kind, term: core.term });

@@ -4,11 +4,14 @@ export const heartbeatTicks = 5;
 /** The minimum election timeout. The actual timeout is random, between one and two times this (250 to 500 ms). */
 export const electionTimeoutTicks = 25;
 /**
- * The adaptive election timeout, as a multiple of the measured response time. A leadership transfer needs two commits,
- * and two fsyncs for a vote.
+ * The adaptive election timeout, as a multiple of the measured response time. A leadership transfer must fit into one
+ * timeout, and takes four such delays: two commits, and two fsyncs for the vote.
  */
 export const timeoutPerResponseTime = 4;
-/** The decay of the measured response time: this fraction of it still counts after each further response. */
+/**
+ * After each response, the response time estimate drops to this fraction of its previous value, unless the new
+ * measurement is higher.
+ */
 export const responseTimeKeptFraction = 0.75;
 /** A leader's timeout is at most this multiple of the configured one: 10 s by default. */
 export const leaderStretchMax = 40;
@@ -27,8 +30,8 @@ export const resignAfterTimeouts = 2;
 /** A leader resigns if it commits nothing for this long, although the other voters respond. */
 export const commitTimeoutMs = 5_000;
 /**
- * A report of a hung connection stays valid for this many commit timeouts. If the cause persists, the replacement
- * connection hangs too within two of them.
+ * A `reportHung` call expires after this many commit timeouts. If the fault persists, the replacement connection hangs
+ * within two commit timeouts, so the report is renewed before it expires.
  */
 export const hungCommitTimeouts = 3;
 /** For larger entries, `commitTimeoutMs` applies per 4 MiB of the entry. */

@@ -16,7 +16,10 @@ export interface RequestVote extends Envelope {
   readonly kind: "requestVote";
   readonly lastIndex: number;
   readonly lastTerm: number;
-  /** The leader requested this campaign (`timeoutNow`), so its lease does not apply. */
+  /**
+   * Set if the leader requested this campaign with `timeoutNow`. Voters then consider the request even if they have
+   * recently heard from that leader.
+   */
   readonly transfer: boolean;
 }
 
@@ -66,7 +69,10 @@ export interface Heartbeat extends Envelope {
   readonly kind: "heartbeat";
   /** The leader's commit index, capped at the index up to which the follower's log is known to match. */
   readonly commit: number;
-  /** The round of reads that a response confirms; 0 if none is pending. */
+  /**
+   * The sequence number of the leader's latest pending read; 0 if there is none. The follower echoes it, which confirms
+   * the leadership for all reads up to that number (see `ReadIndexQueue`).
+   */
   readonly readRound: number;
 }
 

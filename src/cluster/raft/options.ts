@@ -81,9 +81,9 @@ export interface RaftOptions {
   /** This replica may have lost acknowledged entries. Default: false. */
   readonly damaged?: boolean;
   /**
-   * Offset and timestamp of the entry after `last`, which storage has not acknowledged yet; if
-   * `last` is undefined, of the entry after the stored log. Default: the offset after `last`, and
-   * its timestamp.
+   * Returns the offset and timestamp for the next entry. `last` is the newest entry or snapshot that is not durable
+   * yet. If it is undefined, the next entry follows the stored log. Default: the offset after the records of `last`,
+   * and the timestamp of `last`.
    */
   readonly nextPosition?: (last: Entry | Snapshot | undefined) => NextPosition;
   readonly observe?: RaftObserver;

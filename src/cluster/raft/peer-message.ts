@@ -24,7 +24,10 @@ export interface FetchEntries extends Addressed {
   readonly kind: "fetchEntries";
   /** The request id, which the response echoes. */
   readonly request: number;
-  /** Index 0 is a ping, and a reversed range asks for entries that the archive has lost; see `PeerEntries`. */
+  /**
+   * The first and last requested index. If both are 0, the request is a ping. If `fromIndex > toIndex`, it asks for the
+   * entries in `[toIndex, fromIndex)`, which the archive has lost. See `peer-entries.ts`.
+   */
   readonly fromIndex: number;
   readonly toIndex: number;
 }

@@ -54,9 +54,9 @@ export function proposeAsLeader(
 }
 
 /**
- * Allows one configuration change at a time, and only on top of an applied configuration. A new leader treats its whole
- * log as pending, so it also accepts no change before the first commit of its term, which could be
- * counted with an outdated configuration (Ongaro's correction of 2015).
+ * Validates a configuration change, and rejects it while the previous change is unapplied. A new leader assumes that
+ * any entry in its log may be an unapplied change, so it accepts no change until it has committed an entry of its own
+ * term. Otherwise the quorum for the change could be based on an outdated configuration (Ongaro's correction of 2015).
  */
 function checkChange(
   core: Core,

@@ -103,8 +103,8 @@ export class Raft {
   }
 
   /**
-   * A leader serves reads and decides on appends only after it has committed an entry of its own
-   * term.
+   * Whether an entry of the current term is committed. Until then, a new leader's commit index may be behind the
+   * previous leader's, so it must not serve reads or validate client appends.
    */
   get hasCommittedInTerm(): boolean {
     return this.#core.committedInTerm;

@@ -55,8 +55,8 @@ export class ReadyQueue {
       hardState !== undefined ||
       snapshot !== undefined ||
       promises.length > 0;
-    // With synchronous storage, everything is durable after this `Ready`, so it always
-    // acknowledges.
+    // Asynchronous storage can only acknowledge as part of a storage task. Synchronous storage needs no task, because
+    // the whole log is durable once the driver has processed this `Ready`.
     const acknowledgement =
       hasTask || !asynchronousStorage ? this.#acknowledgement(snapshot) : undefined;
     const responses: readonly StorageResponse[] =
@@ -133,11 +133,14 @@ export class ReadyQueue {
   }
 
   /**
-   * Requests an acknowledgement when the log is durable up to its current end. It carries the
-   * current term: across terms, entries can be replaced and then written again while storage still
-   * works on the replacement (A-B-A), but not within one term. Acknowledgements of an older term
-   * are ignored, so every task requests one while entries are unacknowledged, not only tasks with
-   * entries.
+   * Builds the response that storage delivers once the log is durable up to its current end.
+   *
+   * The response carries the current term, and its index is ignored if the term has changed by then. This prevents an
+   * ABA problem: later leaders can replace entries A with B, and then B with A again. The first acknowledgement of A
+   * would then mark A as durable while storage is overwriting it with B. This cannot happen within one term.
+   *
+   * Because a response can be ignored, every storage task gets one while any entries are unacknowledged, even a task
+   * that writes no entries.
    */
   #acknowledgement(snapshot: Snapshot | undefined): StorageAppendResponse | undefined {
     const { log, id, term, vote } = this.#core;

@@ -90,7 +90,7 @@ export function broadcastAppend(core: Core, role: LeaderState): void {
   for (const id of role.progress.keys()) if (id !== core.id) sendAppend(core, role, id, true);
 }
 
-/** Heartbeats carry the round of pending reads. */
+/** Sends a heartbeat to each peer. The responses also confirm the leadership for all reads that are pending now. */
 export function broadcastHeartbeat(core: Core, role: LeaderState): void {
   const readRound = role.reads.beginRound();
   for (const id of peersOf(core, role)) {

@@ -37,8 +37,9 @@ export function watchCommits(core: Core, { commits }: LeaderState): void {
 }
 
 /**
- * Whether the other voters have committed entries that this leader is still writing, in a fraction of the time that its
- * write has taken so far. The commit index alone would mislead: followers acknowledge a large group of entries in
+ * Whether this leader's disk is much slower than those of the other voters. That is the case if they have committed
+ * entries that the leader is still writing, and the write has already taken several times the commit latency. A commit
+ * index beyond the leader's durable log is not enough evidence: followers acknowledge a large group of entries in
  * parts, whereas the leader's storage acknowledges it as a whole.
  */
 export function isStorageBehind(core: Core, { commits }: LeaderState): boolean {
@@ -50,9 +51,9 @@ export function isStorageBehind(core: Core, { commits }: LeaderState): boolean {
 }
 
 /**
- * Whether a quorum of other voters responds to heartbeats but acknowledges no entries, for longer than recent commit
- * latency, the leader's own disk or the entry's size can explain. The leader's disk matters because it is the only
- * indicator when shared storage slows down for all voters simultaneously.
+ * Whether a quorum of other voters responds to heartbeats, but has acknowledged no entries for too long. The time limit
+ * grows with the recent commit latency, the size of the next entry, and the latency of the leader's own disk. If the
+ * voters share storage that slows down for all of them simultaneously, the leader's disk is the only sign of it.
  */
 export function isCommitStalled(core: Core, role: LeaderState): boolean {
   const { commitTimeoutTicks } = core.settings;
@@ -69,12 +70,12 @@ export function isCommitStalled(core: Core, role: LeaderState): boolean {
 }
 
 /**
- * Whether large messages to or from this leader do not arrive. `isCommitStalled` is not enough for either direction. If
- * inbound messages hang, the log has no pending entry that could stall. If outbound messages hang, one slow write or
- * commit can excuse the stall for a minute, whereas a slow disk never explains a hung connection.
+ * Whether the network blocks large messages to or from this leader. A single hung connection may be the peer's fault,
+ * so the leader counts as the cause only if it has no quorum without the affected peers.
  *
- * A single hung connection may be the peer's fault. If no quorum is left without the affected peers, the leader is the
- * common cause.
+ * `isCommitStalled` does not cover this fault. If inbound messages hang, no writes reach the leader, so there is no
+ * commit that could stall. If outbound messages hang, one slow write or commit can raise the time limit of
+ * `isCommitStalled` to a minute. This check needs no such allowance, because a slow disk cannot hang a connection.
  */
 export function isCutOff(core: Core, role: LeaderState): boolean {
   const { hungTicks } = role.commits;

@@ -12,7 +12,7 @@ export type Votes = Map<ReplicaId, boolean>;
 export interface PreCandidateState {
   readonly name: "preCandidate";
   readonly votes: Votes;
-  /** This replica's campaign in the current term, which has timed out. */
+  /** The candidate state of an election in this term that timed out. It is kept so that late votes still count. */
   readonly campaign: CandidateState | undefined;
 }
 

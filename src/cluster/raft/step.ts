@@ -53,9 +53,10 @@ function acceptNewerTerm(core: Core, message: Message): boolean {
 }
 
 /**
- * Ignores outdated messages, except from two senders that would otherwise stay stuck: a leader of
- * an older term, which would not learn the newer term from a vote request when pre-vote or check-quorum is
- * on; and a pre-candidate with an older term.
+ * Handles a message from an older term. Most are ignored, but two kinds of sender get a response with the current term,
+ * because they would otherwise stay in the old one:
+ * - A leader, if pre-vote or check-quorum is on. This replica's vote requests then do not make it adopt the newer term.
+ * - A pre-candidate, because pre-votes never raise its term.
  */
 function handleOlderTerm(core: Core, message: Message): void {
   const { checkQuorum, preVote } = core.settings;

@@ -81,15 +81,15 @@ interface Trial {
   readonly applied: readonly Difference[];
   readonly value: unknown;
   readonly read: Validation<unknown>;
-  /** The paths at which the read has issues, or differs from the output. */
+  /** The paths at which reading `value` back fails validation, or gives something other than `Encoding.output`. */
   readonly wrong: readonly Path[];
 }
 
 interface Known {
   traits?: Traits;
-  /** The schema to use for probing, once the original has turned out to be asynchronous. */
+  /** Set once the schema has returned a promise. Probes then use this version of it (see `withoutSynchronousTry`). */
   asynchronous?: StandardSchema;
-  /** Whether to apply a change, keyed by `fieldOf`. */
+  /** Cached probe results, keyed by `fieldOf`: true if the change is a default or the removal of a stripped field. */
   readonly decisions: Map<string, boolean>;
 }
 
@@ -104,7 +104,10 @@ export class StoredForm {
   readonly schema: StandardSchema;
   readonly #options: JsonOptions;
   readonly #known: Known;
-  /** The last segments of the paths already warned about. Earlier segments can be the unbounded keys of a map. */
+  /**
+   * The names of the stripped fields that a warning has already listed. Full paths are not kept, because they can
+   * contain the keys of a map, so the set could grow without bound.
+   */
   readonly #named = new Set<unknown>();
 
   constructor(schema: StandardSchema, options: JsonOptions) {
@@ -134,7 +137,10 @@ export class StoredForm {
     });
   }
 
-  /** The fast path: returns what to store if that is certain without reading it back, and otherwise undefined. */
+  /**
+   * The fast path: returns the value to store without a second validation. Returns undefined if the value might read
+   * back differently or needs a warning, in which case the caller uses `#settle`.
+   */
   #certain({ passed, output, changes }: Encoding): Stored | undefined {
     if (changes.length === 0) return { value: passed, isOutput: true };
     if (!this.traits.keepsValues) return undefined;
@@ -155,8 +161,9 @@ export class StoredForm {
   }
 
   /**
-   * Whether a default reads back unchanged. zod does not validate a default, but a read validates the stored copy.
-   * Checking it against the field's own schema is enough.
+   * Whether a stored default would read back unchanged. zod does not validate a default when it fills it in, but on a
+   * read the stored default is ordinary input, which zod can reject or change. Validating it against the field's own
+   * schema is enough to find out.
    */
   #isReadAsItself({ path, after: value }: Difference): boolean {
     if (!isPlain(value)) return false;
@@ -201,8 +208,8 @@ export class StoredForm {
       const field = fieldOf(change);
       const earlier = this.#known.decisions.get(field);
       let applies = probed.get(field) ?? earlier;
-      // Probe again, because the cached decision may come from another branch of a union, which uses a field that this
-      // branch strips.
+      // Do not trust a cached "not stripped" result. It may come from a value that matched another branch of a union,
+      // and this value's branch may strip the field.
       const isUncertain = isRemoval && unknownFields === "drop" && earlier === false;
       const mayProbe =
         probed.size < limits.probedFieldsMax && this.#known.decisions.size < limits.knownFieldsMax;
@@ -235,7 +242,11 @@ export class StoredForm {
     return !differences(output, read.value).some((each) => each.after === PROBE);
   }
 
-  /** A default that returns the current time can look constant, so every default that is a valid input is stored. */
+  /**
+   * Whether the change is a default that must be stored. It is if a second validation (`readAgain`) gives a different
+   * value. Equal values prove nothing, because a default such as the current time can repeat. So every default that the
+   * schema also accepts as input is stored too.
+   */
   *#isDefault(encoding: Encoding, change: Difference, readAgain: unknown): Steps<boolean> {
     const { path, before } = change;
     if (differences(change.after, valueAt(readAgain, path)).length > 0) return true;
@@ -287,7 +298,8 @@ export class StoredForm {
     let trial = first;
     for (let round = 0; round < limits.storedFormRoundsMax && trial.wrong.length > 0; round++) {
       const isWrong = touching(trial.wrong);
-      // Keep the removals, because an issue with a whole object must not restore the fields that were dropped from it.
+      // Revert the changes at the failing paths, except for field removals. Otherwise a validation issue on a whole
+      // object would restore all fields that were dropped from it.
       const rest = trial.applied.filter((each) => each.after === undefined || !isWrong(each.path));
       if (rest.length === trial.applied.length) break;
       trial = yield* this.#try(encoding, rest);
@@ -310,15 +322,16 @@ export class StoredForm {
   }
 
   /**
-   * Looks for a value that passes `check`, by substituting the parts of the output that read back unchanged, such as a
-   * trimmed string, a coerced number or a fallback.
+   * Looks for an equivalent value that passes `check`. It replaces parts of the input with the schema's output for
+   * them, such as a trimmed string, a coerced number or a fallback, provided that a read still gives the same result.
    */
   *#fit(encoding: Encoding, first: Trial, check: Check, firstPath: Path): Steps<unknown> {
     const tried = new Set(first.applied);
     let trial = first;
     let failedPath = firstPath;
     for (let round = 0; round < limits.storedFormRoundsMax; round++) {
-      // A check names only its first failure, so all replacements are tried together.
+      // `check` reports only its first failure, so fixing just that path would take one iteration per field. Instead,
+      // try all values that the schema has replaced in one step.
       const untried = encoding.changes.filter((each) => !tried.has(each));
       const hasFailed = touching([failedPath]);
       let failed: Set<string> | undefined;
@@ -385,14 +398,17 @@ function run<T>(steps: Steps<T>, first = steps.next()): T | Promise<T> {
 }
 
 /**
- * Whether the change comes from the schema rather than from JSON serialization. Data that a `toJSON` hides must not be
- * copied from the output and stored.
+ * Whether the schema caused this difference, rather than JSON serialization. The schema's output can still contain data
+ * that a `toJSON` method omits on purpose, and applying such a difference would store that data.
  */
 function isMadeBySchema({ given, passed }: Encoding, { path, before }: Difference): boolean {
   return given === passed || differences(valueAt(given, path), before).length === 0;
 }
 
-/** Adds the fields within a part that a transformation has replaced, because some may be stripped. */
+/**
+ * Adds a candidate removal to `changes` for each field of `part`. If a transformation replaces a whole object,
+ * comparing input and output does not show which of its fields the schema strips, so each must be probed.
+ */
 function addFields(part: unknown, path: Path, changes: Difference[]): void {
   if (Array.isArray(part)) {
     part.forEach((item, at) => addFields(item, [...path, at], changes));
@@ -403,7 +419,7 @@ function addFields(part: unknown, path: Path, changes: Difference[]): void {
   }
 }
 
-/** A part of the output that JSON cannot represent stays as it was passed. */
+/** Converts the change's new value to its JSON form. If JSON cannot represent it, the input's value is kept. */
 function inJson(change: Difference): Difference {
   if (change.after === undefined) return change;
   try {

@@ -51,8 +51,8 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
         if (typed !== undefined) {
           values.push(typed);
         }
-        // Throw, so that bisecting the batch isolates the invalid record. Otherwise the handler would get the later
-        // records of its key twice.
+        // Fail the batch, so that it is split and retried until the invalid record is alone. If the handler ran on the
+        // rest of the batch now, it would receive the later records with the same key twice.
         else if (records.length > 1) {
           throw new Error(`the record at offset ${record.offset} has an invalid value`);
         }

@@ -261,7 +261,7 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
   readonly #codec: Codec<Input, unknown>;
   /** Settles when the last call of `send` has passed its value to the producer. */
   #tail: Promise<unknown> = Promise.resolve();
-  /** The calls that `#tail` waits for. */
+  /** The number of calls in the `#tail` promise chain that have not settled yet. */
   #unsettled = 0;
   readonly #settled = (): void => void (this.#unsettled -= 1);
 
@@ -323,7 +323,7 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
 
   /** Like {@link Producer.close}. */
   async close(options: CallOptions = {}): Promise<void> {
-    // After an abort the producer closes too, and values that are still waiting are rejected.
+    // Close the producer even if the signal aborts this wait. Values that are still queued are then rejected.
     await unlessAborted(this.#tail, options.signal).catch(() => undefined);
     await this.#producer.close(options);
   }

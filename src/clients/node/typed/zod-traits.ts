@@ -11,7 +11,10 @@ export interface Traits {
   readonly keepsValues: boolean;
   /** A field that is `undefined` means the same as a missing one. */
   readonly ignoresUndefined: boolean;
-  /** When the JSON Schema is certain to accept a valid value: always, only if the output equals it, or unknown. */
+  /**
+   * Whether a value that zod accepts is certain to pass the generated JSON Schema too. `unchanged` means that this
+   * holds only if zod returns the value unmodified. With `unknown`, every value must be checked.
+   */
   readonly fitsJsonSchema: "always" | "unchanged" | "unknown";
 }
 
@@ -31,7 +34,8 @@ export function traitsOf(schema: StandardSchema): Traits {
   const keepsValues = kinds.every(
     (kind) => PLAIN.test(kind) || /^(any|unknown|omissible|inexact)$/.test(kind),
   );
-  // A fallback can equal the invalid value, and one side of an intersection may reject the keys of the other.
+  // With these kinds, the JSON Schema can reject a value that zod returns unmodified. For example, the fallback of a
+  // `catch` can equal the invalid input, and one side of an intersection may reject the keys of the other side.
   if (has(/^(catch|inexact|intersection|xor|omissible)$/)) {
     return { keepsValues, ignoresUndefined, fitsJsonSchema: "unknown" };
   }
@@ -91,13 +95,13 @@ function kindsIn(schema: object): string[] | undefined {
     const rest = Object.keys(def).map((name) => (name === "defaultValue" ? undefined : def[name]));
     if (typeof type === "string") kinds.add(type);
     if (check === "overwrite") kinds.add(check);
-    // zod's `multiple_of` check tolerates rounding errors.
+    // zod's `multiple_of` check tolerates rounding errors, so it can accept a number that the JSON Schema rejects.
     if (check === "multiple_of" || INEXACT_FORMAT.test(String(format))) kinds.add("inexact");
     // Before 4.6, zod allows an `any` or `unknown` field to be missing, but marks it as required in the JSON Schema.
     if ((type === "any" || type === "unknown") && (internals.version?.minor ?? 0) < 6) {
       kinds.add("omissible");
     }
-    // A URL is trimmed before the checks that follow it.
+    // zod trims a URL before it runs later checks, whereas the JSON Schema is checked against the untrimmed input.
     if (format === "url") kinds.add(format);
     if (coerce === true) kinds.add("coerce");
     if (type === "union" && inclusive === false && discriminator === undefined) kinds.add("xor");

@@ -1,6 +1,7 @@
 /**
- * The server recognizes most differences between the JSON Schemas of zod's versions. Two of them look like breaking
- * changes, and only the program's own schema shows that they are not.
+ * Different zod versions generate different JSON Schemas from the same zod schema. The server recognizes most of these
+ * differences as harmless, but the two in `Habits` look like breaking changes. Only the client has the zod schema, so
+ * it generates each version's JSON Schema for comparison with the registered one.
  */
 import type { StandardJsonSchema } from "./standard-schema.ts";
 

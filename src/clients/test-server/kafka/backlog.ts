@@ -32,7 +32,7 @@ interface Assignment {
   readonly log: PartitionReader;
 }
 
-/** The members with one client id that read one partition, each for its group. */
+/** The group members that share a client id and are assigned the same partition. Each is in a different group. */
 interface Readers extends Assignment {
   readonly owners: Owner[];
 }
@@ -64,8 +64,8 @@ export function* kafkaBacklog(
     const hasSurvivors = hasConnectedMember(group, traffic);
     for (const { memberId, clientId, log } of assignmentsOf(coordinator, topics, group)) {
       const session = traffic.sessions.of(memberId);
-      // Handle a dead member separately. It has no fetch position, so counting it as an owner would make the other
-      // groups look unfinished.
+      // Leave a disconnected member out of `owners`. Each owner needs a fetch position, and this member has none, so
+      // the other groups that read the partition with the same client id would appear to have unfinished work.
       if (session?.disconnectedAtMs !== undefined) {
         if (hasSurvivors || scope === "available") {
           yield* deadMemberBacklog({ coordinator, topics }, session, log, hasSurvivors);
@@ -103,7 +103,8 @@ function* deadMemberBacklog(
   hasSurvivors: boolean,
 ): Generator<Unfinished, void> {
   const offset = firstUncommitted(broker, group, log, { from: 0, to: Infinity });
-  // Without a commit, the next owner may start at the end, and skip what is produced before it takes over.
+  // If the group has no committed offset, the member that takes over may start at the end of the partition, and skip
+  // the records produced until then. So wait for the takeover even if the partition has no unprocessed records.
   const maySkip = hasSurvivors && broker.coordinator?.table?.offset(group, log) === undefined;
   if (offset === undefined && !maySkip) return;
   const record = describeRecord(log, offset ?? log.highWatermark);
@@ -171,8 +172,8 @@ class PartitionBacklog {
     const { owners } = this.#readers;
     const behind = this.#positions.filter((position) => !this.#isAtEnd(position));
     const lagging = owners.filter(({ committed }) => committed < 0 || this.#lagFrom(committed) > 0);
-    // A consumer that has left its group can leave a stale fetch position behind, which must not hide a running
-    // handler.
+    // Counting the caught-up fetch positions is not enough. A consumer that has left its group can leave a stale
+    // position behind, which would be counted in place of a member whose handler is still running.
     const isRunning =
       this.#isHeld && (this.#scope === "delivered" || (behind.length > 0 && lagging.length > 0));
     if (!isRunning && this.#positions.length - behind.length >= owners.length) {
@@ -184,7 +185,8 @@ class PartitionBacklog {
       !this.#isHeld &&
       this.#assignedAtMs < Infinity
     ) {
-      // A paused member does not fetch, but its commit shows its position.
+      // Some member has not fetched, but the committed offsets show that all groups have caught up. That member may be
+      // paused, so wait only briefly for its fetch.
       return [{ untilMs: this.#assignedAtMs + limits.nextFetchWaitMs }];
     }
     const offset = behind.length === 0 ? undefined : Math.min(...behind.map((each) => each.offset));
@@ -227,8 +229,9 @@ class PartitionBacklog {
   }
 
   /**
-   * Whether each connection that has received records can be paired with a distinct group that has caught up since
-   * then.
+   * Whether the groups that have caught up account for all delivered records. If so, a group without a committed offset
+   * has received nothing. Fetch requests contain no group id, so each connection that has received records must be
+   * paired with a different caught-up group that committed after that delivery.
    */
   #areDeliveriesCommitted(latestMs: number, fetchedTo: number): boolean {
     const deliveries = this.#positions
@@ -238,7 +241,8 @@ class PartitionBacklog {
       .filter(({ committed }) => committed >= 0 && this.#lagFrom(committed, fetchedTo) === 0)
       .map(({ group }) => this.#traffic.members.committedAtMs(group))
       .sort((a, b) => b - a);
-    // If the latest delivery is missing, its connection has closed, and its handler may still run.
+    // If no open connection received the latest delivery, it went to a connection that has since closed. Return false
+    // in that case, because the consumer may still be processing those records.
     return (
       deliveries[0] === latestMs && deliveries.every((atMs, index) => (commits[index] ?? 0) > atMs)
     );
@@ -254,7 +258,8 @@ class PartitionBacklog {
   #unfinished({ group, committed }: Owner, offset: number, reason: string): Unfinished {
     const { clientId, log } = this.#readers;
     const producedAtMs = this.#traffic.producedAtMs.get(clientId);
-    // Ignore a commit at the end of the partition, because the consumer may have rewound since.
+    // Ignore a committed offset at the end of the partition. The consumer may have called `seek` to go back since that
+    // commit, and the message would then wrongly show a lag of 0.
     const from = Math.max(offset, this.#lagFrom(committed) > 0 ? committed : 0, log.lowestOffset);
     return {
       id: `${keyOf(log)} ${group}`,

@@ -1,8 +1,10 @@
 /**
  * Infers that a Kafka consumer has crashed or keeps failing. All times are monotonic.
  *
- * A fetch names no group, and healthy consumers often share the client id of the broken one. So a departure is a crash
- * only if a connection that has received records beyond the group's commit closes with it, or stops fetching.
+ * A *departure* means that a member leaves its group, disconnects, or exceeds its session timeout. The client id does
+ * not show whether that member had unfinished records: Fetch requests contain no group id, and healthy consumers often
+ * use the same client id. So a departure counts as a crash only if some connection has received records beyond the
+ * group's committed offset, and that connection closes or stops fetching when the member departs.
  */
 import { systemClock, type TopicPartition } from "#base";
 import type { KafkaCall } from "#protocols/kafka";
@@ -29,7 +31,10 @@ interface Departure {
   readonly atMs: number;
   readonly log: PartitionReader;
   readonly candidates: readonly Candidate[];
-  /** False if the remaining members account for all candidates. */
+  /**
+   * Whether the departed member is assumed to have fetched from this partition. It is if there are more candidate
+   * positions than remaining members that they could belong to.
+   */
   readonly hasFetched: boolean;
 }
 
@@ -77,7 +82,8 @@ export class Crashes {
     const { prefetches, joinedAtMs } = this.#members.of(memberId);
     const atMs = systemClock.monotonic();
     if (!session.isReported) this.#endsAtCrash.delete(group);
-    // kafkajs leaves before it disconnects, but the connections of a killed process close in any order.
+    // Decide which closed connections can belong to this member. kafkajs leaves its group before it closes any. The
+    // connections of a killed process close in any order, so its fetch connection may have closed slightly earlier.
     const closedFromMs = kind === "left" ? atMs : atMs - limits.departureWaitMs;
     for (const log of logsOf(session, broker)) {
       const closed = this.#fetches
@@ -207,7 +213,8 @@ export class Crashes {
       if (this.#fetches.positionsOf(clientId, log).length >= owners.length) continue;
       const offsetOf = ({ group }: Session) => firstUncommitted(broker, group, log, delivered);
       const offset = offsetOf(session);
-      // While several owners lag, the connection could be that of any of them.
+      // Report nothing if another owner has not committed these records either, because the closed connection could
+      // belong to that owner instead.
       const isAmbiguous = owners.some((each) => each !== session && offsetOf(each) !== undefined);
       if (offset === undefined || isAmbiguous) continue;
       this.#attributed.add(position);

@@ -14,7 +14,8 @@ export interface Position {
   atMs: number;
   isCommittedOnly: boolean;
   /**
-   * The partition's high watermark at the last response, if that had records and no fetch has followed. Otherwise 0.
+   * Nonzero while the client may still be processing records, that is, from a response with records until its next
+   * fetch. The value is the partition's high watermark at the time of that response.
    */
   heldTo: number;
   /** When this connection last received records from the partition. */
@@ -46,7 +47,8 @@ export class Fetches {
   /** The last positions of closed connections, by partition and client id. */
   readonly #closedPositions = new Map<string, readonly Position[]>();
   /**
-   * The time of the latest delivery, by partition and client id, because prefetched records outlast their connection.
+   * When records were last delivered, by partition and client id. It is not stored per connection, because a client can
+   * keep processing prefetched records after their connection has closed.
    */
   readonly #deliveredAtMs = new Map<string, number>();
   readonly #clearedTo = new Map<string, number>();
@@ -91,7 +93,7 @@ export class Fetches {
     for (const { running } of this.#byConnection.values()) running?.memory.giveWay?.();
   }
 
-  /** The fetches that should follow `renew`. */
+  /** Yields a deadline for the next fetch of each connection that has not fetched since `renew` was called. */
   *awaited(): Generator<Expected, void> {
     for (const { askedAtMs, respondedAtMs, running } of this.#byConnection.values()) {
       // Do not wait during a suspension, because a fetch then delivers nothing, whatever its offset.
@@ -168,8 +170,8 @@ export class Fetches {
           heldTo: 0,
         });
         fetcher.positions.set(keyOf(log), position);
-        // Report a retry during a suspension immediately: `clear` is about to delete the record, so the retry cannot
-        // succeed.
+        // While `clear` has suspended fetches, report even the first refetch of a record as a failure. `clear` is about
+        // to delete the record, so the consumer's retry cannot succeed.
         const from = Math.max(offset, log.lowestOffset);
         if (this.#suspension !== undefined && isRefetch(position, from)) {
           position.refetches = undefined;

@@ -1,7 +1,8 @@
 /**
- * Hides the followers from kafkajs's consumer. It sleeps for `maxWaitTimeInMs`, 5 s by default, for each broker without
- * partitions, and awaits that before it recovers, rebalances or disconnects. A client that knows only the leader still
- * finds the next one, because `failover` restarts the crashed replica on the same port.
+ * Omits the followers from the Metadata responses to kafkajs consumers. For each broker that has none of its
+ * partitions, such a consumer sleeps for `maxWaitTimeInMs` (5 s by default), and it cannot recover, rebalance or
+ * disconnect until that sleep ends. A client that has only the leader's address still finds the next leader, because
+ * `failover` restarts the crashed replica on the same port.
  */
 import type { KafkaCall, MetadataRequest, MetadataResponse } from "#protocols/kafka";
 import { BOOTSTRAP_APIS } from "./new-connections.ts";
@@ -13,8 +14,8 @@ export class HiddenFollowers {
   /** Whether some client knows only the leader. */
   isUsed = false;
   /**
-   * Whether each connection belongs to a consumer. A new connection counts as a consumer's for one Metadata request,
-   * which may be that of `subscribe()`.
+   * Whether each connection belongs to a consumer. The first Metadata request on a new connection is treated as a
+   * consumer's, because `subscribe()` sends one before the consumer joins its group.
    */
   readonly #isConsumer = new WeakMap<object, boolean>();
 

@@ -3,9 +3,9 @@ import type { Broker } from "./sessions.ts";
 import type { KafkaTraffic } from "./traffic.ts";
 
 /**
- * A consumer without a commit restarts at the end when it rejoins after a failover, and would skip what the test has
- * produced by then. Call this before the failover. The returned function tells whether those consumers fetch from the
- * new leader.
+ * Call this before a failover. Returns a function that tells whether the consumers without a committed offset have
+ * resumed fetching from the new leader. The test must not produce until then: such a consumer restarts at the end of
+ * the partition when it rejoins, so it would skip those records.
  */
 export function watchRecovery(
   previous: Broker,

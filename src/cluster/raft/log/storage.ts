@@ -22,9 +22,9 @@ export interface Snapshot {
   /** Opaque data that belongs to the driver. The core does not read it. */
   readonly data: unknown;
   /**
-   * Set for a *sparse snapshot*, which replaces only the entries after `pieceAfter`. The leader's log has gaps in that
-   * range, so the leader cannot send it in appends. The follower's driver fetches the remaining entries before it
-   * passes the message to the core.
+   * Set for a *sparse snapshot*, which covers only the range from the entry after `pieceAfter` to `index`. The leader
+   * has dropped some entries in that range, so it cannot replicate the range with appends. The follower's driver
+   * fetches the entries that still exist there before it passes the message to the core.
    */
   readonly pieceAfter?: EntryId | undefined;
 }
