@@ -69,9 +69,11 @@ export interface RetentionGuard {
   /** Group progress for logging. Groups that are not loaded are omitted. */
   readonly loadedProgress: ProgressLookup;
   /**
-   * Calls `propose` with the committed progress, which is valid only until its first `await`. Resets and new worker
-   * groups on these topics wait until `propose` settles. Kafka offset commits do not wait, because, as in Kafka, they
-   * may refer to a deleted offset. Rejects like `estimate`.
+   * Calls `propose` with the groups' committed progress, so that it can propose deleting finished records. `propose`
+   * must read the progress before its first `await`, after which it is no longer valid.
+   *
+   * Group resets and new worker groups on these topics wait until `propose` settles. Kafka offset commits do not wait,
+   * because, as in Kafka, they may refer to a deleted offset. Rejects in the same cases as `estimate`.
    */
   removing(
     topics: ReadonlySet<string>,

@@ -1,9 +1,10 @@
 /**
- * How a test server and the clients in its process find each other. A test must wait for a worker that has not reached
- * the server yet, and a reset invalidates the clients' cached state: no message on the wire can tell either.
+ * Lets a test server and the clients in the same process call each other directly. The network protocol is not enough
+ * for two things: waiting for a worker that has not contacted the server yet, and telling clients that a server reset
+ * has invalidated their cached state.
  *
- * They meet in a global, because the client for web pages has its own copy of this file, and test runners load
- * modules several times. Without a test server, the global does not exist.
+ * Test servers register in a global rather than a module variable, because the browser client has its own copy of this
+ * file, and test runners load modules several times. Without a test server, the global does not exist.
  */
 import type { Clock } from "./clock.ts";
 
@@ -19,11 +20,14 @@ export interface LinkedWorker {
   /** Whether it would take another lease. */
   hasFreeSlot(): boolean;
   isClosing(): boolean;
-  /** This and `hasResults` are missing if the client is older than release 0.7.0. */
+  /** True if the worker has no `onError` listener. Clients before release 0.7.0 omit this field and `hasResults`. */
   readonly lacksOnError?: boolean;
-  /** Whether it has results that the server has not responded to. */
+  /** Whether the worker has handler results that the server has not acknowledged yet. */
   hasResults?(): boolean;
-  /** Drops its calls and leases, and makes no call until `resume`. The result tells whether its aborted handlers have returned. */
+  /**
+   * Makes the worker drop its requests and leases, and send nothing until `resume`. Returns a function that tells
+   * whether the aborted handlers have all returned.
+   */
   suspend(): () => boolean;
   /** Resumes the worker after the server has been reset. */
   resume(): void;
@@ -47,7 +51,7 @@ export interface LinkedServer {
   readonly onThrown?: (thrown: unknown) => void;
   /** Called with a worker's error that no `onError` has handled. Missing before release 0.7.0. */
   readonly onUnhandled?: (worker: string, error: unknown, describe: () => string) => void;
-  /** With `fakeDate`: the time of the server. The package itself keeps the real `Date`. */
+  /** Returns the test server's time, if its `fakeDate` option is set. proglog's own code still sees the real `Date`. */
   readonly fakeNow?: (() => number) | undefined;
   /** The real time, even if the test has installed fake timers. */
   readonly clock: Clock;

@@ -91,7 +91,10 @@ export function validatedParts(
     : undefined;
 }
 
-/** The largest record that a topic takes. A `max.message.bytes` below the default concerns only Kafka's clients. */
+/**
+ * A topic's maximum record size. `max.message.bytes` can only raise it: a value below the default is enforced only for
+ * Kafka clients.
+ */
 export function recordLimitOf(settings: TopicSettings | undefined): number {
   const bytes = Number(settings?.["max.message.bytes"]);
   return bytes > recordBytesMax ? Math.min(bytes, largeRecordBytesMax) : recordBytesMax;
@@ -140,7 +143,10 @@ interface EffectiveSetting {
   /** Returns the canonical spelling of a value; undefined if the value is invalid. */
   readonly parse: (value: string) => string | undefined;
   readonly what: string;
-  /** The nearest value that release 0.2.0 accepts, and that deletes no more records there. */
+  /**
+   * Maps a value to the nearest one that release 0.2.0 accepts, so that a downgrade works. The substitute must not make
+   * 0.2.0 delete records that the exact value would keep.
+   */
   readonly substitute?: (parsed: string) => string;
 }
 
@@ -402,7 +408,8 @@ export function compactionLagsOf(settings: TopicSettings): [minMs: number, maxMs
 }
 
 function checkNewCompactionSetting(settings: TopicSettings, name: CompactionSettingName): void {
-  // Without compaction, `segment.*` only limits how late retention may run, and out-of-range numbers are ignored.
+  // Accept any number for `segment.*` on a topic without compaction. There, these settings only bound how far a
+  // partition may exceed its retention limits, and an out-of-range value is ignored.
   const affectsOnlyRetention = name.startsWith("segment.") && !hasCompactPolicy(settings);
   if (affectsOnlyRetention && !Number.isNaN(Number(settings[name]))) return;
   if (name.endsWith(".lag.ms")) compactionLagsOf(settings);
@@ -441,7 +448,10 @@ export function checkNewTopicSettings(settings: TopicSettings, present: TopicSet
   }
 }
 
-/** The message for an unknown setting. It suggests `meant`, a broker setting's equivalent, or the closest name. */
+/**
+ * The error message for an unknown topic setting. If `name` is a Kafka broker setting, it suggests the equivalent.
+ * Otherwise it suggests `meant`, which defaults to the most similar known name.
+ */
 export function unknownTopicSetting(name: string, meant?: string): string {
   const similar = meant ?? nearest(name, KNOWN_NAMES);
   const isRespelling = similar !== undefined && lettersOf(similar) === lettersOf(name);
@@ -490,7 +500,7 @@ export function settingsToStore(settings: TopicSettings): TopicSettings {
   for (const [name, value] of Object.entries(settings)) {
     const { parse, substitute } = BY_NAME.get(name) ?? {};
     if (parse === undefined || substitute === undefined) continue;
-    // Leave non-canonical spellings such as "007" unchanged, because release 0.2.0 stored them.
+    // A non-canonical spelling such as "007" was stored by release 0.2.0 itself, so it needs no substitute.
     if (substitute(value) === value || parse(value) !== value) continue;
     stored[name] = substitute(value);
     stored[name + EXACT] = JSON.stringify(value);
@@ -498,7 +508,10 @@ export function settingsToStore(settings: TopicSettings): TopicSettings {
   return stored;
 }
 
-/** Reverses `settingsToStore`. If release 0.2.0 has changed a setting since, its value counts. */
+/**
+ * Reverses `settingsToStore`. If a stored substitute no longer matches the exact value saved with it, release 0.2.0 has
+ * changed the setting since. The outdated exact value is then dropped.
+ */
 export function settingsFromStore(stored: TopicSettings): TopicSettings {
   let settings = stored;
   for (const [name, { parse, substitute }] of BY_NAME) {

@@ -33,7 +33,7 @@ export const GROUPS_TOPIC = "__proglog_groups";
 /** The topic in which the leader stores the progress and the leases of consumers. */
 export const CONSUMERS_TOPIC = "__proglog_consumers";
 
-/** The topic with the rows of the schema registry. */
+/** The internal topic that stores the schema registry's state. */
 export const SCHEMAS_TOPIC = "__proglog_schemas";
 
 const STATE_SETTING = "proglog.state";
@@ -55,14 +55,14 @@ export const SCHEMAS_TOPIC_SETTINGS: TopicSettings = {
  */
 export const CONSUMERS_TOPIC_SETTINGS: TopicSettings = { [STATE_SETTING]: "consumers" };
 
-/** Giving `CONSUMERS_TOPIC` these settings raises the log to `CONTROLS_LEVEL`. */
+/** Applying these settings to `CONSUMERS_TOPIC` raises the log's feature level to `CONTROLS_LEVEL`. */
 export const CONTROLS_SETTINGS: TopicSettings = { [STATE_SETTING]: "consumers-with-controls" };
 
 export function allowsControls(settings: TopicSettings): boolean {
   return settings[STATE_SETTING] === CONTROLS_SETTINGS[STATE_SETTING];
 }
 
-/** Giving `GROUPS_TOPIC` these settings raises the log to `MODERN_GROUPS_LEVEL`. */
+/** Applying these settings to `GROUPS_TOPIC` raises the log's feature level to `MODERN_GROUPS_LEVEL`. */
 export const MODERN_GROUPS_SETTINGS: TopicSettings = { [STATE_SETTING]: "modern-groups" };
 
 export function allowsModernGroups(settings: TopicSettings): boolean {
@@ -96,14 +96,14 @@ export function delayedTopicSettings(owner: string): TopicSettings {
   };
 }
 
-/** Giving a topic of pending records these settings raises the log to `OVERLAP_LEVEL`. */
+/** Applying these settings to an internal delayed-record topic raises the log's feature level to `OVERLAP_LEVEL`. */
 export const OVERLAP_SETTINGS: TopicSettings = { [STATE_SETTING]: "delayed-with-overlap" };
 
 export function allowsOverlap(settings: TopicSettings): boolean {
   return settings[STATE_SETTING] === OVERLAP_SETTINGS[STATE_SETTING];
 }
 
-/** The subject whose quotas are charged for the pending records and markers. */
+/** The client identity whose quotas are charged for a topic's pending records and deduplication markers. */
 export function ownerOfDelayed(settings: TopicSettings): string {
   return settings[DELAYED_OWNER] ?? "";
 }
@@ -140,8 +140,8 @@ export function internalContentOf(name: string): { what: string; command: string
 }
 
 /**
- * Like `isInternalTopic`, but by name. A reserved name also counts as internal if no such topic exists, or if `topics`
- * is omitted.
+ * Like `isInternalTopic`, but takes a name. A reserved name counts as internal unless `topics` shows that it belongs to
+ * a user's topic, which an earlier release may have allowed.
  */
 export function isInternalName(name: string, topics?: TopicLookup): boolean {
   if (!isReservedLater(name)) return name === GROUPS_TOPIC;
@@ -183,8 +183,8 @@ export function recordsIn({ lowest, next, compaction }: PartitionInfo): number {
 }
 
 /**
- * The end offset of the last compaction round, or 0 if none has run. A read that stopped before this offset can miss
- * keys whose records were superseded by later ones.
+ * The end offset of the last compaction round, or 0 if none has run. A read that stops before this offset can miss a
+ * key entirely: compaction may have removed its older record, while the newer one lies beyond the read's end.
  */
 export function compactedEndOf({ compaction }: PartitionInfo): number {
   return compaction?.lastRound === undefined ? 0 : compaction.waitingFrom;
@@ -202,7 +202,7 @@ export interface ReclaimStatus {
   readonly reclaimableBytes: number;
   /** The disk space already reclaimed from segments that are still in use. */
   readonly reclaimedBytes: number;
-  /** Ranges of erased records whose content may still be on its disk. */
+  /** The number of erased ranges whose content may still be on this server's disk. */
   readonly pendingErasures: number;
 }
 

@@ -12,11 +12,13 @@ import { crc32c } from "./checksums/crc32c.ts";
 export type TransactionResult = "abort" | "commit";
 
 /**
- * One of Kafka's two views of a partition. A read without one is like `committed`, but it gets gap
- * batches for markers too.
+ * Kafka's isolation level for a read.
  *
- * - `committed` ends at the stable offset. It has the markers, and gap batches for aborted batches.
- * - `uncommitted` ends at the high watermark, and has all batches as they are stored.
+ * - `committed` stops at the last stable offset. It returns transaction markers, and replaces aborted batches with gap
+ *   batches, which cover the same offsets but have no records.
+ * - `uncommitted` stops at the high watermark, and returns all batches as they are stored.
+ *
+ * A read without an isolation level is like `committed`, but replaces the markers with gap batches too.
  */
 export type Isolation = "committed" | "uncommitted";
 
@@ -42,12 +44,16 @@ export interface MarkerOptions {
 /** The size of every marker. */
 export const MARKER_BYTES: number = BATCH_OVERHEAD_BYTES + 17;
 const BASE_SEQUENCE_AT = 53;
-/** The last byte of the key, which follows five fields of one byte. */
+/**
+ * The position of the commit/abort byte. It is the last byte of the record's 4-byte key, which starts at record byte 5.
+ */
 const MARKER_TYPE_AT = BATCH_OVERHEAD_BYTES + 8;
 
 /**
- * A marker as Kafka writes it. Its one record has the key version i16 (0) · type i16 (0 abort, 1
- * commit), and the value version i16 (0) · epoch of the coordinator i32, which is 0 here.
+ * Builds a transaction marker in Kafka's format. It is a control batch with one record:
+ *
+ * - key: version (i16, 0), then type (i16, 0 for abort or 1 for commit)
+ * - value: version (i16, 0), then coordinator epoch (i32, always 0 here)
  */
 export function markerBatch(options: MarkerOptions): Uint8Array {
   const { result, producer, offset, leaderEpoch, timestampMs } = options;

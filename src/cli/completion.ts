@@ -53,7 +53,10 @@ function namesOf({ short, long }: Option): string[] {
   return [short, long].filter((name) => name !== undefined);
 }
 
-/** Shell code that extends its variable `place` by a word if that makes the name of a command. */
+/**
+ * Generates shell code that tracks the subcommand typed so far in `$place`. It appends `word` if the result is a known
+ * command, such as `proglog cluster`.
+ */
 function pathCase(nodes: readonly CommandNode[], word: string): string {
   const paths = nodes.slice(1).map(({ path }) => quoted(path));
   return `case "$place ${word}" in ${paths.join("|")}) place="$place ${word}" ;; esac`;

@@ -39,7 +39,8 @@ export async function consumeGroup(
     onIncomplete: ({ message }) => notice(context, message),
     onError: (caught, record) => {
       const error = ProglogError.from(caught);
-      // Without --follow, a script waits for the command, which must exit if the servers are unreachable.
+      // Without --follow, fail instead of retrying if the servers are unreachable. Otherwise a calling script would
+      // hang.
       if (!follow && record === undefined && error.retryable) {
         failure ??= error.cause instanceof ProglogError ? error.cause : error;
         void consumer.close({ timeoutMs: 0 });

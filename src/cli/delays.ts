@@ -55,7 +55,10 @@ export function scheduleOf(choice: DelayChoice): ScheduleOptions | undefined {
   return { delayMs, at, cron, timeZone, overlap, id, dedupeId, dedupeMs };
 }
 
-/** Prints a line for each accepted record, with the id that cancels it. `failed` ends the input. */
+/**
+ * Schedules the records, and prints a line for each accepted one, with the id needed to cancel it. After a failure, it
+ * aborts `failed` to stop reading the input.
+ */
 export async function produceScheduled(
   context: Context,
   topic: Topic | WholeTopic,

@@ -21,10 +21,11 @@ export async function erasedOffsets(
   isErased: ErasureCheck,
 ): Promise<ReadonlySet<number>> {
   const erased = new Set<number>();
-  // Uncompressed batches are always scanned. Erasing a placeholder leaves its batch unchanged, so `hasErasedRecords` is
-  // false for it, but such a batch is never compressed.
+  // Rely on `hasErasedRecords` only for compressed batches. Erasing a blank placeholder record does not rewrite its
+  // batch, so the flag stays unset. Placeholders are never compressed, so scanning every uncompressed batch finds them.
   if (isGapBatch(batch) || (isCompressed(batch) && !hasErasedRecords(batch))) return erased;
-  // `hasErasedRecords` is true for cut batches too. If a batch is unreadable, no erasure has rewritten it.
+  // Inspect the records, because `hasErasedRecords` is also true for a batch that the server only trimmed to an offset
+  // range. A batch that cannot be decoded has not been rewritten by an erasure, so it has no erased records.
   const cursor = await openBatch(batch).catch((error: unknown) => {
     if (!isUnreadable(error)) throw error;
     return undefined;
@@ -41,13 +42,16 @@ export async function erasedOffsets(
 interface SearchedRange {
   readonly from: number;
   readonly to: number;
-  /** The records that were written blank. Unlike a list of erased ones, this stays valid after further erasures. */
+  /**
+   * The offsets of the records that their producer wrote without content. Any other blank record in the range was
+   * erased. Caching the erased offsets instead would miss later erasures.
+   */
   readonly writtenBlank: ReadonlySet<number>;
 }
 
 /**
- * An `ErasureCheck` that queries a running cluster. Only search results mark erased records, and one page serves many
- * checks.
+ * An `ErasureCheck` that queries a running cluster. It uses a search, because ordinary reads do not say whether a
+ * record was erased. The last result is cached, so checks of nearby offsets need no further request.
  */
 export function erasureCheckIn(source: Topic, signal: AbortSignal): ErasureCheck {
   let range: SearchedRange = { from: 0, to: 0, writtenBlank: new Set() };

@@ -12,9 +12,12 @@ export interface Host {
   readonly stderr: Writable & { readonly isTTY?: boolean };
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly pid: number;
-  /** Calls `listener` for each termination signal. The result unsubscribes. */
+  /** Calls `listener` for each termination signal. Returns a function that removes the listener. */
   onEndSignal(listener: (signal: EndSignal) => void): () => void;
-  /** Calls `listener` when standard output has no reader any more, if the host can detect it. The result unsubscribes. */
+  /**
+   * Calls `listener` when the last reader of standard output closes the pipe, if the host can detect that. Returns a
+   * function that removes the listener.
+   */
   onReaderGone?(listener: () => void): () => void;
   /** True when the process runs nothing but this command. */
   readonly ownsProcess?: boolean;

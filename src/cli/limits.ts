@@ -8,15 +8,21 @@ export const lastLinesTimeoutMs = 2_000;
  * escape.
  */
 export const exportMarkBytesMax: number = 8 * topicSettingsBytesMax;
-/** The maximum number of partitions in an export. A log can slightly exceed `partitionsMax` by using its reserve. */
+/**
+ * The maximum number of partitions in an export. It is above `partitionsMax`, because a log allows some auto-created
+ * topics beyond that limit.
+ */
 export const exportPartitionsMax: number = 2 * partitionsMax;
-/** How many times an export reads one partition, if compaction rounds keep advancing past the export's end offset. */
+/**
+ * The maximum number of reads of one partition in an export. A further read is needed whenever compaction has advanced
+ * past the export's end offset, because keys could otherwise be missing.
+ */
 export const exportReadsMax = 8;
 /** The partitions that an export reads concurrently. */
 export const exportConcurrentPartitionsMax = 32;
 /**
- * The output that an export may buffer for these partitions: in memory, and in a temporary file. The file also takes at
- * most `exportSpoolFreeFraction` of the free disk space.
+ * How much output an export may buffer for the partitions that it reads ahead, in memory and in a temporary file. The
+ * file is also limited to `exportSpoolFreeFraction` of the free disk space.
  */
 export const exportSpoolMemoryBytesMax: number = 16 * 2 ** 20;
 export const exportSpoolFileBytesMax: number = 16 * 2 ** 30;
@@ -47,8 +53,8 @@ export const heldNoticeMs = 2_000;
 export const mirrorRawBatchesBytesMax: number = 512 * 1024;
 export const mirrorRawBatchesMax = 512;
 /**
- * The maximum consecutive erased records that a mirror or import handles per call. A mirror of `default` rechecks this
- * many records when it resumes.
+ * The maximum number of consecutive erased records that a mirror or import handles per call. A crash can leave this
+ * many placeholders unerased, so a mirror of the `default` topic rechecks up to this many records when it resumes.
  */
 export const erasedRunRecordsMax = 1_000;
 
@@ -62,8 +68,8 @@ export const describeDelayedTimeoutMs = 10_000;
 /** After an erasure, how long the command waits for the list of groups that read the topic. */
 export const erasureReadersTimeoutMs = 10_000;
 /**
- * The size of an input file of `schema`, or of another registry's response. An export repeats a schema for each of its
- * subjects.
+ * The maximum size of an input file for `proglog schema`, or of an external registry's response. It is large because an
+ * export repeats a schema for each subject that uses it.
  */
 export const schemaInputBytesMax: number = 256 * 1024 * 1024;
 

@@ -12,9 +12,10 @@ const BEGINNING_BYTES_MIN = 1024;
 type LineLimit = number | (() => number);
 
 /**
- * Splits text into lines, in UTF-8 and without a byte-order mark. `name` begins error messages about the encoding. If
- * the first line ends with a carriage return, the file is from Windows, and the carriage return is removed from every
- * line. `advice` ends the error about a line that is too long.
+ * Splits text into UTF-8 lines, without a byte-order mark. If the first line ends with a carriage return, the file is
+ * taken to have Windows line endings, and the carriage return is removed from every line.
+ *
+ * `name` identifies the input in encoding errors. `advice` is appended to the error for a line that is too long.
  */
 export async function* readTextLines(
   chunks: AsyncIterable<Uint8Array>,

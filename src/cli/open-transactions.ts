@@ -62,7 +62,8 @@ export async function heldInGroup(
 ): Promise<HeldTopic[]> {
   const suspects = new Map<string, Set<number>>();
   for (const { topic, partition, committed, end, lagRecords } of partitions) {
-    // Lag is counted only up to an open transaction. If the lag reaches the partition's end, no transaction is open.
+    // The server counts lag only up to the first open transaction. So if the committed offset plus the lag reaches the
+    // partition's end, no transaction is blocking the group there.
     if (topic === DEFAULT_TOPIC || (committed ?? 0) + (lagRecords ?? 0) >= end) continue;
     suspects.set(topic, (suspects.get(topic) ?? new Set<number>()).add(partition));
   }

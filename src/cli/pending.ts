@@ -32,7 +32,7 @@ export interface PendingOptions extends ClientOptions {
   readonly at?: number;
 }
 
-/** A leader of release 0.4.0 does not count the schedules. */
+/** `scheduleCount` is absent if the leader runs release 0.4.0. */
 export type Pending = DelayedRecords & { readonly scheduleCount?: number };
 
 const ID = "record or schedule id, as shown by proglog topic pending";

@@ -6,7 +6,10 @@ import * as limits from "./limits.ts";
 import { notice } from "./output/notice.ts";
 import type { Context } from "./run.ts";
 
-/** The topic `default` cannot have gaps. So a copy gets a blank placeholder for each erased record, and this erases it. */
+/**
+ * Erases placeholder records in the target of a mirror or import. The `default` topic cannot have offset gaps, so each
+ * erased source record is first appended as a blank placeholder.
+ */
 export type PlaceholderEraser = (range: OffsetRange) => Promise<void>;
 
 /** If the client may only append, or the server is too old to erase, the copy continues after one warning. */

@@ -5,8 +5,9 @@ import * as limits from "./limits.ts";
 import type { OperatorContext } from "./operator.ts";
 
 /**
- * Ignores errors: only the leader knows the hold, and a description must also work without a leader or the permission
- * for groups.
+ * Finds the unfinished record, and its group, that keeps retention from deleting the topic's old records. Returns
+ * undefined on errors: the request needs a leader and permission to see groups, and `topic describe` must work without
+ * either.
  */
 export async function holdIn(
   context: OperatorContext,

@@ -85,8 +85,9 @@ function nextSettings(
 }
 
 /**
- * Only the first server takes the standard Kafka port, and clients discover the other servers' ports from it. If the
- * port is taken, no server gets a Kafka port, because clients could not write while the first server leads.
+ * Chooses a server's Kafka port; 0 disables it. By default, only the first server listens on the standard port, and
+ * clients discover the other ports from it. If another process has that port, Kafka is disabled on all servers, because
+ * Kafka clients could not write whenever the first server is the leader.
  */
 function kafkaPortOf(
   given: AgentConfig["kafkaPort"],

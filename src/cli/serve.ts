@@ -7,9 +7,9 @@ import type { Context } from "./run.ts";
 import { version } from "./version.ts";
 
 /**
- * Small buffers are slices of a pool, and one that is still in use keeps its whole pool in memory. Node 24 has raised
- * the pool from 8 to 64 KiB. An unread response of 16 KB then also retains the garbage of its encoding, which doubles
- * the memory that the server counts for it.
+ * Node allocates small buffers as slices of a shared pool, and one live slice keeps its whole pool in memory. Node 24
+ * raised the pool size from 8 to 64 KiB. With that size, an unread 16 KB response also retains the temporary buffers
+ * from encoding it, and uses twice the memory that the server accounts for. So the old size is restored.
  */
 const BUFFER_POOL_BYTES = 8 * 1024;
 
@@ -81,8 +81,8 @@ function local(address: string): string {
 }
 
 /**
- * `waitsBecause`: why the server runs but is not ready. The line then has the same addresses, so that scripts which
- * start several servers of a cluster find them after `ready: ` in both cases.
+ * Prints the startup line with the server's addresses. If the server is not ready, `waitsBecause` gives the reason, and
+ * the line says `not yet ready: `. Scripts that start a cluster find the addresses after `ready: ` in both cases.
  */
 function announceInWords({ terminal, pid }: Context, agent: Agent, waitsBecause?: string): void {
   const { rpcAddress, httpAddress, advertisedKafka, gossipAddress, dataDir } = agent;
@@ -102,7 +102,10 @@ export function sayKafkaAddresses(terminal: Terminal, addresses: readonly string
   terminal.say(`Kafka clients connect to ${addresses.join(",")}`);
 }
 
-/** Prints where the console is, and how to append and read a first record, unless the options that curl needs are unknown. */
+/**
+ * Prints the console URL, and example commands that append and read a record. The commands are omitted if the server
+ * uses TLS or an ACL and the caller has passed no `curlOptions`.
+ */
 export function suggest(
   terminal: Terminal,
   { httpAddress, rpcAddress, advertisedKafka: broker, consoleUrl }: Agent,

@@ -43,8 +43,8 @@ export async function findTopic(
 }
 
 /**
- * Like `findTopic`, but the server first catches up with the leader, and a missing topic is the server's own error,
- * which names a similar topic or the missing permission.
+ * Like `findTopic`, but first waits for the server to catch up with the leader. If the topic is not found, it throws
+ * the server's error, which suggests a similar topic or names the missing permission.
  */
 export async function currentTopic(
   client: Client,

@@ -4,7 +4,10 @@ import { commandLineHint, findKafkaSetting, printable, serverSettingHint } from 
 
 const SERVER_COMMANDS: readonly string[] = ["agent", "dev"];
 
-/** The book's server takes its settings without a command, so its users may leave out `agent`. */
+/**
+ * Suggests `proglog agent` if the command line starts with a server flag. The server in _Distributed Services with Go_
+ * has no subcommands, so that book's readers may leave out `agent`.
+ */
 export async function missingAgentHint([first = ""]: readonly string[]): Promise<
   string | undefined
 > {

@@ -5,8 +5,9 @@
 import { producerNameBytesMax } from "../limits.ts";
 
 /**
- * Requests a transient producer from `CreateProducer`. The name is one byte too long, so no program
- * uses it already, and servers up to 0.5.0 reject it instead of evicting another producer.
+ * The name to pass to `CreateProducer` to get a transient producer. It is deliberately one byte over the length limit,
+ * so it cannot collide with an application's producer name. This also makes servers up to 0.5.0 reject the request,
+ * instead of creating an ordinary producer that could evict another one.
  */
 export const TRANSIENT_PRODUCER_NAME: string = "*".repeat(producerNameBytesMax + 1);
 

@@ -2,16 +2,21 @@ import { shareOfFree } from "../limits.ts";
 import { UsageBySubject } from "./usage-by-subject.ts";
 
 /**
- * The fraction of its fair share that a subject uses; above 1, it is over quota. `capacity` is the capacity not used by
- * other subjects. The share is exhausted when `used = part × (capacity − used)`, so the heaviest user is rejected
- * first, and some capacity always remains for the next. Network switches share buffers by this rule: Choudhury and Hahne,
- * "Dynamic queue length thresholds", 1998.
+ * The fraction of its fair share of a resource that a subject (client identity) uses. Above 1, it is over quota.
+ *
+ * `capacity` is the amount not used by other subjects. A subject may use up to `part` times the amount that remains
+ * free, so its share is exhausted when `used = part × (capacity − used)`. The heaviest user is therefore rejected
+ * first, and some capacity always remains for other subjects. Network switches share buffers by this rule: Choudhury
+ * and Hahne, "Dynamic queue length thresholds", 1998.
  */
 export function shareRatio(used: number, capacity: number, part: number): number {
   return capacity <= 0 ? Infinity : (used * (1 + part)) / (capacity * part);
 }
 
-/** `shareRatio` for a subject that uses `used`, while all subjects together use `total` of `max`. */
+/**
+ * The fraction of its fair share that `subject` uses; see `shareRatio`. `used` is this subject's usage, `total` is the
+ * usage of all subjects including this one, and `max` is the size of the resource.
+ */
 export function usedRatio(
   subject: string,
   used: number,
@@ -28,7 +33,9 @@ export class Quota extends UsageBySubject {
   readonly max: number;
   readonly #part: number;
 
-  /** A subject may use `part` times what is still free. */
+  /**
+   * Each subject may use up to `part` times the capacity that remains free. With 3, a lone subject gets 3/4 of `max`.
+   */
   constructor(max: number, part: number = shareOfFree) {
     super();
     this.max = max;

@@ -71,8 +71,8 @@ export function expectLimits(observer: Observer): void {
 }
 
 /**
- * Reports that a limit has affected `subject`. `dropped` names what was evicted; without it, a request was rejected.
- * Call this for each case: the server's observer limits the rate of the event, and keeps it for the status.
+ * Counts and logs that `subject` has hit a limit. `dropped` names what was evicted; omit it if a request was rejected.
+ * Call this for every occurrence: the server's observer rate-limits the log event, and keeps it for the status report.
  */
 export function reportLimit(
   observer: Observer,
@@ -85,7 +85,10 @@ export function reportLimit(
   observer.log("warn", LIMIT_REACHED, fields);
 }
 
-/** The error for a request that a limit rejects, with the limit's name in the detail `limit`. Pass it to `reported`. */
+/**
+ * Creates the error for a request that exceeds a limit, with the limit's name in `details.limit`. Pass the error to
+ * `reported` so that it is counted and logged.
+ */
 export function limitError(
   limit: SharedLimit,
   message: string,
@@ -98,8 +101,11 @@ export function limitError(
 }
 
 /**
- * Reports an error if it is from `limitError`, and returns it. Call it once, on the server with the limit.
- * The detail `sublimit` names the exact limit where clients depend on the name of a wider one.
+ * Counts and logs an error from `limitError`, and returns any error unchanged. Call it once per error, on the server
+ * that enforced the limit.
+ *
+ * Some errors keep a general name in `details.limit`, because clients depend on it, and name the specific limit in
+ * `details.sublimit`. The specific limit is then reported.
  */
 export function reported<Caught>(
   observer: Observer,

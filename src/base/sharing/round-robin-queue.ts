@@ -4,22 +4,22 @@ import { usedRatio } from "./quota.ts";
 interface Line<T> {
   subject: string;
   readonly items: Deque<T>;
-  /** The quanta charged to the subject that it has not yet paid off by yielding a turn. */
+  /** The cost charged to the subject so far, minus 1 for each round in which it has yielded to the next subject. */
   used: number;
 }
 
 /**
- * A queue that serves subjects round robin, and keeps the order of the items of each. So the wait of a
- * subject depends on the number of other subjects, and not on the number of their items.
+ * Keeps one FIFO queue per subject (client identity), and serves these queues round robin. A subject's wait therefore
+ * depends on how many other subjects there are, and not on how many items they have queued.
  *
- * Costs are given in quanta. A subject continues until it has used one, and sits out a round for each
- * that it has used beyond it (surplus round robin).
+ * Each item has a cost, and each subject has a budget of 1 per round. A subject is served until it has spent its
+ * budget. Any excess carries over, so a subject skips one round for each whole unit of excess (surplus round robin).
  */
 export class RoundRobinQueue<T> {
   readonly #lines = new Map<string, Line<T>>();
   /** The subjects with items. The first is served next. */
   readonly #order = new Deque<Line<T>>();
-  /** An emptied line, kept for reuse: a busy queue empties often, and should not grow a new buffer each time. */
+  /** An empty per-subject queue, kept for reuse. Queues drain often, and should not grow a new buffer each time. */
   #spare: Line<T> | undefined;
   #length = 0;
 

@@ -4,9 +4,9 @@ import { RoundRobinQueue } from "./round-robin-queue.ts";
 
 export interface SemaphoreOptions {
   /**
-   * The maximum slots per authenticated subject, so that its slow tasks cannot block everyone else. The default is a
-   * lone subject's share under `Quota`, rounded up. With up to 3 slots, none is therefore reserved, because that would
-   * cost a lone subject a third or half of its concurrency.
+   * The maximum number of slots that one authenticated client may hold, so that its slow tasks cannot block all other
+   * clients. The default is what `Quota` allows a lone client (3/4 of the slots), rounded up. A client may therefore
+   * fill a semaphore of up to 3 slots, where reserving one would cost it a third or half of its concurrency.
    */
   readonly perSubjectMax?: number;
 }
@@ -17,7 +17,10 @@ interface Waiter {
   readonly start: () => void;
 }
 
-/** Limits the number of concurrent tasks. Further tasks wait, and their subjects are served round robin. */
+/**
+ * Limits the number of concurrent tasks. Further tasks wait in one queue per subject (client identity), and these
+ * queues are served round robin.
+ */
 export class Semaphore {
   readonly #runningMax: number;
   readonly #perSubjectMax: number;

@@ -24,11 +24,12 @@ export class TableUsage {
   }
 
   /**
-   * Sets the gauge; undefined removes it, as when this server no longer has the table. Call this
-   * also when the table grows, because a server may never be asked for its metrics.
+   * Sets the usage gauge, and warns if the table is nearly full. Pass undefined to remove the gauge, for example when
+   * this server no longer holds the table. Call this whenever the table grows too, or a server whose metrics are never
+   * scraped would never warn.
    *
-   * The functions are called only for the warning. `ratioOf` returns the part of the table's
-   * capacity that a subject uses.
+   * The two callbacks run only when the warning is logged. `ratioOf` returns the fraction of the table's capacity that
+   * a subject uses.
    */
   report(
     usedRatio: number | undefined,

@@ -1,4 +1,4 @@
-/** What `restore --allow-lost-packs` prints about the packs that it has skipped. */
+/** Formats the report on the packs that `restore --allow-lost-packs` has skipped. */
 import { internalContentOf, SCHEMAS_TOPIC } from "#base";
 import type { LossReport, LostRange } from "#storage/archive";
 

@@ -17,7 +17,7 @@ const POLICY = ["produce", "consume", "administer", "backup"]
   .map((action) => `p, root, *, ${action}\n`)
   .join("");
 
-/** The settings for the files of `dev --secure`, and the options with which clients use them. */
+/** The server settings and client options for using the certificates and ACL that `dev --secure` generates. */
 export interface DevSecurity {
   readonly settings: Partial<AgentConfig>;
   /** The peer certificate settings of each server, by server name. */
@@ -31,8 +31,9 @@ export interface DevSecurity {
 }
 
 /**
- * Creates a folder with a CA, a certificate for the client ports, one for each server, two client certificates, and the
- * ACL of the book: one client has all permissions, the other has none.
+ * Creates a folder with a CA, a certificate for the client ports, a peer certificate for each server, two client
+ * certificates and an ACL. As in _Distributed Services with Go_, the client `root` has all permissions and `nobody` has
+ * none.
  */
 export async function makeDevSecurity(
   folder: string,

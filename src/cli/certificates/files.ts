@@ -27,7 +27,7 @@ const NOT_IN_FILE_NAMES = /[ :/]/g;
 /** A node name. Other servers reject certificates with any other name. */
 const NODE_NAME = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 const AUTHORITY = "ca";
-/** File name of the certificate for all servers, whose own name is `*`. */
+/** The file name for the wildcard peer certificate (named `*`), which all servers can share. */
 const ALL_PEERS = "peers";
 
 /** Creates a CA. Rejects if the files exist, because replacing them would invalidate its certificates. */

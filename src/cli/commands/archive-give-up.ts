@@ -35,7 +35,7 @@ export function defineGiveUp(parent: Command, run: Run): void {
       "\nWithout --confirm, nothing is changed. Afterwards, reads of these records fail with DATA_LOSS, even if\n" +
         "their archive file is recovered. Archiving, eviction and backups then resume.",
     );
-  // The default timeout is long, because the leader reads what is left of each segment.
+  // The default timeout is long, because the leader reads the surviving entries of each affected segment.
   const timeoutSeconds = apiLimits.erasureTimeoutMs / 1_000;
   command.options.find(({ long }) => long === "--timeout")?.default(timeoutSeconds);
   command.setOptionValueWithSource("timeout", timeoutSeconds, "default");

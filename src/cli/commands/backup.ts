@@ -115,7 +115,8 @@ async function backUp(context: Context, location: string, options: BackupOptions
     };
     if (store !== undefined) {
       const added = await runBackup({ ...run, store, retentionMs: options.retention });
-      // Check only after the backup, so that erasures still reach a damaged backup.
+      // Check for missing packs only after the backup has run. Failing earlier would keep erasures from being applied
+      // to a damaged backup.
       await checkPacksListed({ store, signal }).catch(adviseNewDestination);
       return added;
     }
@@ -131,7 +132,10 @@ async function backUp(context: Context, location: string, options: BackupOptions
   report(context, location, options, summary);
 }
 
-/** `/tmp` is often a tmpfs, and a container may be able to write only to its destination or its working directory. */
+/**
+ * The candidate directories for the backup's temporary files. There are several, because `/tmp` is often held in memory
+ * (tmpfs), and a container may be able to write only to the backup destination or its working directory.
+ */
 function spoolDirectoriesFor({ env }: Context, location: string): string[] {
   const own = { directory: location, tar: dirname(location), s3: "." }[storeKind(location)];
   // Avoid the temporary directories in Kubernetes: a pod is evicted if it exceeds its ephemeral storage limit, which

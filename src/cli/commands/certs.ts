@@ -104,7 +104,9 @@ function addCommon(command: Command): Command {
     .option("--json", "print the paths of the files as a JSON object");
 }
 
-/** `CONFIG_DIR` and `~/.proglog` are the places that the book uses. */
+/**
+ * The certificate folder. Without `--dir`, it is `CONFIG_DIR` or `~/.proglog`, as in _Distributed Services with Go_.
+ */
 function folderOf({ env }: Context, { dir }: CertsOptions): string {
   const folder = dir === undefined ? pathVariable(env, "CONFIG_DIR") : typedPath(dir, "--dir");
   if (folder !== undefined && folder !== "") return folder;

@@ -59,7 +59,8 @@ function checkChoice(command: Command): void {
   if (hasKey && partition !== ALL_PARTITIONS) {
     command.error("error: --key applies to all partitions: remove --partition");
   }
-  // An unset shell variable must not look like a successful erasure.
+  // An empty key probably comes from an unset shell variable. Accepting it would report success without erasing the
+  // intended key.
   if (key === "") {
     command.error('error: --key is empty. To erase the empty key, use --key-base64 ""');
   }
@@ -107,7 +108,7 @@ async function eraseKey(
     { topic, ...erased },
     `${topic}: erased ${counted(records, "record")} and ${counted(deadLetters, "dead letter")}${removed}`,
   );
-  // A forgotten flag must not look like a successful erasure.
+  // If nothing matched, the user may have forgotten --topic, and would wrongly believe that the key is erased.
   if (options.topic === undefined && records + deadLetters + removedRecords === 0) {
     context.terminal.warn(
       `only the topic ${topic} was searched: specify another topic with --topic`,

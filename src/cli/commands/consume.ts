@@ -159,7 +159,7 @@ function groupName(text: string): string {
 }
 
 function searchText(text: string): string {
-  // An unset shell variable must not print all records.
+  // Empty text probably comes from an unset shell variable, and would match every record.
   if (text === "") throw new InvalidArgumentError("The text is empty.");
   return asArgument(() => searchQueryOf({ text }).text);
 }

@@ -198,7 +198,10 @@ function ranges(text: string, earlier: readonly GroupRange[] = []): GroupRange[]
   return [...earlier, ...added];
 }
 
-/** Retries a reset while its search by timestamp is unfinished and still making progress. */
+/**
+ * A group reset to a timestamp can fail before the server has finished searching for the offset. This repeats the
+ * request as long as each error shows that the search has advanced.
+ */
 async function whileSearching<T>({ terminal }: OperatorContext, ask: () => Promise<T>): Promise<T> {
   for (let last: string | undefined; ;) {
     try {

@@ -133,7 +133,8 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
     partition !== ALL_PARTITIONS
       ? topicOf(client, { topic, partition }, create)
       : client.topic(topic ?? DEFAULT_TOPIC, { partition, create });
-  // Not awaited here: without a server, the records would wait for two timeouts.
+  // Run this check concurrently with the appends. If it were awaited first, an unreachable server would cost two
+  // timeouts in a row.
   const noticed =
     topic !== undefined && partition === undefined
       ? noticeOfPartitions(context, client, topic, "use --partition all to partition by key")

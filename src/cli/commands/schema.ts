@@ -152,8 +152,8 @@ async function register(
   const registry = ownRegistry(context);
   const path = versionsPath(subject);
   const body = await schemaIn(context, options, file);
-  // A registration sets the policy only with the first version. Check compatibility before setting it here, because a
-  // rejected schema must change nothing.
+  // Registering a schema sets the compatibility policy only for a subject's first version, so an existing subject needs
+  // a separate request. Check the schema first, so that a rejected schema leaves the policy unchanged.
   if (options.lenient === true && (await registry(path).catch(ifUnregistered)) !== undefined) {
     await checkCompatible(registry, subject, file, body);
     await registry(pathOf("config", subject), "PUT", LENIENT);

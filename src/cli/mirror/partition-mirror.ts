@@ -71,7 +71,8 @@ export class PartitionMirror {
     const stop = new AbortController();
     const release = onAbort(signal, () => stop.abort());
     try {
-      // Identify first: it fences an earlier process, whose appends could otherwise arrive after the end was read.
+      // Register the producer before reading the target's end offset. Registering fences any earlier mirror process,
+      // whose in-flight appends could otherwise move that end after it was read.
       await producer.identify({ signal });
       this.next = await startOf(this.pair, signal);
       this.from ??= this.next;
@@ -114,11 +115,12 @@ export class PartitionMirror {
         await addRawBatch(gapBatch(0, Math.min(end - taken, baseLimits.batchRecordsMax)));
       }
     };
-    // An incomplete read is harmless: `isComplete` waits for open transactions, and other copies run again.
+    // It is harmless if the read stops at an open transaction, because a later `copy` call continues from there. With
+    // `isComplete`, the read waits for open transactions instead.
     const range = { ...options, from: taken, signal: stop.signal, ...MAY_BE_INCOMPLETE };
     for await (const batches of source.batches(range)) {
-      // If there are gaps, send the complete batches between them in the same append. Otherwise, each transaction or
-      // erasure would cost two round trips.
+      // Offset gaps must be appended as raw batches, which bypass the producer. If this response has gaps, send its
+      // other batches raw too, in the same append. Otherwise each transaction or erasure would cost two round trips.
       const sendsRawBatches = batches.some(allowsGaps ? isIncompleteBatch : batchHasGaps);
       for (const batch of batches) {
         checkBatchChecksum(batch, readBatchHeader(batch));

@@ -1,4 +1,7 @@
-/** Finds where the mirror of a partition continues. The mirror itself is the only state. */
+/**
+ * Finds the offset at which mirroring of a partition resumes. No checkpoint is stored: the offset is derived from the
+ * end of the target partition.
+ */
 import { isDeepStrictEqual } from "node:util";
 import {
   BATCH_ATTRIBUTES,
@@ -24,7 +27,7 @@ export interface PartitionPair {
   readonly target: Topic;
   /** Whether compaction may have removed records on the given side. */
   readonly isCompacted: (side: "source" | "target", signal: AbortSignal) => Promise<boolean>;
-  /** The largest record that the target takes. Default: that of a topic without settings. */
+  /** Fetches the target's maximum record size. If omitted, the default limit for topics applies. */
   readonly recordLimit?: (signal: AbortSignal) => Promise<number>;
   /** Erases records in the target. Only for `default`: in other topics, erased records become gaps. */
   readonly erase?: PlaceholderEraser | undefined;
@@ -50,8 +53,8 @@ export function compactedIn(
 }
 
 /**
- * Warns if the source was compacted beyond the end of the mirror. `resumesAt` gives the offset at which the mirror of a
- * partition continues; `Infinity` if it is empty.
+ * Warns if compaction has processed source records that are not mirrored yet, because it may have removed tombstones
+ * that the target needs. `resumesAt` returns a partition's next source offset, or `Infinity` if its target is empty.
  */
 export function noticeOfRounds(
   context: Context,
@@ -134,7 +137,7 @@ export async function readIfThere(
   return undefined;
 }
 
-/** `minOffset` waits for a server that is behind. */
+/** Options to read the record at `offset`. With `minOffset`, a lagging server first waits until it has that offset. */
 function oneRecord(offset: number, signal: AbortSignal): RecordsOptions {
   return { from: offset, limit: 1, minOffset: offset, signal, ...MAY_BE_INCOMPLETE };
 }

@@ -7,9 +7,9 @@ import type { Context } from "../run.ts";
 import { ownRegistry } from "../schemas/registry.ts";
 
 /**
- * Warns once if the source has or gets schemas that the records of a topic can name. It runs concurrently with the
- * copy, because the registry responds only with a leader, and a mirror must also read a cluster that has lost its
- * majority.
+ * Polls the source's schema registry, and warns once if it has schemas that the topic's records may refer to. Mirroring
+ * does not wait for this, because the registry needs a leader, and a mirror must also be able to read from a cluster
+ * that has lost its majority.
  */
 export function watchSchemas(
   context: Context,
@@ -46,8 +46,8 @@ export function watchSchemas(
 }
 
 /**
- * The subjects that may belong to the topic. A subject that is not named after a topic can belong to any topic. Empty
- * if the request fails, as it does with a source of release 0.3.0.
+ * The schema registry subjects that the topic's records may use: `TOPIC-key`, `TOPIC-value`, and every subject without
+ * such a suffix. Returns an empty list if the request fails, as it does if the source runs release 0.3.0.
  */
 async function subjectsOf(
   context: Context,

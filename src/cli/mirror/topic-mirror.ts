@@ -27,18 +27,18 @@ export interface TopicMirrorOptions {
   readonly original: Client;
   readonly mirrored: Client;
   readonly topic: string;
-  /** The shift of each partition; 0 for partitions beyond the end of the list. */
+  /** For each partition, the source offset that becomes offset 0 in the target. Missing elements count as 0. */
   readonly shifts: readonly number[];
   readonly producerName: string | undefined;
   readonly follow: boolean;
 }
 
 /**
- * Copies each partition of a topic to the partition with the same number.
+ * Copies each partition of a topic to the target partition with the same number.
  *
- * A partition that is being copied holds a read window and the buffer of a producer. So only the first
- * `mirrorPartitions` of the memory plan are followed all the time. The others are visited round robin, whenever the
- * description of the source shows new records.
+ * Copying a partition needs a read buffer and a producer buffer. To bound memory, only the first few partitions are
+ * streamed continuously; `mirrorPartitions` in the memory plan says how many. For the others, the mirror polls the
+ * source's end offsets, and _visits_ those with new records round robin. A visit copies a partition to its current end.
  */
 export class TopicMirror {
   readonly #context: Context;
@@ -59,11 +59,11 @@ export class TopicMirror {
   constructor(context: Context, options: TopicMirrorOptions) {
     this.#context = context;
     this.#options = options;
-    // Disable the listener leak warning, because the number of concurrent copies already bounds the listeners.
+    // Disable the listener leak warning. The listeners are bounded by the number of partitions copied concurrently.
     setMaxListeners(0, this.#stop.signal);
   }
 
-  /** Resolves at the end of all partitions, or after the command's signal. */
+  /** Resolves when all partitions are copied to their end, or when the command's signal stops the copying. */
   async run(): Promise<void> {
     const { signal } = this.#context;
     const { original, topic } = this.#options;
@@ -220,7 +220,8 @@ export class TopicMirror {
         await this.#visitAll(source, this.#due(source));
         failures = 0;
       } catch (error) {
-        // Like the streams, this loop survives a server restart. Each visit looks up its resume offset again.
+        // Retry, so that polled partitions survive a server restart as streamed ones do. This is safe because each
+        // visit reads its resume offset from the target again.
         failures += 1;
         if (!ProglogError.from(error).retryable || failures > baseLimits.followRetryAttemptsMax) {
           throw error;
@@ -230,7 +231,10 @@ export class TopicMirror {
     }
   }
 
-  /** The partitions without a stream that have new records, or were not looked at yet. */
+  /**
+   * The partitions to copy in this poll: those that have new records or have not been checked yet. Partitions that are
+   * streamed continuously are excluded.
+   */
   #due({ partitions }: TopicInfo): number[] {
     return this.partitions.flatMap(({ from, next }, partition) => {
       const isDue = from === undefined || readableEnd(partitions[partition]) > next;
@@ -352,7 +356,7 @@ export class TopicMirror {
     return this.#endBefore(partition) + this.#shiftOf(partition);
   }
 
-  /** Keeps the first failure, and stops all copies. Cancellations caused by that stop do not count as failures. */
+  /** Records the first failure, and stops copying all partitions. The resulting `CANCELLED` errors are ignored. */
   #fail(caught: unknown): void {
     const error = ProglogError.from(caught);
     if (!this.#stop.signal.aborted || error.code !== "CANCELLED") this.#failure ??= error;

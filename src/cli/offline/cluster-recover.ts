@@ -25,8 +25,8 @@ const WARNING = [
 ];
 
 /**
- * Instructions for the operator. `recover` does not know the archive's settings, and it is the takeover that compares
- * the log with the archive exactly.
+ * Tells the operator to run `archive take-over`, which checks whether this log is behind the archive. `recover` cannot
+ * check that itself, because it does not have the archive's settings.
  */
 function archiveSteps(directory: string): string[] {
   return [

@@ -100,9 +100,12 @@ export interface TopicGap {
   readonly fromOffset: number;
   /** The first offset after the gap. */
   readonly toOffset: number;
-  /** An operator has given up entries in the gap, so the gap does not indicate damage on this disk. */
+  /** An operator accepted the loss of entries in this gap (`archive give-up`), so it is not damage on this disk. */
   readonly isGivenUp?: true;
-  /** The leader had removed the records before this follower got them, and the log lacks that removal. */
+  /**
+   * The leader removed these records before replicating them to this follower, and the follower has not yet received
+   * the entry that removes them.
+   */
   readonly isRemovedByLeader?: true;
 }
 
@@ -119,7 +122,9 @@ export function gapInWords(gap: TopicGap): string {
   return `topic ${topic}, partition ${partition}: offsets ${fromOffset} to ${toOffset - 1} ${fateOf(gap)}`;
 }
 
-/** Joins adjacent gaps with the same cause, because each emptied batch is a gap. */
+/**
+ * Collects gaps, and merges adjacent ones with the same cause. Otherwise each emptied batch would be listed separately.
+ */
 class GapList {
   readonly all: TopicGap[] = [];
   /** The position of the last gap of each partition. */
@@ -142,7 +147,10 @@ type GapCause = Pick<TopicGap, "isGivenUp" | "isRemovedByLeader">;
 const GIVEN_UP: GapCause = { isGivenUp: true };
 const REMOVED_BY_LEADER: GapCause = { isRemovedByLeader: true };
 
-/** The partition whose readers get the batches stored under an id; undefined for an unfinished copy. */
+/**
+ * Maps a stored partition id to the partition that clients read. A compacted copy maps to its original partition, or to
+ * undefined if readers do not use that copy, as while it is unfinished.
+ */
 function readersOf(topics: TopicTable, id: PartitionId): Partition | undefined {
   const copy = topics.copyWithId(id.topicId);
   if (copy === undefined) return topics.partition(id);
@@ -150,15 +158,20 @@ function readersOf(topics: TopicTable, id: PartitionId): Partition | undefined {
 }
 
 /**
- * Reads the whole log, and returns the gaps in the offsets of its present topics and their copies. `default` has a
- * gap only where entries were given up or removed by the leader: its damage is known from a scan.
+ * Reads the whole log, and returns the missing offset ranges of all existing topics, including their compacted copies.
+ *
+ * For the `default` topic, it returns only ranges that an operator gave up as lost or that the leader removed. The scan
+ * for corruption already reports that topic's damaged offsets.
  */
 export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<TopicGap[]> {
   if (log.topics.size === 0 && log.control.featureLevel < TOPICS_LEVEL) return [];
   const gaps = new GapList();
   /** The next expected offsets. Removed records are not expected. */
   const expected = new Map<Partition, number>();
-  /** The number of skip entries with `isLost` so far, and its value at the last batch of each partition. */
+  /**
+   * `lostCount` counts the skip entries so far that replace lost entries. `lostBefore` holds that count as of each
+   * partition's previous batch. If it has grown since, a gap in that partition is reported as given up by an operator.
+   */
   let lostCount = 0;
   const lostBefore = new Map<Partition, number>();
   let needsIndex = 0;
@@ -207,8 +220,8 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
       for (const part of partsIn(entry)) {
         const partition = log.topics.partition(part);
         const { from, to } = offsetsOf(part.batch);
-        // Batches that compaction has replaced do not count as found. A follower can lack the switch to the compacted
-        // copy, and until then readers still need them.
+        // Batches that compaction has emptied do not count as found. A follower may not have the entry that switches
+        // readers to the compacted copy yet. Until it does, its readers still need the original batches.
         const isCopy = log.topics.copyWithId(part.topicId) !== undefined;
         const isReplaced = isCopy ? isEmptiedBatch(part.batch) : isCompactedAway(part.batch);
         if (partition !== undefined && !isReplaced) {
@@ -221,7 +234,9 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
     for (const each of partitions) found(each, each.nextOffset, each.nextOffset);
   }
   for (const copy of log.topics.copies) found(copy, copy.nextOffset, copy.nextOffset);
-  // A follower has received a sparse snapshot, but not yet the removals that explain its gaps.
+  // A skip entry can depend on a later entry that removes the skipped records. If the log ends before that entry, this
+  // follower stopped while catching up from a sparse snapshot. Unless damage was found too, report its gaps as removed
+  // by the leader rather than lost.
   const isBehind = needsIndex > log.lastIndex && damagedRanges === 0;
   if (!isBehind) return gaps.all;
   const explained = new GapList();

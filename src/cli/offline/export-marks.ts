@@ -1,12 +1,12 @@
 /**
- * The export of whole topics. It has the records as the export of one partition has them, and marks between them, each
- * a JSON line in both formats:
+ * The export format for whole topics. Records are encoded as in a single-partition export. Between them are _marks_:
+ * metadata lines, which are JSON even if the records are binary batches.
  *
  *     {"export":"topic","name":"orders","partitions":2,"settings":{}}       all topics come first
  *     {"export":"partition","topic":"orders","partition":0,"first_offset":0}  before the records of each partition
  *     {"export":"end"}                                                        its absence shows a truncated file
  *
- * The end has `"damaged":true` if the export left out records that it could not read.
+ * The end mark has `"damaged":true` if the export left out records that it could not read.
  *
  * A mark is neither a record nor a batch, so release 0.2.0 rejects such an export at its first line.
  */
@@ -39,7 +39,10 @@ export interface PartitionMark extends TopicPartition {
 
 const BEGINNING = Buffer.from('{"export":');
 
-/** Whether a mark begins here. A batch cannot: these bytes would be an offset above 2^53. */
+/**
+ * Whether `bytes` start with a mark line. A batch is never mistaken for one: it starts with its base offset, and this
+ * prefix would decode to an offset above 2^53.
+ */
 export function beginsMark(bytes: Uint8Array): boolean {
   return BEGINNING.every((byte, at) => bytes[at] === byte);
 }

@@ -41,7 +41,7 @@ export interface PartitionRange extends TopicPartition {
   readonly end: number;
 }
 
-/** Where the records of a partition go, and the signal that ends their reading. */
+/** The output for a partition's records, and the signal that cancels the export of that partition. */
 export type Writing = Pick<Context, "out" | "signal">;
 
 export interface ExportSource extends AsyncDisposable {
@@ -51,7 +51,7 @@ export interface ExportSource extends AsyncDisposable {
   topics(): Promise<TopicShape[]>;
   /** Looks up a topic other than `default`. Throws `UNKNOWN_LOG`. */
   topic(name: string): Promise<TopicShape>;
-  /** The delayed records of a topic in words; undefined if it has none. */
+  /** A phrase that describes the topic's delayed records in a message; undefined if it has none. */
   pending(topic: TopicShape): Promise<string | undefined>;
   /** The offset range from a position to the partition's current end. Throws `UNKNOWN_LOG`. */
   range(of: TopicPartition, from: Position, signal?: AbortSignal): Promise<PartitionRange>;
@@ -91,7 +91,8 @@ export class DirectorySource implements ExportSource {
   }
 
   /**
-   * Only a leader can count delayed records, because their internal topic also contains released and cancelled records.
+   * Reports only that the topic may have delayed records, without a count. The internal topic that stores them also
+   * contains records that were already delivered or cancelled, so only a running leader can count the pending ones.
    */
   pending({ name }: TopicShape): Promise<string | undefined> {
     const { topics } = this.#data.log;
@@ -148,8 +149,8 @@ export class DirectorySource implements ExportSource {
   }
 
   /**
-   * Adds the end of the damaged range to a `DATA_LOSS` error. For topics other than `default`, that end is known only
-   * after a scan of the log.
+   * Adds the end offset of the damaged range to a `DATA_LOSS` error, so that the export can continue there. For topics
+   * other than `default`, finding that offset requires a scan of the log.
    */
   async #withEnd(
     caught: unknown,

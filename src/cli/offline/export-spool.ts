@@ -97,8 +97,9 @@ async function openSpoolFile(env: Host["env"]): Promise<SpoolFile | undefined> {
 }
 
 /**
- * The output of one partition. If the store is full, the spool overflows, and the partition is read again in its turn.
- * A reader that waited instead could lose its next records to retention.
+ * Buffers one partition's output until the partitions before it have been written. If the `SpoolStore` is full, the
+ * spool _overflows_: its output is discarded, and the partition is read again when its turn comes. Pausing the read
+ * instead could let retention delete the next records in the meantime.
  */
 export class Spool {
   readonly out: Output;
@@ -108,7 +109,10 @@ export class Spool {
   readonly #store: SpoolStore;
   readonly #stored: Promise<Stored | undefined>[] = [];
   #isStoring = true;
-  /** Resolves when the stored chunks are written; with undefined if they are discarded. */
+  /**
+   * Resolves to the real output once the buffered chunks have been written to it, or to undefined if they are
+   * discarded.
+   */
   readonly #target = new Deferred<Output | undefined>();
 
   constructor(store: SpoolStore, signal: AbortSignal) {

@@ -122,7 +122,7 @@ export async function* batchItems(chunks: AsyncIterable<Buffer>): AsyncGenerator
 
 const BETWEEN_BATCHES = "a line between the batches";
 
-/** The size of the first batch or mark; 0 if it is not known yet. */
+/** The size of the batch or JSON mark line at the start of `bytes`, or 0 if more input is needed to tell. */
 function firstItemBytes(bytes: Buffer): number {
   if (bytes.length < 12) return 0;
   if (beginsMark(bytes)) {

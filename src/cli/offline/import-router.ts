@@ -33,8 +33,9 @@ interface ImportChoice extends PartitionsChoice {
 const TIMESTAMP_TYPE = "message.timestamp.type";
 
 /**
- * Decides where the records of an import go. Records without marks go to one partition. Whole topics go to topics with
- * the same number of partitions, which are all checked before the first is created or appended to.
+ * Chooses the target partition for each imported record. An input without mark lines (see `export-marks.ts`) goes to a
+ * single partition. In an export of whole topics, each topic goes to a target with the same partition count. All
+ * targets are validated before any is created or appended to.
  */
 export class ImportRouter {
   readonly #context: Context;
@@ -70,7 +71,10 @@ export class ImportRouter {
     throw malformed("it contains a record outside of a partition");
   }
 
-  /** Call it with the original offset of each record that has a target. */
+  /**
+   * Warns once if the input skips an offset, because the import does not preserve such gaps. Call it with the original
+   * offset of each record that is imported.
+   */
   watchOffset(offset: number | undefined): void {
     const expected = this.#nextOffset;
     this.#nextOffset = offset === undefined ? undefined : offset + 1;
@@ -159,7 +163,10 @@ export class ImportRouter {
     this.#topics.set(topic.name, topic);
   }
 
-  /** `--topic` renames the only topic of an export, and selects one of several. */
+  /**
+   * The exported topics to import. If the export has several topics, `--topic` selects one of them. If it has only one,
+   * that topic is always imported, and `--topic` gives its new name.
+   */
   #chosen(): TopicShape[] {
     const { topic } = this.#choice;
     if (topic === undefined || this.#topics.size === 1) return [...this.#topics.values()];

@@ -118,7 +118,7 @@ export class ClusterSink implements ImportSink {
       return offset;
     };
     const offsets = await Promise.all(records.map(append));
-    // Records of other clients can lie between the placeholders.
+    // Erase each consecutive range of placeholders separately, because other clients may have appended between them.
     let from: number | undefined;
     for (const [at, offset] of offsets.entries()) {
       from ??= offset;

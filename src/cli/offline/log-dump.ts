@@ -113,7 +113,7 @@ async function writeRecords(out: Output, batch: Uint8Array): Promise<void> {
   out.text("]");
 }
 
-/** The topics before the first entry, as far as they are readable. */
+/** Loads the topic table as it was before the log's first entry. It is incomplete if the stored state is unreadable. */
 async function topicsAtStart(log: Log): Promise<TopicTable> {
   const topics = new TopicTable();
   const marker = await log.entries.prefixMarker();
@@ -136,13 +136,13 @@ class EntryLines {
   }
 
   /**
-   * Reloads the topics after a skip entry. The dropped entries may have changed them, which only the state stored after
-   * their segment shows.
+   * Reloads the topic table after a skip entry. The entries that it replaces may have changed topics, and cannot be
+   * replayed. So the table is restored from the side file of a later segment, which includes those changes.
    */
   async passSkip({ index }: Entry): Promise<void> {
     if (index < this.#nextIndex) return;
     const marker = await this.#log.entries.markerAfter(index).catch((error: unknown) => {
-      // Tolerate a damaged marker: the names of the current topics are known without it.
+      // Continue if the stored topic state is damaged. Topics that still exist are named from the current topic table.
       if (!hasCode(error, "DATA_LOSS")) throw error;
     });
     if (marker === undefined) return;
@@ -246,7 +246,7 @@ class EntryLines {
     return { topic: this.#topicName(topicId), topicId, partition };
   }
 
-  /** Undefined if the entry that created the topic is damaged, and the topic was deleted. */
+  /** Returns undefined for a deleted topic whose creation entry is damaged, because its name is then unknown. */
   #topicName(id: number): string | undefined {
     return (this.#topics.withId(id) ?? this.#log.topics.withId(id))?.name;
   }

@@ -30,7 +30,7 @@ export interface ExportOptions extends ClientOptions, PartitionsChoice {
   readonly format: ExportFormat;
 }
 
-/** Writes the records of one partition, or whole topics with the marks of `export-marks.ts`. */
+/** Exports one partition or whole topics. Whole topics get the metadata lines described in `export-marks.ts`. */
 export async function exportLog(
   context: Context,
   directory: string | undefined,

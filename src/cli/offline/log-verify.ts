@@ -74,7 +74,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
   return isWhole ? EXIT.done : EXIT.failed;
 }
 
-/** The figures of all topics, `default` included. */
+/** Summarizes the log's content across all topics, including `default`. */
 function contentOf(log: Log) {
   const { firstIndex } = log.entries;
   const { lastIndex, lastTerm, topics } = log;

@@ -113,7 +113,7 @@ export class ProgressLine {
   }
 }
 
-/** With the figures, the line fits a terminal of 60 columns. A longer one could not be overwritten. */
+/** Keeps the whole progress line within 60 columns, because a line that wraps cannot be overwritten. */
 const BAR_CHARS = 20;
 
 /** `[#####---------------]  25 %  1.2 GiB  96.0 MiB/s`. `fraction` is from 0 to 1. */

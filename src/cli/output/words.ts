@@ -7,7 +7,7 @@ export function counted(count: number, noun: string): string {
 
 const NAMES_SHOWN_MAX = 10;
 
-/** A list of names for a message. There can be 100,000 topics. */
+/** Formats names for a message. Long lists are truncated, because there can be 100,000 topics. */
 export function namesInWords(names: readonly string[]): string {
   const shown = names.slice(0, NAMES_SHOWN_MAX).join(", ");
   const more = names.length - NAMES_SHOWN_MAX;

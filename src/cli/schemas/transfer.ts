@@ -61,8 +61,8 @@ function isId(value: unknown): boolean {
 }
 
 /**
- * Leaves out the subjects of Confluent's other contexts, such as `:.staging:orders-value`. Each context counts its own
- * ids, so their schemas would take the ids that the default context has or will give.
+ * Drops the subjects outside Confluent's default schema context, such as `:.staging:orders-value`. Each context assigns
+ * schema ids independently, so their ids would collide with current or future ids of the default context.
  */
 export function inDefaultContext(context: Context, lines: readonly ExportLine[]): ExportLine[] {
   const contextOf = ({ subject = "" }: ExportLine): string | undefined =>
@@ -164,8 +164,9 @@ function checkIds(versions: readonly VersionLine[]): void {
 }
 
 /**
- * The configurations to set, by subject. If the registry has other subjects, their rules must not change, so the
- * global configuration of the source goes to each imported subject instead.
+ * The configurations to import, keyed by subject, or by undefined for the global one. If the target registry has
+ * subjects that are not in the import, changing its global configuration would affect them too. In that case, the
+ * source's global configuration is applied to each imported subject instead.
  */
 async function configsFor(
   context: OperatorContext,

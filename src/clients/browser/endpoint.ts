@@ -27,7 +27,8 @@ export interface BrowserOptions extends PasswordOptions {
   /** Replaces the global `fetch`, for example in tests, or to add headers for a proxy. */
   readonly fetch?: typeof globalThis.fetch | undefined;
   /**
-   * The maximum number of attempts for a call, or for a stream without progress. `follow` always has 60.
+   * The maximum number of attempts for a call, or for a stream that makes no progress. Streams with `follow` always get
+   * 60 attempts.
    * @defaultValue 7
    */
   readonly attemptsMax?: number | undefined;
@@ -200,7 +201,8 @@ export class Endpoint {
 }
 
 /**
- * The query parameter that excludes a recreated topic, whose offsets refer to other records. `default` has no epoch.
+ * The query parameter that makes a request fail if the topic was deleted and recreated, because its offsets would then
+ * refer to other records. Empty for the `default` topic, which has no epoch.
  */
 export function epochParameter(topicEpoch = 0): string {
   return topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`;

@@ -167,8 +167,8 @@ export function connect(
   ...given: [(AnyBrowserOptions | string)?, AnyBrowserOptions?]
 ): HttpLog | WholeTopicLog {
   const [first, options = {}] = given;
-  // An explicit undefined is rejected: if a setting is missing, the page must not connect to the
-  // default log.
+  // `connect(undefined)` takes this branch and fails as an invalid URL. Otherwise a page whose URL setting is missing
+  // would silently connect to the default address.
   if (given.length > 0 && (typeof first !== "object" || (first as object | null) === null)) {
     const problem = unusableOption(options, OPTIONS);
     // Not an error: version 0.1.0 ignored unknown options, and pages that have some must keep
@@ -267,7 +267,7 @@ export class HttpLog extends Admin {
     return withScheduleFields(options, appended);
   }
 
-  /** Cancels the delayed record or schedule with this id, unless it is already released. */
+  /** Cancels the delayed record or schedule with this id. A record that is already in the topic is not affected. */
   async cancel(id: string, { signal }: SignalOptions = {}): Promise<void> {
     const target = { ...this.#partition, create: this.#create };
     await sendChange(this.#endpoint, target, { id, cancel: true }, signal);
@@ -390,7 +390,8 @@ export class HttpLog extends Admin {
     let left = limit;
     const reconnects = new Reconnects(this.#endpoint, options);
     let next = range.start;
-    // After offsets without a record, the server sends the last of them as an event id without data.
+    // When the server skips offsets that have no record, it sends an event without data whose id is the last skipped
+    // offset. Advance past it, so that a range that ends in a gap still completes.
     const onId = (id: string): boolean => {
       if (Number(id) >= next) next = Number(id) + 1;
       return next >= logEnd;
@@ -411,8 +412,8 @@ export class HttpLog extends Admin {
           left -= 1;
           reconnects.progressed();
           yield record;
-          // Stop here: after an offset gap, the requested limit exceeds the records in the range, so the server would
-          // keep waiting.
+          // The request's limit counts records, but was computed from offsets. If the range has gaps, the server would
+          // keep waiting for more records, so stop as soon as the end offset is reached.
           if (--asked > 0 && next >= logEnd) return;
         }
         if (next >= logEnd || left <= 0) return;

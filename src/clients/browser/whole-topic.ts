@@ -121,7 +121,7 @@ export class HttpWholeTopic {
     return withScheduleFields(options, appended);
   }
 
-  /** Cancels the delayed record or schedule with this id, unless it is already released. */
+  /** Cancels the delayed record or schedule with this id. A record that is already in the topic is not affected. */
   async cancel(id: string, { signal }: SignalOptions = {}): Promise<void> {
     const target = { topic: this.#name, create: this.#create };
     await sendChange(this.#endpoint, target, { id, cancel: true }, signal);
@@ -287,16 +287,16 @@ export class HttpWholeTopic {
         await reconnects.failed(caught, path());
       }
     }
-    // Nothing to report: a linearizable read has waited for open transactions, and a read from the end omits no
-    // records.
+    // Report the records that an open transaction kept out of this read. There are none for a linearizable read, which
+    // has waited for open transactions, or for a read from the end, which requests no existing records.
     if (mustBeFresh || limit <= 0 || options.from === "end") return;
     const heldBack = ends.flatMap((each, at) => heldRange(at, each, position[at] ?? 0));
     reportIncomplete(this.#name, heldBack, options, warn);
   }
 
   /**
-   * Fills `position` with the start offsets. `epoch` is the query parameter that excludes a recreated topic, whose
-   * offsets refer to other records.
+   * Fills `position` with the start offsets. The returned `epoch` is a query parameter that makes later requests fail
+   * if the topic is deleted and recreated, because the offsets would then refer to other records.
    */
   async #resolve(
     { from = "start", signal }: TopicRecordsOptions,
@@ -314,7 +314,7 @@ export class HttpWholeTopic {
     if (isList) position.push(...(from as readonly number[]));
     const start = isList ? "start" : (from as Position);
     for (const each of partitions.slice(position.length)) {
-      // The server ends this stream, so only the start of the plan applies.
+      // Use only the plan's start offset, because the server decides where a whole-topic stream ends.
       const known = { partition: position.length, offsets: offsetsFromJson(each), needed: 0 };
       position.push(planRead(known, start, {}).start);
     }

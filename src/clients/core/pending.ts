@@ -14,7 +14,7 @@ export interface PendingRecord extends ValueReader {
   readonly key: Uint8Array | null;
   readonly value: Uint8Array | null;
   readonly headers: readonly RecordHeader[];
-  /** Absent if the record will be timestamped on release. */
+  /** Absent if the record gets its timestamp when it becomes due and is appended. */
   readonly timestampMs?: number;
   /** Absent if the key determines the partition. */
   readonly partition?: number;

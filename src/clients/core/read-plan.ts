@@ -53,7 +53,7 @@ export function planRead(
 ): ReadPlan {
   const { partition, offsets, latest = offsets, needed } = known;
   const { lowest, next, stable = next, atTimestamp } = offsets;
-  // A read ends before an open transaction, unless it needs records behind it.
+  // A read stops at the first open transaction, unless it is linearizable or must include later records (`needed`).
   const readEnd =
     consistency === "linearizable"
       ? logEndOf(known)

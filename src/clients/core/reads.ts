@@ -57,9 +57,9 @@ export type Position = number | "start" | "end" | Date;
 
 export interface StreamOptions extends SignalOptions, IncompleteOptions {
   /**
-   * Waits for new records. Otherwise, the read stops at the end as of the start of the loop, or at an open
-   * transaction. It waits for that transaction only if it must include later records, such as this
-   * client's own.
+   * Waits for new records. If false, the read stops at the end offset from when the loop started, or earlier at an open
+   * transaction. If it must include records after that transaction, such as this client's own appends, it waits for the
+   * transaction to end.
    * @defaultValue `false`
    */
   readonly follow?: boolean | undefined;

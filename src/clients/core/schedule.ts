@@ -67,8 +67,9 @@ const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
 };
 
 /**
- * Whether the options need a `Schedule` call. An `id` alone counts only if a pending record could have it, and
- * `default` has no pending records. Otherwise, `id` is treated as an unknown option.
+ * Whether `produce` must send a `Schedule` request instead of a plain append. An `id` without other scheduling options
+ * is enough if it is a non-empty string and the topic is not `default`, which cannot have pending records. Any other
+ * lone `id` is treated as an unknown option.
  */
 export function isScheduled(options: object, topic: string): options is ScheduleOptions {
   const { id }: AnyScheduleOptions = options;
@@ -96,7 +97,8 @@ export function withScheduleFields<Result extends object>(
 
 /**
  * Removes delay fields from the record if the options also give a time, as in `produce(job, { at: job.at })`. Such
- * fields are normally rejected because they would be ignored, but here nothing can run early.
+ * fields are normally rejected: they have no effect on a record, so the job would silently run early. Here the options
+ * supply the delay, so the fields are harmless.
  */
 export function withoutRepeatedDelay(
   record: ProducerRecord,

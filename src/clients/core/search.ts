@@ -63,8 +63,9 @@ export async function* searchPages<Found>(
   let first: SearchPage<Found> | undefined;
   for (;;) {
     const page = await ports.ask(request).catch(explainOldServer);
-    // Later requests stop at the first request's end, so only the first response reports held-back records. With
-    // `newestFirst`, those records would have come first, so they are reported now.
+    // Report the records that an open transaction kept out of the search (`heldBack`). Only the first response lists
+    // them, because later requests reuse its end offsets. With `newestFirst`, they would have been the first results,
+    // so report them now instead of at the end.
     if (first === undefined && query.newestFirst) report(page.heldBack);
     first ??= page;
     yield page;

@@ -27,8 +27,8 @@ export interface SignalOptions {
 
 export interface DeleteTopicOptions extends SignalOptions {
   /**
-   * Allows deleting an intact internal topic, and with it a topic's delayed records, all groups or all
-   * schemas.
+   * Allows deleting an internal topic even if it is not damaged. This destroys what it stores: a topic's delayed
+   * records, all groups, or all schemas.
    * @defaultValue `false`
    */
   readonly force?: boolean | undefined;
@@ -257,7 +257,10 @@ function digitsAsNumber<Value>(value: Value): Value | number {
   return typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
 }
 
-/** Checks the types. Over gRPC, the string "false" would mean true, and a range outside a list would be ignored. */
+/**
+ * Validates the option types, because gRPC encoding would silently misread them: the string "false" would become true,
+ * and a range that is not wrapped in an array would be ignored.
+ */
 export function checkGroupChange(options: ChangeGroupOptions): void {
   for (const name of ["paused", "retryAll"] as const) {
     if (typeof (options[name] ?? false) !== "boolean") {

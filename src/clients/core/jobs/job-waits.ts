@@ -20,8 +20,9 @@ interface Call {
 }
 
 /**
- * A client's waits for the jobs of one group in one partition. They share long polls, so that thousands of them need
- * few calls. The more calls and waits are open, the longer the next call lingers to collect jobs.
+ * Tracks a client's `waitForJob` calls for one group and partition. They are batched into shared long polls, so that
+ * thousands of them need only a few requests. The linger time before the next poll grows with the number of open polls
+ * and waiting callers.
  */
 export class JobWaits {
   readonly #poll: Poll;
@@ -70,7 +71,8 @@ export class JobWaits {
     for (const wait of waits) this.#sent.set(wait, call);
     this.#openCalls += 1;
     const positions = waits.map(({ position }) => position);
-    // A forwarded poll cannot be cancelled, so it should not last much longer than its waits.
+    // A poll that a follower has forwarded to the leader cannot be cancelled. Limit it to the callers' longest timeout,
+    // so that it does not stay open long after they have stopped waiting.
     const longestMs = Math.ceil(Math.max(...waits.map(({ timeoutMs }) => timeoutMs)));
     const ended = await this.#poll(
       positions,

@@ -1,16 +1,17 @@
 /**
  * Implements `topic.table()` for both clients.
  *
- * One stream follows the topic. The stream cannot prove that the table is up to date, because the last offsets may have
- * no record, and its server may be partitioned from the cluster. A _check_ proves it: it fetches the linearizable end
- * offsets, and reads up to them if the stream is behind. The stream and the check each skip records that the other has
- * applied.
+ * One stream follows the topic. The stream cannot show that the table is up to date, because the last offsets may have
+ * no record, and its server may be partitioned from the cluster. So the table also runs _checks_. A check fetches the
+ * end offsets with a linearizable read, and reads up to them if the stream is behind. The stream and the check each
+ * skip records that the other has applied.
  *
- * A tombstone that the last check has not covered was appended after that check began, and is retained for
- * `delete.retention.ms`. If half of that time passes before the next check succeeds, the table reloads.
+ * The table must read each tombstone before compaction removes it, or the deleted key would stay in the table. Any
+ * unread tombstone was appended after the last successful check began, and is retained for `delete.retention.ms`. The
+ * table therefore reloads if half of that time passes before the next check succeeds.
  *
- * A check also deletes the keys whose last record retention has removed, because a newly opened table would not have
- * them. After an erasure, the check reloads the table, because no record says which key has lost its value.
+ * If retention has removed a key's last record, a check deletes that key, because a newly opened table would not have
+ * it. After an erasure, the check reloads the table, because no record says which key has lost its value.
  */
 import {
   backoffMs,
@@ -119,7 +120,10 @@ class LiveTable<Value> implements Table<Value> {
   #topicEpoch: number | undefined;
   #mustLoad = true;
   #failure: ProglogError | undefined;
-  /** The queued check, which has not started yet. Concurrent `sync` calls share it. */
+  /**
+   * The next check (see the top of this file), while it is queued and has not started. Concurrent `sync` calls share
+   * it.
+   */
   #nextCheck: Promise<void> | undefined;
   /** Settles after all checks so far, and never rejects. */
   #checks: Promise<void> = Promise.resolve();
@@ -366,8 +370,8 @@ class LiveTable<Value> implements Table<Value> {
 
   #apply(rows: Rows<Value>, record: SourceRecord, value: Value | undefined): void {
     if (record.key === null) {
-      // A record with neither key nor value may have been erased. It may have been the tombstone of an erased key, so
-      // schedule a check soon.
+      // Erasure leaves a record with neither key nor value. If this record was a tombstone, the table cannot tell which
+      // key to delete. Schedule an early check, which reloads the table if there was an erasure.
       if (record.value === null && this.#follower !== undefined && !this.#hasSeenErased) {
         this.#hasSeenErased = true;
         this.#checkAfter(limits.tableCheckMsMin);
@@ -385,8 +389,10 @@ class LiveTable<Value> implements Table<Value> {
   }
 
   /**
-   * An invalid value deletes its key: after compaction, a new table would not have the older value either. If a
-   * temporary failure persists through all attempts, the read fails, and the next check resumes at this record.
+   * Decodes a record's value. For an invalid value it returns undefined, which deletes the key. Keeping the previous
+   * value would disagree with a table that is opened after compaction has removed that value.
+   *
+   * Temporary failures are retried. If all attempts fail, the read fails, and the next check resumes at this record.
    */
   #decode(
     record: SourceRecord,

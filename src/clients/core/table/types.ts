@@ -88,9 +88,9 @@ export interface TopicEnds {
 }
 
 export interface SourceRange {
-  /** An offset for each partition. Further partitions are read from their start. */
+  /** The start offset of each partition. Partitions beyond the end of the list are read from their lowest offset. */
   readonly from: readonly number[];
-  /** If false, the read ends at a linearizable end. */
+  /** If false, the read is linearizable, and stops at the topic's current end. */
   readonly follow: boolean;
   readonly signal: AbortSignal;
 }

@@ -16,7 +16,10 @@ export class Batch {
   /** The leases that the worker still holds. */
   readonly leases: Set<HeldLease>;
   isRunning = false;
-  /** The error from a handler call with several records. Cleared if a single record turns out to be the cause. */
+  /**
+   * The first error from a handler call with several records. Cleared if bisecting the batch finds a record that caused
+   * it. Otherwise the worker reports this error when the batch is done.
+   */
   unexplained: { readonly thrown: unknown } | undefined;
   /** A stack with the records for each remaining handler call. The last element runs next. */
   readonly #parts: (readonly Item[])[];
@@ -36,7 +39,9 @@ export class Batch {
     return true;
   }
 
-  /** Prepares the handler call for the next part. Returns undefined if all its records were released. */
+  /**
+   * Prepares the next handler call from `#parts`. Returns undefined if the worker no longer holds any of its leases.
+   */
   begin(ports: WorkerPorts, nowMs: number): BatchCall | undefined {
     const part = this.#parts.pop() as readonly Item[];
     const [item, ...others] = part.filter(({ held }) => this.leases.has(held));

@@ -11,7 +11,7 @@ import type {
 
 /**
  * `record` is set for handler errors, but not for others such as connection errors. If the group is blocked,
- * the error has the `reason` of its `GroupWait` in `details`.
+ * `error.details.reason` says why, with the same values as `GroupWait.reason`.
  */
 export type ConsumerErrorListener = (error: unknown, record?: Delivery) => unknown;
 
@@ -42,8 +42,8 @@ export interface ConsumerOptions
     | { readonly delayMsMin?: number | undefined; readonly delayMsMax?: number | undefined }
     | undefined;
   /**
-   * How long until the records of a dead or blocked worker are redelivered, from 1 s to 1 h. It does not
-   * limit a handler that awaits.
+   * How long until the records of a dead or blocked worker are redelivered, from 1 s to 1 h. A handler may run longer,
+   * as long as it does not block the event loop.
    * @defaultValue 30,000
    */
   readonly leaseMs?: number | undefined;
@@ -58,7 +58,8 @@ export interface ConsumerOptions
    */
   readonly groupConcurrency?: number | undefined;
   /**
-   * If false, the consumer closes once the group has no unfinished records before an open transaction.
+   * If false, the consumer closes once the group has finished all records. It does not wait for records that an open
+   * transaction is holding back.
    * @defaultValue `true`
    */
   readonly follow?: boolean | undefined;
@@ -84,8 +85,8 @@ export interface RunOptions {
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * How many records with the same key the worker takes at a time, up to 1,000. Above 1, a hot key is
-   * faster, but after a crash the handler can see 1, 2, 3, 1, 2, 3.
+   * How many records with the same key the worker takes at a time, up to 1,000. Values above 1 speed up a hot key, but
+   * a crash can redeliver several of its records, so handlers may see the order 1, 2, 3, 1, 2, 3.
    * @defaultValue 1
    */
   readonly perKey?: number | undefined;
@@ -141,8 +142,8 @@ export interface Delivery extends LeasedRecord, ValueReader {
   readonly topic: string;
   readonly partition: number;
   /**
-   * The attempt number, starting at 1. It counts failures, and leases that expired while the record was their
-   * first unfinished one.
+   * The attempt number, starting at 1. It increases after each failure. An expired lease also counts as an attempt, but
+   * only for the first unfinished record of that lease.
    */
   readonly attempt: number;
   /** Aborted when the lease is lost, or the handler or `close` times out. Another worker may then get the record. */
