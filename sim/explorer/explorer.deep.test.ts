@@ -54,7 +54,10 @@ describe("the pair explorer", () => {
   test("a backup does not replay a pack whose entries were merged after its upload", async () => {
     const schedule = parseSchedule("cold-removed:reclaim:backup:68:after:resume:10:22822");
     const trace = (await traceOf(schedule ?? assert.fail())).join("\n");
-    assert.match(trace, /archive put .*log\.segments-merged.*# backup rejects: [^\n]* during their upload/s);
+    assert.match(
+      trace,
+      /archive put .*log\.segments-merged.*# backup rejects: [^\n]* during their upload/s,
+    );
     assert.doesNotMatch(trace, /# violation/);
   });
 

@@ -1,5 +1,5 @@
 /** The codecs of `log.v1.Search`. */
-import {ALL_PARTITIONS, invalid, isDate, searchQueryOf, withFields} from "#base";
+import { ALL_PARTITIONS, invalid, isDate, searchQueryOf, withFields } from "#base";
 import type { SearchLimit, SearchRequest } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import { codecOf } from "./messages/codec.ts";

@@ -1,5 +1,5 @@
 /** The HTTP mapping of the methods, which the server and the browser client share. */
-import {assert, checkTopicName, DEFAULT_TOPIC, isDate} from "#base";
+import { assert, checkTopicName, DEFAULT_TOPIC, isDate } from "#base";
 import { fromBase64, toBase64 } from "./base64.ts";
 import { membersToJson, unreadable } from "./json.ts";
 import { fieldsOf, SIGNATURES } from "./messages.ts";
@@ -63,8 +63,7 @@ function entryOf({ json }: Field, value: unknown): [string, unknown] {
   if (ArrayBuffer.isView(value)) return [`${json}_base64`, toBase64(value as Uint8Array)];
   // JSON would turn `NaN` and an invalid date into null, which means a missing field. Sending them as strings makes the
   // server reject them.
-  const isInvalid =
-    (typeof value === "number" || isDate(value)) && !Number.isFinite(Number(value));
+  const isInvalid = (typeof value === "number" || isDate(value)) && !Number.isFinite(Number(value));
   return [json, isInvalid ? String(value) : value];
 }
 

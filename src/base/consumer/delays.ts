@@ -66,15 +66,17 @@ export function checkChange(change: ScheduleChange): void {
   if (change.overlap !== undefined && (change.overlap !== "skip" || cron === undefined)) {
     throw rejected('overlap must be "skip" and can only be used with cron');
   }
-  if (dedupeMs !== undefined && dedupeId === undefined)
+  if (dedupeMs !== undefined && dedupeId === undefined) {
     throw rejected("dedupeMs requires dedupeId");
+  }
   const times = [delayMs, atMs, cron].filter((each) => each !== undefined).length;
   if (change.cancel === true) {
     if (id !== undefined && times === 0 && (record ?? dedupeId) === undefined) return;
     throw rejected("cancel requires an id and cannot be combined with a record, time or dedupeId");
   }
-  if (record === undefined)
+  if (record === undefined) {
     throw rejected("each schedule change must either include a record or set cancel");
+  }
   if (times > 1) {
     throw rejected("delayMs, at and cron are mutually exclusive: set only one of them");
   }

@@ -42,8 +42,9 @@ export function pathAsMeant(typed: string, { home, exists }: FileLookups): strin
       `${JSON.stringify(path)} contains ${name}, which only a shell expands; write the full path`,
     );
   }
-  if (CONTROL.test(path))
+  if (CONTROL.test(path)) {
     throw misconfigured(`${JSON.stringify(path)} contains a control character`);
+  }
   if (!/^~(?:[\\/]|$)/.test(path)) return path;
   const folder = homeOf(home);
   if (folder === "") {

@@ -81,7 +81,7 @@ export function define(command: Command, run: Run): void {
     .option("--json", "print the result as a JSON object")
     .addHelpText(
       "after",
-      "\nEach record is appended to the mirror only at the same offset as in the source. As a result,\n" +
+      "\nAn append succeeds only if the record gets the same offset as in the source. As a result,\n" +
         "mirroring resumes after any interruption, never copies a record twice, and fails if another\n" +
         "client appends to the mirror. If the source no longer begins at offset 0, use --shift. A record\n" +
         "without a timestamp is given the current time when it is copied.\n\n" +

@@ -116,11 +116,12 @@ export class ImportRouter {
 
   async #complete({ damaged = false }: EndMark): Promise<void> {
     if (this.#missing > 0) throw malformed(`it is missing ${counted(this.#missing, "partition")}`);
-    if (damaged)
+    if (damaged) {
       notice(
         this.#context,
         "the export is missing records, because it was taken from a damaged data directory",
       );
+    }
     for (const [name, settings] of this.#deferred) await this.#sink.change(name, settings);
   }
 

@@ -1,4 +1,19 @@
-import {ALL_PARTITIONS, checkArray, type ClosableStream, DEFAULT_TOPIC, heldRange, isDate, type JobPosition, limits, type PartitionEnds, ProglogError, rejected, reportIncomplete, type SearchOptions, systemClock} from "#base";
+import {
+  ALL_PARTITIONS,
+  checkArray,
+  type ClosableStream,
+  DEFAULT_TOPIC,
+  heldRange,
+  isDate,
+  type JobPosition,
+  limits,
+  type PartitionEnds,
+  ProglogError,
+  rejected,
+  reportIncomplete,
+  type SearchOptions,
+  systemClock,
+} from "#base";
 import {
   type Consumer,
   type ConsumerOptions,
@@ -291,7 +306,7 @@ export class HttpWholeTopic {
   ): Promise<{ readonly epoch: string; readonly ends: readonly PartitionEnds[] }> {
     const isList =
       Array.isArray(from) && from.every((one) => Number.isSafeInteger(one) && one >= 0);
-    if (!isList && from !== "start" && from !== "end" && !(isDate(from))) {
+    if (!isList && from !== "start" && from !== "end" && !isDate(from)) {
       const message = `when reading a whole topic, "from" must be "start", "end", a Date, or a list with an offset for each partition`;
       throw new ProglogError("INVALID_ARGUMENT", message);
     }

@@ -1,7 +1,7 @@
 /**
  * Computes where a partition read starts and ends, and which records it omits. Each client fetches the offsets itself.
  */
-import {describeValue, heldRange, invalid, isDate, offsetOutOfRange} from "#base";
+import { describeValue, heldRange, invalid, isDate, offsetOutOfRange } from "#base";
 import type { HeldRange, Offsets, PartitionEnds, ProglogError } from "#base";
 import type { OwnEnd, Position } from "./reads.ts";
 

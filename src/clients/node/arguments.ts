@@ -1,5 +1,13 @@
 import type { RequestedTarget } from "#api/codecs";
-import {checkRecord, describeValue, encodeTexts, invalid, isDate, type ProducerRecord, type RecordInput} from "#base";
+import {
+  checkRecord,
+  describeValue,
+  encodeTexts,
+  invalid,
+  isDate,
+  type ProducerRecord,
+  type RecordInput,
+} from "#base";
 import { checkName, invalidPosition } from "#clients/core";
 import { notSent } from "./not-sent.ts";
 import type { ConnectOptions, RecordsOptions } from "./options.ts";

@@ -16,8 +16,9 @@ export function* starvedConsumers(
   for (const { topic, group, lacksOnError } of workers) {
     if (lacksOnError !== true) continue;
     const subject = `a worker of the group "${group}"`;
-    if (isMissing(topics, topic))
+    if (isMissing(topics, topic)) {
       yield missingTopic(`${subject} is waiting for the topic`, topics, topic);
+    }
     const activity = groups.find((each) => each.topic === topic && each.group === group);
     if (activity?.hasPausedRecords !== true) continue;
     const message = `${subject} cannot receive records from "${topic}" because its group is paused. If the test expects that, pass onError`;

@@ -199,8 +199,9 @@ export class WireReader {
 
   /** Throws if bytes are left. */
   finish(): void {
-    if (this.remaining > 0)
+    if (this.remaining > 0) {
       throw invalid(`there are ${this.remaining} unexpected bytes after the last field`);
+    }
   }
 
   /** Returns the position before the skipped bytes. */

@@ -228,8 +228,9 @@ export class SchemaFormats implements AsyncDisposable {
 }
 
 async function schemaFor({ part, name }: SchemaName, find: FindSchema): Promise<Schema | string> {
-  if (name === null)
+  if (name === null) {
     return `its ${SCHEMA_HEADERS[part]} header does not contain a schema id or GUID`;
+  }
   const schema = await find(part, name);
   if (name !== undefined || typeof schema === "string" || schema.type === "JSON") return schema;
   return `it has no schema id; produce it with a schema registry serializer for ${schema.type}`;

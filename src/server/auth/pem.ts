@@ -131,8 +131,9 @@ function pemText({ name, bytes: given }: PemSource, wanted: string): string {
   const bytes = Buffer.from(given.buffer, given.byteOffset, given.byteLength);
   const utf8 = bytes.subarray(0, 3).equals(Buffer.from("\ufeff")) ? bytes.subarray(3) : bytes;
   const text = utf8.toString("latin1");
-  if (text.trim() === "")
+  if (text.trim() === "") {
     throw misconfigured(`${name} is empty: it must contain ${wanted} in PEM format`);
+  }
   if (bytes[0] === 0x30 && bytes[1] !== undefined && bytes[1] >= 0x80) {
     throw misconfigured(`${name} ${derProblem(name, bytes, wanted)}`);
   }

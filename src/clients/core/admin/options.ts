@@ -270,7 +270,9 @@ export function checkGroupChange(options: ChangeGroupOptions): void {
   for (const name of ["redrive", "discard"] as const) {
     const ranges: unknown = options[name] ?? [];
     if (Array.isArray(ranges) && ranges.every(isRange)) continue;
-    throw rejected(`"${name}" must be an array of ranges, such as [{ from: 7, to: 8 }] for offset 7`);
+    throw rejected(
+      `"${name}" must be an array of ranges, such as [{ from: 7, to: 8 }] for offset 7`,
+    );
   }
 }
 

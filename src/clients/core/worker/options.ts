@@ -1,5 +1,17 @@
 /** Checks the arguments of a consumer, which JavaScript programs can pass in any shape. */
-import {checkConsumerName, CONSUMER_ORDERS, type ConsumerOrder, describeValue, didYouMean, isDate, limits, type ProglogError, rejected, unknownOptions, type WorkSettings} from "#base";
+import {
+  checkConsumerName,
+  CONSUMER_ORDERS,
+  type ConsumerOrder,
+  describeValue,
+  didYouMean,
+  isDate,
+  limits,
+  type ProglogError,
+  rejected,
+  unknownOptions,
+  type WorkSettings,
+} from "#base";
 import { fieldsOf, type Plain, unmetRuleOf } from "#api/methods";
 import type {
   ConsumerCloseOptions,

@@ -1,6 +1,17 @@
 import { decodeConsumeTopicResponse, encodeConsumeTopicRequest } from "#api/codecs";
 import type { RequestedTopic, TopicOffsets } from "#api/codecs";
-import {DEFAULT_TOPIC, type HeldRange, invalid, isDate, pause, ProglogError, reportIncomplete, type TopicInfo, unknownPartition, withFields} from "#base";
+import {
+  DEFAULT_TOPIC,
+  type HeldRange,
+  invalid,
+  isDate,
+  pause,
+  ProglogError,
+  reportIncomplete,
+  type TopicInfo,
+  unknownPartition,
+  withFields,
+} from "#base";
 import { checkStart, isBeyondEnd, type KnownOffsets, neededEnd, planRead } from "#clients/core";
 import { checkOffset, checkRecords } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
@@ -295,7 +306,7 @@ function isList(from: unknown): from is readonly number[] {
 function checkFrom(from: Start): void {
   if (isList(from)) {
     for (const offset of from) checkOffset(offset, 'each offset in "from"');
-  } else if (from !== "start" && from !== "end" && !(isDate(from))) {
+  } else if (from !== "start" && from !== "end" && !isDate(from)) {
     throw invalid(
       `when reading a whole topic, "from" must be "start", "end", a Date or a list with one offset for each partition, not ${JSON.stringify(from)}`,
     );

@@ -167,8 +167,9 @@ export function partsBytes(batches: readonly TargetedBatch[]): number {
 
 /** Validates a gap batch. A mirror stores these so that the records after a transaction keep their offsets. */
 function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
-  if (expectedOffset === undefined)
+  if (expectedOffset === undefined) {
     throw invalid("a gap batch (which skips offsets) requires an expected offset");
+  }
   const count = readBatchHeader(batch).lastOffsetDelta + 1;
   if (count < 1 || count > baseLimits.batchRecordsMax) {
     throw invalid(`a gap batch must skip 1 to ${baseLimits.batchRecordsMax} offsets, not ${count}`);
@@ -190,10 +191,11 @@ export function batchStamp(
   const same =
     beside === undefined ||
     (beside.id === id && beside.epoch === epoch && beside.sequence === sequence);
-  if (!same)
+  if (!same) {
     throw invalid(
       "the producer id, epoch or sequence number in the request does not match the batch header",
     );
+  }
   return id < 0 ? undefined : { id, epoch, sequence };
 }
 

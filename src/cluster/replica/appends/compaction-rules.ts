@@ -61,8 +61,9 @@ export function compactionEntry(
   if (step.kind === "batches") {
     const copy = topics.unfinishedCopy;
     if (copy?.topicId !== step.copyId) throw stale("the compacted copy was deleted");
-    if (copy.nextOffset !== step.offset)
+    if (copy.nextOffset !== step.offset) {
       throw stale("earlier batches of the compacted copy were rejected");
+    }
     return { type: ENTRY_TYPE.topicRecords, payload: step.payload };
   }
   checkCompaction(step, topics);

@@ -76,8 +76,9 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
   if (keyType === TRANSACTION) {
     const isDenied =
       !call.mayUseCluster("monitor") && call.access("EndTxn")?.rejectionAtStart() !== undefined;
-    if (isDenied)
+    if (isDenied) {
       return reject(KAFKA_ERROR.transactionalIdDenied, "the client is not permitted to produce");
+    }
   } else if (keyType !== GROUP) {
     return reject(KAFKA_ERROR.invalidRequest, `unknown coordinator key type ${keyType}`);
   } else if (!call.isAllowedSomewhere) {

@@ -259,8 +259,9 @@ function batchError(
     errorCode: KAFKA_ERROR.invalidRecord,
     errorMessage,
   });
-  if (batch.length < BATCH_OVERHEAD_BYTES)
+  if (batch.length < BATCH_OVERHEAD_BYTES) {
     return invalid("the record batch is missing or truncated");
+  }
   const { baseOffset, magic } = readBatchHeader(batch);
   if (magic !== BATCH_MAGIC) {
     return invalid(`the batch has magic byte ${magic}; only ${BATCH_MAGIC} is supported`);

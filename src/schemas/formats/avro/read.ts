@@ -43,8 +43,9 @@ class AvroReader {
     // Confluent's serializers write the schema "bytes" without a length.
     if (type.kind === "bytes") this.#readBytes(type, input.end - input.at);
     else this.#read(type, 0);
-    if (input.at < input.end)
+    if (input.at < input.end) {
       reject(`there are ${input.end - input.at} unexpected bytes after the end of the data`);
+    }
   }
 
   #read(type: AvroType, depth: number): void {
@@ -89,8 +90,9 @@ class AvroReader {
         break;
       case "enum": {
         const symbol = (type.json["symbols"] as string[])[readZigzag(input)];
-        if (symbol === undefined)
+        if (symbol === undefined) {
           reject(`the symbol index is out of range for the enum ${type.name}`);
+        }
         output?.add(`"${symbol}"`);
         break;
       }

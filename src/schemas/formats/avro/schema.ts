@@ -98,8 +98,9 @@ function parseType(given: unknown, scope: Scope, depth: number): AvroType {
   checkDepth(depth);
   if (isList(given)) {
     const branches = given.map((branch) => parseType(branch, scope, depth + 1));
-    if (branches.some(({ kind }) => kind === "union"))
+    if (branches.some(({ kind }) => kind === "union")) {
       reject("a union cannot directly contain another union");
+    }
     checkUnique(
       "branch",
       branches.map(({ name }) => name),
@@ -132,8 +133,9 @@ function parseNamed(kind: Kind, json: JsonObject, outer: Scope, depth: number): 
   const type: AvroType = { kind, name, json, owner: outer.owner, members: [], fields: [] };
   outer.named.set(name, type);
   if (kind === "fixed") {
-    if (!Number.isInteger(size) || (size as number) < 0)
+    if (!Number.isInteger(size) || (size as number) < 0) {
       reject(`"${name}" must have a non-negative integer "size"`);
+    }
   } else if (kind === "enum") {
     if (!isStrings(symbols)) reject(`the enum "${name}" must have a "symbols" array of strings`);
     checkUnique(
@@ -144,8 +146,9 @@ function parseNamed(kind: Kind, json: JsonObject, outer: Scope, depth: number): 
       reject(`the default of the enum "${name}" is not one of its symbols`);
     }
   } else {
-    if (!isList(fields) || !fields.every(isObject))
+    if (!isList(fields) || !fields.every(isObject)) {
       reject(`"${name}" must have a "fields" array of objects`);
+    }
     const scope = { ...outer, namespace: namespaceOf(name) };
     type.fields = fields.map((field) => parseField(field, scope, depth));
     checkUnique(

@@ -236,8 +236,9 @@ function decodeSummary(bytes: Uint8Array, store: NamedStore): HeadSummary {
 export function decodeHead(bytes: Uint8Array, store: NamedStore): Head {
   const summary = decodeSummary(bytes, store);
   const rest = bytes.subarray(SUMMARY_BYTES);
-  if (crc32(rest) !== getU32(bytes, AT.restChecksum))
+  if (crc32(rest) !== getU32(bytes, AT.restChecksum)) {
     throw damaged(store, "has an invalid checksum");
+  }
   const fields = new FieldReader(rest, (why) => damaged(store, why));
   const list = <T>(read: () => T): T[] => {
     const items: T[] = [];

@@ -66,7 +66,7 @@ export function wrongArchive(
     return misconfigured(
       `${what}That archive's catalog was rebuilt, which assigns a new id if the object "${ID_KEY}" is also lost. If its packs belong to this cluster, ` +
         `store an object "${ID_KEY}" with the text ${archiveId} there, then ${rebuildSteps(store, { hasHead: true })}. ` +
-        'Otherwise set --archive to the previous location. If that archive is permanently lost, use an empty location, and run "proglog archive give-up"',
+        'If the packs belong to another cluster, set --archive to the previous location. If the previous archive is permanently lost, use an empty location, and run "proglog archive give-up"',
     );
   }
   return misconfigured(

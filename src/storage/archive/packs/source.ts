@@ -472,8 +472,9 @@ export class PackSource implements BackupSource {
         if (logBytes > first.logBytes) throw changed();
         // A new skip entry means that the segment was merged since the first read. Fail now instead of at the final
         // checksum, because a backup replays entries as they arrive and cannot replay a skip entry.
-        if (!first.hasSkips && step.entries.some(({ type }) => type === ENTRY_TYPE.skip))
+        if (!first.hasSkips && step.entries.some(({ type }) => type === ENTRY_TYPE.skip)) {
           throw changed();
+        }
         checksum = checksumOf(step, checksum);
         yield step.bytes;
       }

@@ -97,8 +97,9 @@ async function receiveInto(
       getU32(end, 16) === crc32(end.subarray(0, 16)) &&
       getU64(end, 0) === entries.after.index &&
       entries.logBytes > 0;
-    if (!isWhole || !(await reader.isAtEnd()))
+    if (!isWhole || !(await reader.isAtEnd())) {
       throw invalid("its trailer does not match its entries");
+    }
     return await builder.finishSpooled(getU64(end, 8), spool, after);
   } finally {
     await reader.close();

@@ -186,8 +186,9 @@ function untilFilled({ kind }: ArchiveView["head"]): string {
 
 function whyOutside({ links }: Chain, index: number, end: number): string {
   if (index >= end) return "the target is after the archive's last entry";
-  if (index < (links[0] as Link).firstIndex)
+  if (index < (links[0] as Link).firstIndex) {
     return "the target is before the archive's first entry";
+  }
   return "the archive has a gap at that point";
 }
 

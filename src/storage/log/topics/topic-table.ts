@@ -701,8 +701,9 @@ export class TopicTable implements SideState {
     const { at, length } = topic.text;
     const { origin: id, state } = decodeCopyState(texts.subarray(at + TOPIC_BYTES, at + length));
     const origin = this.#byId.get(id.topicId)?.partitions[id.partition];
-    if (origin === undefined || topic.partitionCount !== 1)
+    if (origin === undefined || topic.partitionCount !== 1) {
       throw malformed("contains an invalid compacted copy");
+    }
     this.#addCopy(new Copy(topic, origin, state));
   }
 

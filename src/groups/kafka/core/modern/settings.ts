@@ -44,8 +44,9 @@ function problemOf(event: Heartbeat): string | undefined {
     return `a member can subscribe to at most ${partitionsMax} topics`;
   }
   if (memberEpoch < EPOCH.away) return `${memberEpoch} is not a valid member epoch`;
-  if (memberEpoch === EPOCH.away && instanceId === null)
+  if (memberEpoch === EPOCH.away && instanceId === null) {
     return "member epoch -2 requires an instance id";
+  }
   if (memberEpoch !== EPOCH.join) return undefined;
   if (event.rebalanceTimeoutMs < 0) return "a joining member must specify a rebalance timeout";
   if (event.owned?.length !== 0) return "a member must join with an empty list of partitions";
