@@ -31,7 +31,8 @@ export function zeroRetentions(settings: TopicSettings): string[] {
 /** The warning for a setting of a topic that is 0. */
 export function zeroDeletesAll(setting: string, topic?: string): string {
   const which = topic === undefined ? "the topic" : `the topic "${topic}"`;
-  return `${setting}=0 deletes all records in ${which}, including new ones. For no limit, specify unlimited`;
+  // The text is part of a successful HTTP response, and `test/released-api` pins it.
+  return `${setting}=0 means that all records of ${which} are deleted, also new ones. For no limit, write unlimited`;
 }
 
 /** The warning for a flag, a variable or an option that is 0. */

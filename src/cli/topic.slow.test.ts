@@ -133,7 +133,7 @@ test("a retention of 0 is explained, and unlimited removes a limit without a war
     "--set retention.ms=unlimited --set retention.bytes=unlimited",
   ]) {
     const zero = await warned("topic set orders --set retention.ms=0 --retention-bytes 5");
-    assert.match(zero, /^[^\n]*retention\.ms=0 deletes all records in [^\n]*\n$/);
+    assert.match(zero, /^[^\n]*retention\.ms=0 means that all records of [^\n]*\n$/);
     assert.deepEqual(
       [await warned(`topic set orders ${unlimited}`), await limits()],
       ["", "-1,-1"],

@@ -164,7 +164,9 @@ describe("warnings", () => {
       assert.deepEqual(settings, { "retention.ms": "-1", "retention.bytes": "-1" });
     });
     assert.deepEqual(
-      seen.map((text) => /^(\S+) deletes all records in .*"(.*)"/.exec(text)?.slice(1).join(" ")),
+      seen.map((text) =>
+        /^(\S+) means that all records of .*"(.*)"/.exec(text)?.slice(1).join(" "),
+      ),
       ["retention.ms=0 zero-a", "retention.ms=0 zero-b", "retention.bytes=0 zero-b"],
     );
   });
@@ -180,7 +182,7 @@ describe("warnings", () => {
     assert.equal(seen.length, 2);
     assert.match(
       seen.join("\n"),
-      /retentionMs .* no limit.*\n.*bytes=0 deletes all records in .*"emptied"/,
+      /retentionMs .* no limit.*\n.*bytes=0 means that all records of .*"emptied"/,
     );
   });
 

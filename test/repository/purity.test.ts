@@ -33,19 +33,21 @@ const PLANTED: Readonly<Record<string, string>> = {
   "anything through globalThis": "export const x = globalThis.setTimeout;",
 };
 
-/** The files in which the project's configuration finds a forbidden access. */
-function rejectedIn(folder: string, files: Record<string, string>): string[] {
+/** The files in which the project's configuration reports one of the `rules`. */
+function rejectedIn(folder: string, files: Record<string, string>, rules: RegExp): string[] {
   const config = readFileSync(join(root, ".oxlintrc.json"), "utf8");
   const withoutTypes = config.replace('"typeAware": true', '"typeAware": false');
   writeFileSync(join(folder, ".oxlintrc.json"), withoutTypes);
-  symlinkSync(join(root, "node_modules"), join(folder, "node_modules"), "junction");
+  for (const name of ["node_modules", "scripts"]) {
+    symlinkSync(join(root, name), join(folder, name), "junction");
+  }
   for (const [path, code] of Object.entries(files)) {
     mkdirSync(dirname(join(folder, path)), { recursive: true });
     writeFileSync(join(folder, path), code);
   }
   const linter = [join(root, "node_modules/oxlint/bin/oxlint"), "--format", "unix", "src"];
   const { stdout } = spawnSync(process.execPath, linter, { cwd: folder, encoding: "utf8" });
-  const findings = stdout.split("\n").filter((line) => /\(no-(restricted|nodejs)/.test(line));
+  const findings = stdout.split("\n").filter((line) => rules.test(line));
   return [
     ...new Set(findings.map((line) => line.slice(0, line.indexOf(":")).replaceAll(sep, "/"))),
   ];
@@ -62,6 +64,16 @@ test("the linter rejects each impure access in each core, and only there", (t) =
     "src/cluster/raft/planted.test.ts": "export const now = Date.now();",
     "src/cluster/raft/planted.ts": "export const quorum = (voters) => Math.floor(voters / 2) + 1;",
   };
-  const rejected = rejectedIn(makeFolder(t), { ...impure, ...allowed });
+  const rejected = rejectedIn(makeFolder(t), { ...impure, ...allowed }, /\(no-(restricted|nodejs)/);
   assert.deepEqual(rejected.sort(), Object.keys(impure).sort());
+});
+
+test("the linter rejects tuple declarations and multi-line bodies without braces", (t) => {
+  const files = {
+    "src/braces.ts": "if (a)\n  b();",
+    "src/tuple.ts": "export const [a, b] = [1, 2] as const;",
+    "src/fine.ts": "export const [a, b] = [...c];\nif (a) b();",
+  };
+  const rejected = rejectedIn(makeFolder(t), files, /\((curly|no-tuple-declaration)/);
+  assert.deepEqual(rejected.sort(), ["src/braces.ts", "src/tuple.ts"]);
 });

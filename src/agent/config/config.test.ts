@@ -465,13 +465,13 @@ test("--autopilot-remove-after is at least a minute, and --autopilot-voters-min 
   assert.equal(completeConfig({ autopilotRemoveAfter }).autopilotRemoveAfter, 259_200_000);
   assert.throws(
     () => completeConfig({ autopilotRemoveAfter: 59_999 }),
-    /--autopilot-remove-after 59999ms is too short.* set 60s or more/,
+    /--autopilot-remove-after 59999ms is too short.* set it to 60s or more/,
   );
   const five = { bootstrapExpect: 5, startJoinAddrs: ["127.0.0.1:1"] };
   assert.doesNotThrow(() => completeConfig(five));
   assert.throws(
     () => completeConfig({ ...five, autopilotRemoveAfter }),
-    /--autopilot-voters-min 3 .* set 5 or more/,
+    /--autopilot-voters-min 3 .* set it to 5 or more/,
   );
 });
 

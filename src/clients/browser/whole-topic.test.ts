@@ -104,7 +104,7 @@ describe("topics in a web page", () => {
     assert.equal(warn.mock.callCount(), 1);
     assert.match(
       String(warn.mock.calls[0]?.arguments[0]),
-      /retention\.ms=0 deletes all records .* "zero"/,
+      /retention\.ms=0 means that all records .* "zero"/,
     );
   });
 

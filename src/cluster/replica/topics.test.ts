@@ -179,7 +179,7 @@ test("settings and partitions change, and a topic created twice at once exists o
     ]);
     assert.deepEqual(
       twice.map((result) => (result.status === "rejected" ? (result.reason as Error).message : "")),
-      ["", 'the topic "orders" exists'],
+      ["", 'the topic "orders" already exists'],
     );
     const settings = { "retention.ms": "", "max.message.bytes": "9" };
     await replica.appends.changeTopic({ kind: "set", name: "orders", partitions: 3, settings });

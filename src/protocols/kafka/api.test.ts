@@ -59,6 +59,6 @@ test("fields with a default can be omitted, and others cannot", () => {
 test("null is refused where a version does not allow it", () => {
   assert.throws(() => EXAMPLE.decodeRequest(new WireReader(Buffer.of(5, 255, 255)), 0), {
     code: "INVALID_ARGUMENT",
-    message: /the Example request \(version 0\) is malformed: a string is null/,
+    message: /the Example request \(version 0\) is malformed: a non-nullable string is null/,
   });
 });

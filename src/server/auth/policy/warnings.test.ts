@@ -30,7 +30,12 @@ const cases: readonly (readonly [string, string, string, readonly [number, RegEx
     "a star where lines can deny and names are compared",
     withDeny(byName),
     "p, root, *, produce, allow\np, root, default, produce, allow",
-    [[1, /the name "\*".*is not a wildcard in this matcher: specify a topic, such as default/]],
+    [
+      [
+        1,
+        /"\*" is not a valid topic name.*is not a wildcard in this matcher: specify a topic, such as default/,
+      ],
+    ],
   ],
   [
     "patterns",
@@ -44,14 +49,14 @@ const cases: readonly (readonly [string, string, string, readonly [number, RegEx
     "p, team:*, all, produce\np, *, all, consume\np, a, some:thing, consume\ng, a, team:*\ng2, default, public\ng2, public, all",
     [
       [2, /"\*" is not a valid client name/],
-      [3, /the name "some:thing"/],
+      [3, /"some:thing" is not a valid topic name/],
     ],
   ],
   [
     "a superuser in the matcher",
     DEFAULT_MODEL.replace(byName, `(${byName}) || r.sub == "root"`),
     "p, a, *, produce\np, a, other/x, produce",
-    [[2, /the name "other\/x"/]],
+    [[2, /"other\/x" is not a valid topic name/]],
   ],
   [
     "one of several ways to match",
@@ -66,7 +71,7 @@ const cases: readonly (readonly [string, string, string, readonly [number, RegEx
     "rules in the policy",
     DEFAULT_MODEL.replace("r.sub == p.sub", "eval(p.sub)"),
     "p, r.sub == 'a' || r.sub == 'b', *, produce\np, r.sub == 'a', x y, produce",
-    [[2, /the name "x y"/]],
+    [[2, /"x y" is not a valid topic name/]],
   ],
 ];
 
