@@ -2,7 +2,10 @@
 import { readFileSync } from "node:fs";
 import { posix } from "node:path";
 
-/** Above `memory.high`, the kernel throttles a process so hard that it misses heartbeats. */
+/**
+ * The cgroup files that hold memory limits. `memory.high` is treated as a hard limit, because above it the kernel
+ * throttles the server so much that it misses heartbeats.
+ */
 const LIMIT_FILES = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 
 /** Empty if the file is missing or unreadable, as on other systems or under Node's permission model. */
@@ -29,7 +32,7 @@ export function containerLimitBytes(
   const folders = cgroupFolders(read);
   const found = folders.flatMap((folder) => [
     ...LIMIT_FILES.map((name) => bytesIn(read(`${folder}/${name}`))),
-    // With cgroup v1, this includes the ancestors that the container cannot see.
+    // On cgroup v1, this value also reflects the limits of ancestor cgroups that are not visible in the container.
     bytesIn(/^hierarchical_memory_limit (\d+)/m.exec(read(`${folder}/memory.stat`))?.[1]),
   ]);
   const isSoft = folders.some(

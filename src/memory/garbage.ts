@@ -12,11 +12,14 @@ import { memoryPlan, usedMemoryBytes } from "./process-memory.ts";
  * is proportional to the live objects, so a large heap should be collected less often.
  */
 const GARBAGE_OF_LIVE_HEAP = 0.5;
-/** Beyond this heap, the pause of a forced collection could delay heartbeats enough to cause an election. */
+/**
+ * No collection is forced while heap usage exceeds this size. The pause could delay Raft heartbeats long enough to
+ * cause an election.
+ */
 const FORCED_HEAP_BYTES_MAX = 128 * 2 ** 20;
 /** A process is idle after this many checks with a low event loop utilization. By then, its caches have expired. */
 const IDLE = { checkMs: 15_000, checks: 3, utilizationMax: 0.1 };
-/** The minimum memory growth that justifies the pause of a collection after a burst. */
+/** An idle process forces a collection only if its memory use has grown by this much. Less is not worth the pause. */
 const BURST_BYTES_MIN = 32 * 2 ** 20;
 
 /** Collects the garbage of the calling thread. */
@@ -111,7 +114,10 @@ function usedBytes(): number {
   return heap.used_heap_size + heap.external_memory;
 }
 
-/** Undefined in runtimes without V8's flags, and if another thread has reset the flag meanwhile. */
+/**
+ * Obtains V8's `gc` function by briefly enabling `--expose-gc`. Returns undefined if the runtime does not support V8
+ * flags, or if another thread disables the flag at the same moment.
+ */
 function exposeGc(): NodeJS.GCFunction | undefined {
   setFlagsFromString("--expose-gc");
   try {
@@ -121,7 +127,10 @@ function exposeGc(): NodeJS.GCFunction | undefined {
   }
 }
 
-/** Looks `gc` up in a new context, because a thread's minified script may use that name for a variable of its own. */
+/**
+ * Gets V8's `gc` function from a new VM context. In the current context, a worker thread's minified script may have its
+ * own variable named `gc`.
+ */
 function gcOfNewContext(): NodeJS.GCFunction | undefined {
   return runInNewContext("globalThis.gc") as NodeJS.GCFunction | undefined;
 }

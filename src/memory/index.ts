@@ -1,7 +1,8 @@
 /**
- * # memory: the memory limit of the process, and its division
+ * # memory: divides the process's memory limit into budgets
  *
- * Start with `memory-plan.ts`. The other files find the limit, and keep V8 within its share.
+ * Start with `memory-plan.ts`, which defines the budgets. The other files detect the memory limit, and keep V8's heap
+ * within its budget.
  */
 export { boundGarbage, Collector } from "./garbage.ts";
 export { letHeapGrow } from "./heap-growth.ts";

@@ -14,12 +14,21 @@ const MiB = 2 ** 20;
 const LIMITS_MIB = [256, 512, 1_024, 4_096] as const;
 type Row = readonly [number, number, number, number];
 
-/** The smallest limit in which ordinary use works. Nothing in the tables shrinks any further. */
+/**
+ * The smallest memory limit at which a server can handle ordinary workloads. With a lower limit, the budgets below stay
+ * at their minimum values.
+ */
 export const MEMORY_LIMIT_BYTES_MIN: number = LIMITS_MIB[0] * MiB;
-/** A process that shares its memory with other programs sizes its budgets as if its limit were at most this. */
+/**
+ * If the server shares its memory with other programs, its budgets are computed for a memory limit of at most this
+ * size.
+ */
 const SHARED_LIMIT_MIB = 1_024;
 
-/** Budgets that come on top of `requestBytes`, the runtime and the live objects. */
+/**
+ * Budgets that do not count against `requestBytes`. The process needs this memory in addition to the memory for
+ * requests, the runtime and live objects.
+ */
 const OWN_MIB = {
   /** The cache of the newest batches, which serves readers that have caught up with a partition. */
   tailCacheBytes: [2, 4, 8, 32],
@@ -28,7 +37,7 @@ const OWN_MIB = {
    * entries, which together are accounted as 6 MiB.
    */
   raftTailBytes: [7, 8, 8, 32],
-  /** Older entries that were read for followers. */
+  /** The cache of older Raft entries that the leader has read for lagging followers. */
   catchUpBytes: [4, 16, 40, 40],
   /** The indexes of sealed segments. */
   indexCacheBytes: [6, 24, 64, 256],
@@ -77,7 +86,10 @@ const GARBAGE_MIB = {
   schemaThreadGarbageBytes: [6, 16, 32, 32],
 } as const;
 
-/** Budgets whose usage counts against `requestBytes`. The more of them is in use, the sooner requests have to wait. */
+/**
+ * Budgets that count against `requestBytes`. Memory used for them is not available to requests, so requests have to
+ * wait sooner.
+ */
 const METERED_MIB = {
   /** The cache that lets readers of different partitions share one scan of a segment (see `shared-windows.ts`). */
   windowCacheBytes: [8, 16, 32, 128],
@@ -100,7 +112,10 @@ const METERED_MIB = {
    * that the cache can hold one read for every partition.
    */
   cursorReadBytes: [2, 4, 8, 8],
-  /** Part of `workerCacheBytes`: the cached portion of one large batch. The rest is decompressed again on demand. */
+  /**
+   * How much of one large batch is cached for workers, within `workerCacheBytes`. Reading beyond the cached portion
+   * requires decompressing the batch again.
+   */
   largeBatchKeptBytes: [4, 8, 8, 8],
   /** The young generation of a background thread, and that of a schema thread. */
   poolThreadYoungBytes: [2, 4, 8, 8],
@@ -140,7 +155,10 @@ export interface AvailableMemory {
   readonly limitBytes: number;
   /** V8's limit for the heap of the main thread. */
   readonly heapBytes: number;
-  /** Whether the limit is meant for the server alone, unlike the memory of a machine or of an application. */
+  /**
+   * Whether the server has all of `limitBytes` to itself. False if it shares that memory with other programs on the
+   * machine, or with an application that embeds it.
+   */
   readonly isDedicated: boolean;
 }
 
@@ -152,7 +170,10 @@ export interface MemoryPlan extends Columns<
   readonly limitBytes: number;
   /** The largest old generation that leaves enough memory for buffers, threads and the page cache. */
   readonly oldSpaceBytes: number;
-  /** Above `pressureBytes`, V8 starts incremental collections sooner. Above `criticalBytes`, the server forces them. */
+  /**
+   * Thresholds for the process's memory use. Above `pressureBytes`, V8 is told to start incremental garbage collections
+   * sooner. Above `criticalBytes`, the server forces full collections.
+   */
   readonly pressureBytes: number;
   readonly criticalBytes: number;
   /** The limit of the memory meter: requests and unsent responses of all connections. */
@@ -162,7 +183,7 @@ export interface MemoryPlan extends Columns<
    * passes.
    */
   readonly keyTableBytes: number;
-  /** The heap for the objects and headers of running calls. */
+  /** The heap budget for the objects and headers of in-flight client calls. */
   readonly callBytes: number;
 }
 

@@ -6,9 +6,12 @@ import { oldSpaceFlagBytes, usableHeapBytes } from "./heap-size.ts";
 import { MEMORY_LIMIT_BYTES_MIN, planMemory } from "./memory-plan.ts";
 import type { MemoryPlan } from "./memory-plan.ts";
 
-/** No warning is given for a heap limit up to this fraction of the memory, which is commonly recommended for Node. */
+/**
+ * The server warns if the heap limit exceeds this fraction of the memory limit. 75% is tolerated because it is a common
+ * recommendation for Node.
+ */
 const TOLERATED_HEAP_FRACTION = 0.75;
-/** Threads inherit the plan under this key. */
+/** The `setEnvironmentData` key through which worker threads receive the memory plan. */
 const PLAN_KEY = "proglog.memoryPlan";
 
 let settingBytes = Infinity;
@@ -27,14 +30,20 @@ export function memoryPlan(): MemoryPlan {
   return plan;
 }
 
-/** Applies `memory-limit`; 0 restores the default. Parts that are already running may keep their sizes. */
+/**
+ * Applies the `memory-limit` setting; 0 restores the default. Components that are already running may continue to use
+ * the budgets computed from the previous limit.
+ */
 export function setMemoryLimit(bytes: number): void {
   if ((bytes || Infinity) === settingBytes) return;
   settingBytes = bytes || Infinity;
   plan = undefined;
 }
 
-/** Declares that no application shares the process, so that the caches may grow into a large container. */
+/**
+ * Declares that the server is not embedded in an application. Its caches may then be sized for the container's full
+ * memory limit.
+ */
 export function dedicateProcess(): void {
   ownsProcess = true;
   plan = undefined;

@@ -10,13 +10,17 @@ import type { Interceptor, Next, Status } from "./intercepted-call.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
 import type { OpenCall } from "./open-call.ts";
 
-/** Checks the permission of each call, and ends open calls when it is revoked. */
+/**
+ * Returns an interceptor that checks each call's permission, and fails an open call if the client loses that
+ * permission.
+ */
 export function authorizing(gate: Gate, connections: GrpcConnections): Interceptor {
   return ({ path, requestStream, responseStream }, call) => {
     const { beginning } = connections;
     const permission = permissionOfMethod(path);
     const access = gate.accessOf(beginning?.caller, permission, path);
-    // Topics and groups are not in the headers, so the handlers check the permissions for them.
+    // This check cannot cover specific topics or groups, because only the request headers are available here. The
+    // method's handler checks those permissions.
     const rejection = access.rejectionAtStart();
     if (rejection !== undefined) return new RejectedCall(call, rejection);
     if (beginning !== undefined) beginning.access = access;

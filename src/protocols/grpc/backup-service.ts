@@ -67,7 +67,7 @@ export class BackupService {
     this.#ends.add(end);
     this.#running.add(subject, 1);
     onAbort(signalOf(call), () => end());
-    // A backup reads all records of all topics, so it is logged like an operator's change.
+    // Log who starts a backup, as for admin changes, because a backup can read all records of all topics.
     this.#observer.log("info", "backup.started", { subject, peer: call.getPeer() });
     try {
       for await (const bytes of requestsOf(call, ended.signal)) {
@@ -121,7 +121,10 @@ function checkClient(level: number, clientLevelMax = 0): void {
   );
 }
 
-/** Replaces the call's own iterator, which would destroy the call on an error, before the status is sent. */
+/**
+ * Yields the call's request messages. The stream's built-in async iterator is unsuitable: on an error, it destroys the
+ * call before the error status can be sent to the client.
+ */
 async function* requestsOf(call: Call, signal: AbortSignal): AsyncGenerator<Buffer> {
   let wake = (): void => undefined;
   call.on("readable", () => wake()).on("end", () => wake());

@@ -130,7 +130,7 @@ interface Call {
   getDeadline(): Date | number;
 }
 
-/** The caller of an append. The subject is looked up on first use, which is rare. */
+/** Identifies the client that sent an append. Its principal is rarely needed, so it is looked up lazily. */
 export class CallOrigin implements AppendOrigin {
   readonly #call: Call;
   #subject: string | undefined;

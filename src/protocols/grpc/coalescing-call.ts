@@ -36,7 +36,7 @@ class CoalescingCall extends InterceptedCall {
       this.#held = undefined;
       held();
     });
-    // grpc-js sends one message at a time, so at most one callback is held back.
+    // A single `#held` field is enough, because grpc-js does not send the next message until `callback` has run.
     if (this.#bytes < limits.streamWindowBytes) {
       isAhead = true;
       this.#open?.holdResponse(length);
@@ -56,7 +56,7 @@ const STREAMS = new Set(
 /** Coalesces the writes of `log.v1.Log` streams, and limits the message size of all calls. */
 export function coalescing(connections: GrpcConnections): Interceptor {
   return (method, call) => {
-    // Has an effect only if this is the first interceptor.
+    // `explainRejections` needs grpc-js's own call object, so it works only if this interceptor is first in the chain.
     explainRejections(call, method.path);
     const limited = limitMessages(call, method.path);
     return STREAMS.has(method.path) ? new CoalescingCall(limited, connections.beginning) : limited;

@@ -19,8 +19,8 @@ interface Traffic {
 type Counters = Duplex & { readonly bytesRead?: number; readonly bytesWritten?: number };
 
 /**
- * Node's private handle of a socket. HTTP/2 reads from it directly, so `socket.pause()` has no
- * effect. If a later version does not have these members, a test fails.
+ * Node's private socket handle, which is used here to pause reading. `socket.pause()` has no effect, because the HTTP/2
+ * session reads from the handle directly. A test fails if a later Node version removes these properties.
  */
 interface Handle {
   readonly writeQueueSize?: number;
@@ -28,14 +28,17 @@ interface Handle {
   readonly readStart?: () => void;
 }
 
-/** The header of a frame (RFC 9113, section 4.1), and some padding. */
+/** The bytes allowed for the overhead of one HTTP/2 frame: its header (RFC 9113, section 4.1) and some padding. */
 const FRAME_ALLOWANCE_BYTES = 32;
 /**
  * The bytes per call that are assumed to be headers, and so do not count as waste (see `GrpcConnection`). HTTP/2's
  * default header limit is 64 KiB, but clients send only about 1.6 KiB.
  */
 const CALL_ALLOWANCE_BYTES = 16 * 1024;
-/** The allowance for received window updates, settings and ping acknowledgements, as a fraction of the bytes sent. */
+/**
+ * Clients respond to the server's data with control frames: window updates, settings and ping acknowledgements.
+ * Received bytes up to this fraction of the bytes sent therefore do not count as waste (see `GrpcConnection`).
+ */
 const ACKNOWLEDGED_FRACTION = 0.25;
 
 /**
@@ -66,11 +69,11 @@ export class GrpcConnection {
   #last: Traffic = { read: 0, written: 0, data: 0, chunks: 0, calls: 0 };
   /** Nothing was received since the last check. */
   #isSilent = true;
-  /** Consecutive checks in which nothing was sent. */
+  /** The number of consecutive `check` intervals in which the server sent nothing on this connection. */
   #stillChecks = 0;
   /** The ping that has not been acknowledged yet. */
   #pinged: { readonly atMs: number } | undefined;
-  /** A ping was sent since data was last received. */
+  /** Whether a ping has already been sent during the client's current period of silence. */
   #asked = true;
   #isPaused = false;
 
@@ -196,8 +199,9 @@ export class GrpcConnection {
   }
 
   /**
-   * While a write is pending, HTTP/2 has stopped reading too, and restarts it after the write. An
-   * earlier restart would buffer without limit for a client that does not read.
+   * Resumes reading after `#pause`, unless a socket write is pending. In that case, Node's HTTP/2 session resumes
+   * reading by itself when the write completes. Resuming earlier would let responses pile up without limit for a client
+   * that does not read them.
    */
   #resume(): void {
     const handle = this.#handle();
@@ -223,7 +227,8 @@ export class GrpcConnection {
     this.#pinged = asked;
     const onAcknowledged = (): void => {
       if (this.#pinged === asked) this.#pinged = undefined;
-      // The ping acknowledgement must not count as activity, or another ping would follow.
+      // Exclude the acknowledgement from the next traffic check. Otherwise, the client would appear to have become
+      // active and then silent again, which would trigger another ping.
       this.#last = this.#traffic();
     };
     if (!session.ping(onAcknowledged)) this.#pinged = undefined;

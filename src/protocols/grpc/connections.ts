@@ -25,7 +25,7 @@ export interface GrpcConnectionsOptions {
   readonly gate?: Gate | undefined;
   readonly observer?: Observer | undefined;
   readonly clock?: Clock | undefined;
-  /** Counts the memory held for callers. Default: the meter of the process. */
+  /** Tracks the memory used on behalf of clients. Defaults to the process-wide meter. */
   readonly meter?: Meter | undefined;
   /** Handles non-gRPC requests. By default, grpc-js rejects them. */
   readonly http?: StreamReceiver | undefined;
@@ -143,9 +143,9 @@ export class GrpcConnections {
   }
 
   /**
-   * Wraps the stream listener of grpc-js. grpc-js responds to an unknown method immediately, even on a stream that the
-   * client has reset, and with text that a header must not contain. It then throws from an event handler, which would
-   * crash the process.
+   * Wraps grpc-js's `stream` listener to catch exceptions that would otherwise crash the process. grpc-js responds to
+   * an unknown method immediately. Sending that response throws if the client has already reset the stream, or if the
+   * error text has characters that are invalid in a header.
    */
   #wrapStreamListener(http2: Http2Server): void {
     const library = http2.listeners("stream") as StreamListener[];
@@ -198,7 +198,7 @@ export class GrpcConnections {
     call.caller = login;
     this.#beginning = call;
     dispatch();
-    // A request without a message emits `end` even while paused, so repeat the event for grpc-js.
+    // If the request has no body, the stream can emit `end` while paused, before grpc-js listens. Emit it again.
     if (stream.readableEnded) stream.emit("end");
   }
 
@@ -236,7 +236,7 @@ export class GrpcConnections {
     }
     attachCall(headers, call);
     stream.on("data", (chunk: Buffer) => call.received(chunk));
-    // `close` is emitted once, and `once` would create two more functions for each call.
+    // Use `on` rather than `once`, which would allocate two extra functions per call. `close` is never emitted twice.
     stream.on("close", () => this.#end(call));
     if (!call.isRejected) return true;
     this.#logRejected(connection);
@@ -289,7 +289,8 @@ export class GrpcConnections {
     if (connection.socket.destroyed) return;
     this.#observer.count("connections_cut_total");
     this.#observer.log("warn", "connection.cut", { reason, subject: connection.subject });
-    // This may run within a callback of the session, which still uses what `destroy` would free.
+    // Defer `destroy`. This method can run inside a callback of the HTTP/2 session, while the session is still using
+    // the resources that `destroy` frees.
     setImmediate(() => connection.destroy());
   }
 
@@ -347,7 +348,7 @@ function limitDeadline(headers: IncomingHttpHeaders): void {
 }
 
 function ignore(): void {
-  // grpc-js has its own listener.
+  // Stream errors need no handling here, because grpc-js registers its own `error` listener.
 }
 
 /** The codes of HTTP/2 errors that a client can cause: a closed stream, or invalid characters in a header. */

@@ -15,7 +15,7 @@ interface StreamOptions {
   readonly statusOf: StatusOf;
 }
 
-/** Records as `ConsumeResponse`s. */
+/** The stream format that encodes each record as a `ConsumeResponse` message. */
 export const CONSUME_RESPONSES: RecordFormat = Object.freeze({
   kind: "records",
   encode: encodeConsumeResponseAt,
@@ -26,7 +26,10 @@ export function consumeStream(all: Tails, call: Call, options: StreamOptions): v
   void follow(all, call, new CallSink(call, options.statusOf), options.format);
 }
 
-/** Starts streaming records to `sink`. This happens synchronously, unless this server must first catch up. */
+/**
+ * Starts streaming records to `sink`. The stream starts synchronously, unless this server must first wait for
+ * replication to catch up.
+ */
 async function follow(all: Tails, call: Call, sink: CallSink, format: TailFormat): Promise<void> {
   try {
     const signal = lazySignalOf(call);
@@ -50,7 +53,10 @@ async function follow(all: Tails, call: Call, sink: CallSink, format: TailFormat
 /** Responses up to this size are not charged to the memory meter, because most are sent immediately. */
 const SHORT_BYTES_MAX = 16 * 1024;
 
-/** Writes a stream of the log to a call. Instances must be small, because there may be ten thousand. */
+/**
+ * Writes the records read from the log to a streaming gRPC call. Keep instances small, because ten thousand streams may
+ * be open.
+ */
 export class CallSink implements TailSink {
   readonly #call: Call;
   readonly #statusOf: StatusOf;
@@ -65,7 +71,10 @@ export class CallSink implements TailSink {
     this.#statusOf = statusOf;
   }
 
-  /** Resumes the stream when the call has capacity, and closes it with the call. */
+  /**
+   * Attaches the record stream that feeds this sink. The sink resumes the stream when the gRPC call can accept more
+   * data, and closes the stream when the call is cancelled.
+   */
   follow(stream: Source): void {
     this.#stream = stream;
     this.#call.on("cancelled", () => {
@@ -93,9 +102,9 @@ export class CallSink implements TailSink {
     return hasCapacity;
   }
 
-  /** Like `write`, but does not release the stream's response slot (its reservation of memory for a response). */
+  /** Writes the chunk to the call. Unlike `write`, it keeps the memory that `hasCapacity` reserved for a response. */
   protected send(chunk: Buffer): boolean {
-    // The call's buffer limits the number of messages, not their bytes.
+    // Count the buffered bytes here, because the call's own backpressure only counts messages, whatever their size.
     if (this.#call.writableLength === 0) this.#bytes = 0;
     this.#bytes += chunk.length;
     const isFull = this.#bytes >= serviceLimits.streamBufferBytesMax;

@@ -39,8 +39,8 @@ export async function consumeTopic(tails: Tails, call: Call, statusOf: StatusOf)
 }
 
 /**
- * Puts the small chunks of many partitions into one message, because each message costs a client as much as 100
- * records.
+ * Combines small reads from many partitions into one gRPC message. A client's overhead for each message is as high as
+ * the cost of receiving 100 records.
  */
 class GatheringSink extends CallSink implements TopicSink {
   readonly #open: OpenCall | undefined;
@@ -83,7 +83,8 @@ class GatheringSink extends CallSink implements TopicSink {
   }
 
   override write(chunk: Buffer): boolean {
-    // The largest possible chunk fills a message by itself, so send the buffered chunks first.
+    // Flush before adding a large chunk. The chunk alone may reach the maximum message size, leaving no room for
+    // others.
     if (this.#bytes > 0 && chunk.length >= limits.topicMessageBytes) this.#flush();
     this.#parts.push(chunk);
     this.#bytes += chunk.length;

@@ -13,8 +13,8 @@ import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 /**
- * The services of a health check. `startup`: the log is open. `readiness`: the server can take
- * requests. `liveness`: the process runs. The empty name is readiness.
+ * The service names that a gRPC health check can query. `startup` is healthy once the log is open, `readiness` while
+ * the server can serve requests, and `liveness` while the process runs. The empty name is an alias for `readiness`.
  */
 const STARTUP = "startup";
 const READINESS: readonly string[] = ["", "readiness"];
@@ -26,8 +26,8 @@ export interface HealthServerOptions {
   /** Serves `/metrics`. If unset, that path returns 404. */
   readonly metrics?: (() => string | Promise<string>) | undefined;
   /**
-   * Blocks web pages, because metrics reveal topic and group names. By default, only loopback and the server's own
-   * address are accepted as the host.
+   * The origins and hosts allowed in HTTP requests. The check keeps other websites from reading the metrics, which
+   * reveal topic and group names. By default, the host must be a loopback address or the server's own address.
    */
   readonly origins?: OriginOptions | undefined;
   /** Idle connections are closed after this time. Default: `baseLimits.handshakeTimeoutMs`. */
@@ -41,7 +41,7 @@ export interface HealthServerOptions {
  * and `GET` of `/healthz`, `/readyz` and `/metrics`. It gives no access to the log.
  */
 export class HealthServer {
-  /** Receives sockets through its event `connection`. */
+  /** The HTTP server. To hand it a socket, emit its `connection` event. */
   readonly http: HttpServer;
   readonly #options: HealthServerOptions;
   readonly #grpc: Server;
@@ -59,7 +59,8 @@ export class HealthServer {
     this.#grpc = new Server({
       "grpc.max_receive_message_length": limits.healthMessageBytesMax,
       "grpc.max_concurrent_streams": limits.healthStreamsMax,
-      // The port allows few connections, so dead ones must be closed before they lock out a kubelet.
+      // Use keepalive pings to close dead connections. The health port has a low connection limit, so they could
+      // otherwise prevent a kubelet from connecting.
       "grpc.keepalive_time_ms": silenceMsMax,
       "grpc.keepalive_timeout_ms": silenceMsMax,
       "grpc.enable_channelz": 0,

@@ -62,7 +62,8 @@ export class Health {
   }
 
   #watch(call: WatchCall): void {
-    // Unauthorized clients can watch indefinitely, so an unknown service name is not kept in memory.
+    // Replace an unknown service name with a constant. A watch needs no authorization and can stay open indefinitely,
+    // so any client could otherwise tie up memory with long names.
     if (!this.#statuses.has(call.request.service)) call.request = UNKNOWN;
     this.#sendStatus(call);
     if (this.#isClosed) {

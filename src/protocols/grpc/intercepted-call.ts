@@ -9,8 +9,9 @@ export type Status = Parameters<Next["sendStatus"]>[0];
 export type Interceptor = (...args: Parameters<ServerInterceptor>) => Next;
 
 /**
- * Passes all events of a call on; an interceptor overrides some. It is both call and listener, because
- * `ServerInterceptingCall` of grpc-js creates several objects for every call, and closures for every message.
+ * The base class of interceptors. It forwards every event of a call unchanged, and subclasses override the events that
+ * they need. One object serves as both call and listener, to save allocations: grpc-js's `ServerInterceptingCall`
+ * creates several objects per call, and closures per message.
  */
 export class InterceptedCall implements Next, Listener {
   readonly #next: Next;

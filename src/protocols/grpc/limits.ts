@@ -7,7 +7,7 @@ const MiB = 1024 * KiB;
  */
 export const streamInflatedBytesMax: number = 64 * MiB;
 
-/** Unsent response bytes of a stream that are coalesced into one socket write. */
+/** A stream passes up to this many unsent response bytes to HTTP/2, so that they can share one socket write. */
 export const streamWindowBytes: number = 64 * KiB;
 /** While a ConsumeTopic stream has more to read, it combines batches into one message up to this size. */
 export const topicMessageBytes: number = 64 * KiB;

@@ -46,14 +46,14 @@ function tooLarge(path: string, bytes: string): ProglogError {
   return new ProglogError(
     isRecord ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE",
     `the message is ${bytes} bytes, but the maximum ${isRecord ? "record" : "batch"} size is ${bytesMax}`,
-    // In a stream, earlier messages may have been appended.
+    // Only the unary Produce gets `notAppended`. A streaming call may already have appended its earlier messages.
     { details: { bytes, bytesMax: String(bytesMax) }, notAppended: path === Produce.path },
   );
 }
 
 /**
- * The methods whose requests carry records. `Consume` also skips the size check, because it is frequent and its request
- * has no lists that could be long.
+ * The methods that are exempt from the lower size limit of `limitMessages`, because their requests carry records.
+ * `Consume` is exempt to save time: it is called frequently, and its request has no lists that could be long.
  */
 const MAY_BE_LARGE: ReadonlySet<string> = new Set(
   Object.entries(LOG_METHODS)

@@ -1,4 +1,7 @@
-/** A lane has only the hash of its key, so a description reads the key from the lane's first record. */
+/**
+ * Looks up record keys for display in a group's description. A lane (a group's unfinished records of one key) stores
+ * only the key's hash, so the key itself must be read from the lane's first record.
+ */
 import { Deferred, Quota } from "#base";
 import type { Found } from "#groups/consumers/core";
 import { failureOf } from "#server/service";

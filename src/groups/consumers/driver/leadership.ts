@@ -26,7 +26,10 @@ export interface LeadershipOptions {
   readonly log: StateLog;
   /** The monotonic time before which nothing is appended, because an append has just failed. */
   readonly notBeforeMs: number;
-  /** The session fails if the state in memory may differ from the stored one. The owner must then call `close`. */
+  /**
+   * `session.fail` is called when the in-memory state may no longer match the log. The code that created the
+   * `Leadership` must then close it.
+   */
   readonly session: LeaderSession<unknown>;
   readonly onCommit: () => void;
 }
@@ -103,7 +106,10 @@ export class Leadership {
     });
   }
 
-  /** Calls `read` between two rounds. Unlike a command, it needs no entry, so it also works on a full disk. */
+  /**
+   * Calls `read` between two rounds, when the in-memory state has no uncommitted changes. Unlike `command`, this
+   * appends nothing to the log, so it works even if the disk is full.
+   */
   whenCommitted<T>(read: () => T | Promise<T>): Promise<T> {
     const run = async (): Promise<T> => {
       if (this.#ended !== undefined) throw this.#ended;
@@ -156,7 +162,8 @@ export class Leadership {
   }
 
   /**
-   * The round runs in a later turn, so that the calls of this turn share an entry and are handled before any expiry.
+   * Schedules a round for a later event loop turn. All worker calls that arrive in the current turn can then share one
+   * entry, and are processed before the round expires any leases.
    */
   #requestRound(): void {
     if (this.#isBusy || this.#ended !== undefined) return;
@@ -231,18 +238,21 @@ export class Leadership {
       for (const each of settles) each();
     };
     const mustFence = !this.#isFenced && log.exists && (round.hasCalls || command !== undefined);
-    // If a record was deferred because its topic is being changed, append an entry even if it is empty. That entry
-    // commits after the topic change, so the next round sees the changed topic.
+    // A record must wait while its destination topic is being deleted or gaining partitions. In that case, append an
+    // entry even if it is empty. The entry commits after the topic change, so the next round sees the result of the
+    // change.
     const { awaitsChange } = round.attachments;
-    // If any topic uses delays, a new leader appends an entry immediately to fence off its predecessor (see
-    // `#isFenced`). Otherwise a late append could add a pending record that this leader never indexes or releases.
+    // If any topic uses delayed records, a new leader appends an entry immediately to fence off the previous leader
+    // (see `#isFenced`). Otherwise, a late append from the previous leader could add a delayed record that this leader
+    // would never index or deliver.
     const hasDelays =
       changes.attachedBytes > 0 ||
       this.delays.hasResponses ||
       (!this.#isFenced && !this.delays.topics.isEmpty);
     if (changes.bytes > 0 || hasDelays || mustFence || awaitsChange || this.#rewriter.isRunning) {
       const { errors, reports, ...record } = core.takeEntry();
-      // Drop the errors of erased records, because a handler can fail after its record was erased.
+      // Do not store a handler's error if the record that failed has been erased. This case arises when a record is
+      // erased while a worker is still processing it.
       const kept = errors.filter(({ source, offset }) => !isErasedIn(deps.topics, source, offset));
       const batches = round.attachments.batches(wallMs);
       const appended = await log.append(record, kept.map(recordOfError), batches);
@@ -264,7 +274,8 @@ export class Leadership {
   }
 
   /**
-   * This is a method because TypeScript keeps its narrowing of `#ended` across an `await`, during which it can change.
+   * Use this instead of testing `#ended` again after an `await`. The field can change during the `await`, but
+   * TypeScript would assume that the result of the earlier test still holds.
    */
   #hasEnded(): boolean {
     return this.#ended !== undefined;
@@ -291,8 +302,9 @@ export class Leadership {
   }
 
   /**
-   * A worker can neither use nor extend a lease while it waits for the response, so a slow commit or read must not use
-   * up the lease. Returns a function that restarts the lease timers.
+   * Prevents the leases that a call extends or receives again from expiring during a slow commit or read. The worker
+   * can neither use nor extend them while it waits for the response. Returns a function that restarts the lease timers,
+   * to be called when the response is ready.
    */
   #holdLeases({ call, group, offered, repeated }: PendingResponse): () => void {
     const { core, deps } = this.#options;

@@ -3,7 +3,10 @@ import { largeBatchBytesMax } from "../../../base/limits.ts";
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** The maximum number of calls waiting for a lease, and of calls waiting for the next entry. */
+/**
+ * `pollsMax` limits the worker calls that are waiting for records. `queuedCallsMax` limits the worker calls that the
+ * leader has yet to process.
+ */
 export const pollsMax = 20_000;
 export const queuedCallsMax = 50_000;
 /** A poll with `waitMs` 0 still waits up to this long for reads in progress, so that it does not miss records. */
@@ -36,7 +39,10 @@ export const transactionWaitMsMin = 10_000;
 export const workerListedMs = 60_000;
 export const workersListedMax = 20_000;
 
-/** Consecutive attempts to prepare a dead-letter topic that clients keep deleting or creating, before a pause. */
+/**
+ * Setting up a dead-letter topic is retried if a client deletes or creates that topic concurrently. After this many
+ * consecutive attempts, the setup fails and is tried again later.
+ */
 export const deadTopicAttemptsMax = 3;
 /** A dead-letter topic is kept for at least this long after its group is deleted. */
 export const deadTopicKeptMsMin: number = 14 * 24 * 3_600_000;
@@ -58,13 +64,16 @@ export const attachedBatchBytes = 96;
 
 /** The consumer state is rewritten once the bytes appended since the last rewrite exceed its size plus this margin. */
 export const stateRewriteEveryBytes: number = 4 * MiB;
-/** The approximate stored size of a group, of one of its partitions, or of a lane. */
+/** The estimated size of one item in the stored consumer state. Each group, partition and lane is one item. */
 export const storedValueBytes = 64;
-/** The pause after a failed append or load. It doubles up to the second value. */
+/** The backoff after a failed append or load. It doubles with each failure, up to `reloadPauseMsMax`. */
 export const reloadPauseMsMin = 50;
 export const reloadPauseMsMax = 2_000;
 
-/** The record cache uses at most this fraction of the memory meter's budget, which is lower with a small heap. */
+/**
+ * The record cache may use at most this fraction of the memory meter's limit. A small heap lowers that limit, and so
+ * shrinks the cache too.
+ */
 export const recordCacheMeterFraction: number = 1 / 4;
 /** Unused records are evicted from the cache after one to two times this interval. */
 export const recordCacheIdleMs = 5_000;
@@ -78,7 +87,10 @@ export const chunkRecordBytes = 48;
 export const headReadBytes: number = 32 * KiB;
 /** The maximum number of concurrent log reads across all groups. */
 export const consumerReadsMax = 4;
-/** The bytes from the log's cache that are parsed within one round. The rest is parsed in a later turn. */
+/**
+ * How many bytes of cached batches a round may parse synchronously. Further batches are parsed in a later event loop
+ * turn.
+ */
 export const roundParseBytes: number = 512 * KiB;
 /** The maximum attempts to read one record for a retried call. Other reads can evict the record before it is used. */
 export const fetchAttemptsMax = 100;
@@ -97,7 +109,10 @@ export const delays: Readonly<Record<"positionsMax" | "positionsMin" | "markersM
   positionsMin: 200,
   markersMax: 1_000_000,
 };
-/** How many topics can have due records in memory at a time, and the object overhead of one such record. */
+/**
+ * `fetchingTopicsMax` limits how many topics can have delayed records loaded for delivery at the same time.
+ * `fetchedRecordBytes` is the memory overhead of each loaded record.
+ */
 export const fetchingTopicsMax = 4;
 export const fetchedRecordBytes = 800;
 /**
@@ -109,18 +124,31 @@ export const fetchGrowth = 64;
 /** The size of one read of pending records. Records within `delayReadGapBytes` of each other share a read. */
 export const delayReadBytes: number = 1 * MiB;
 export const delayReadGapBytes: number = 64 * KiB;
-/** The step and byte budgets for delayed records in one round. A record costs one step. */
+/**
+ * Limits on the work for delayed records while the leader builds one entry. CPU time is counted in steps: a plain
+ * record costs one step, and a cron schedule costs `stepsPerCron`. `delayEntryBytes` limits the bytes added to the
+ * entry.
+ */
 export const delayRoundSteps = 2_000;
 export const stepsPerCron = 100;
 export const delayEntryBytes: number = 256 * KiB;
-/** An upper bound for the size of the "floor" record that ends each batch of pending records (see `encodeFloor`). */
+/**
+ * An upper bound for the size of the "floor" record that ends each batch of delayed records. That record stores a time
+ * before which no delayed record is due (see `encodeFloor`).
+ */
 export const lastRecordBytes = 80;
 /** The retry delays after failing to read pending records, and after failing to evaluate a cron expression. */
 export const delayRetryMs = 1_000;
 export const cronRetryMs: number = 10 * 60_000;
-/** Rescheduling or repairing a pending record loads it into memory. That memory is reserved in units of this size. */
+/**
+ * To reschedule or repair a delayed record, the leader loads it into memory. The memory reserved for that is the
+ * record's size, rounded up to a multiple of this value.
+ */
 export const copiedPendingBytesMin: number = 8 * KiB;
-/** A listing's window, which holds the positions for its next pages, is evicted after this idle time. */
+/**
+ * A listing of delayed records caches the record positions for its next pages in a "window". A window is evicted after
+ * being unused for this long.
+ */
 export const listWindowIdleMs = 60_000;
 /** The maximum number of listing windows per topic. */
 export const listWindowsMax = 8;
@@ -128,7 +156,10 @@ export const listWindowsMax = 8;
  * The number of cron schedules that the leader reads at a time when it checks them after an election or a clock change.
  */
 export const reviewedSchedulesMax = 256;
-/** If the clock was ahead by more than this, an occurrence that ran early is repeated at its correct time. */
+/**
+ * A cron occurrence runs too early if the clock is ahead. If the clock is then set back by more than this, the
+ * occurrence runs again at its correct time.
+ */
 export const smallClockStepMsMax: number = 3 * 3_600_000;
 /** The default number of pending records in a listing. */
 export const delayedListedMax = 100;
@@ -138,19 +169,34 @@ export const previewBytesMax = 256;
 /** The maximum number of key reads for one group description, and the total time to wait for them. */
 export const laneKeyReadsMax = 100;
 export const laneKeysWaitMsMax = 1_000;
-/** The maximum number of concurrent key reads across all group descriptions, including those that timed out. */
+/**
+ * The maximum number of concurrent key reads across all requests that describe groups. A read counts until it
+ * completes, even if its request has stopped waiting.
+ */
 export const laneKeyOpenReadsMax = 64;
-/** The maximum number of tombstones in one entry when a test server is cleared. */
+/**
+ * Clearing a test server deletes its delayed records and `dedupeId`s by appending tombstones. This is the maximum
+ * number of tombstones per entry.
+ */
 export const clearedPerEntryMax = 500;
 
-/** Responses to workers mention deleted unfinished records for this time, which is longer than any poll. */
+/**
+ * If records are deleted before a group has finished them, responses to its workers carry a notice for this long. The
+ * period is longer than any poll can wait.
+ */
 export const deletionNoticeMs = 35_000;
 
 /** The maximum number of jobs across all calls that query or wait for job states. */
 export const watchedJobsMax = 100_000;
-/** Waiting jobs are checked after commits, at most this many per millisecond on average. */
+/**
+ * After a commit, the leader checks whether any job that a client is waiting for has finished. This limits the average
+ * number of jobs checked per millisecond.
+ */
 export const jobChecksPerMs = 100;
-/** The maximum number of passes over the jobs of one lookup. Another pass follows whenever a pass needs a read. */
+/**
+ * If a job's state depends on records that are not in memory, the lookup reads them and examines the job again. This
+ * limits the number of such attempts per lookup.
+ */
 export const jobLookupPassesMax = 100;
 /** The maximum number of indexed dead letters per group, and in total. Each takes 16 bytes. */
 export const indexedLettersMax = 500_000;

@@ -20,13 +20,18 @@ export type OwnTopicChange =
       /** The subject whose quota a new topic counts against. */
       readonly creator?: string;
       readonly partitions?: number;
-      /** False if the topic is created at a client's request. */
+      /**
+       * Whether the server creates the topic on its own initiative (the default), rather than at a client's request.
+       */
       readonly isOfServer?: boolean;
     }
   | { readonly kind: "delete"; readonly name: string; readonly ifEmptyId: number }
   | { readonly kind: "delete"; readonly name: string; readonly topicId: number };
 
-/** The progress of Kafka groups, for schedules with `overlap`. */
+/**
+ * Looks up the committed offsets of Kafka groups. A cron schedule with the `overlap` option needs them to check whether
+ * its previous occurrence is still being processed.
+ */
 export interface KafkaGroups {
   /**
    * Resolves once the committed offsets that `behind` needs are loaded, or have turned out to be unavailable for now.
@@ -55,7 +60,10 @@ export interface ConsumersOptions {
    * name is already reserved then (`topicsOf` reports it), so a Kafka client cannot take it during the check.
    */
   readonly isKafkaGroup: (name: string) => Promise<boolean>;
-  /** Suspends retention for a topic while a group is created. Default: it only calls `change`. */
+  /**
+   * Runs `change`, which creates a group, and prevents retention from deleting the topic's records in the meantime. The
+   * default runs `change` without that protection.
+   */
   readonly pinning?: (<T>(topic: string, change: () => Promise<T>) => Promise<T>) | undefined;
   /** Default: no Kafka groups. */
   readonly kafkaGroups?: KafkaGroups | undefined;

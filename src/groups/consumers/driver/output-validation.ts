@@ -10,7 +10,10 @@ export type InvalidOutputs = ReadonlyMap<WorkResult, ProglogError>;
 
 type OutputsByTopic = Map<string, { results: WorkResult[]; records: RecordInput[] }>;
 
-/** The results that have an invalid output; undefined if no output goes to a topic with schema validation. */
+/**
+ * Validates handler outputs against their topics' schemas, and resolves with the results that have an invalid output.
+ * Returns undefined if none of the destination topics has schema validation.
+ */
 export function checkOutputs(
   topics: Topics,
   results: readonly WorkResult[],
@@ -31,7 +34,7 @@ export function checkOutputs(
   return byTopic && invalidAmong(topics, byTopic, subject);
 }
 
-/** Rejects with the error of the first invalid record. */
+/** Validates the records to be scheduled against the topic's schema. Rejects with the first validation error. */
 export async function checkScheduled(
   topics: Topics,
   { topic, changes }: ScheduleRequest,

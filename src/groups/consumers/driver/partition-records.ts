@@ -51,7 +51,7 @@ export class PartitionRecords implements SourceRecords {
     return this.log.stableOffset;
   }
 
-  /** Why unfinished records of `source` could not be read when they were last needed. */
+  /** Returns the error of a recent failed read, if that read covered records that the group has yet to finish. */
   problemOf(source: Source): ProglogError | undefined {
     if (this.#failures.size === 0) return undefined;
     const sinceMs = this.#owner.clock.monotonic() - baseLimits.workWaitMsMax;

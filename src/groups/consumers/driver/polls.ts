@@ -24,7 +24,7 @@ interface GroupPolls {
 
 const NONE: ReadonlySet<Call> = new Set();
 
-/** The calls that want leases. */
+/** Tracks the worker calls that are waiting to lease records (polls). */
 export class Polls {
   readonly quota: Quota = new Quota(limits.pollsMax);
   readonly #waiting = new Map<Call, Waiting>();
@@ -47,7 +47,7 @@ export class Polls {
     return this.#waiting.get(call)?.group;
   }
 
-  /** The waiting call of which this call is a retry. */
+  /** If the given call is a retry, and the original call is still waiting, returns the original call. */
   repeatedBy(group: Group, { poll }: Call): Call | undefined {
     if (poll.requestId === "") return undefined;
     return this.#byGroup.get(group)?.byRequest.get(requestKey(poll));
@@ -66,7 +66,10 @@ export class Polls {
     this.#waiting.set(call, { group, onAbort: undefined });
   }
 
-  /** Keeps a call waiting until `untilMs`, or rejects it if it is over the quota or aborted. */
+  /**
+   * Lets a poll wait for records until `untilMs`. Fails the poll if its client has too many waiting polls, or cancels
+   * the call.
+   */
   keep(call: Call, untilMs: number, observer: Observer): void {
     const waiting = this.#waiting.get(call);
     if (waiting === undefined) return;

@@ -168,8 +168,8 @@ export function descriptionOf(
   const lanes = shown.slice(0, lanesMax).map((lane) => laneOf(topics, lane, nowMs));
   const omittedLanes = shown.length - lanes.length;
   const letters = lettersOf(topics, group);
-  // Omit the ranges of redriven or discarded dead letters that end below the log start. A client must be able to start
-  // a read at the end of each range.
+  // `settled` lists the offset ranges of dead letters that were redriven or discarded. A client must be able to start
+  // reading at the end of each range, so omit the ranges that end below the dead-letter topic's lowest offset.
   const settled = settledIn(letters, group).filter(({ to }) => to >= (letters?.lowestOffset ?? 0));
   return Object.assign(summaryOf(groups, group), {
     partitions,
@@ -190,7 +190,10 @@ export function partitionsOf(topics: Topics, { topic, topicId }: Group): Partiti
   return Array.from({ length }, (_, partition) => findPartition(topics, { topic, partition }));
 }
 
-/** `source` is undefined for a partition that is newer than the group's latest poll. */
+/**
+ * Counts a group's unfinished records in one partition. `source` is the group's progress there, and is undefined if the
+ * partition was added after the group's latest poll.
+ */
 function lagIn(topics: Topics, source: Source | undefined, log: PartitionReader): number {
   const { lowestOffset } = log;
   const cursor = Math.max(source?.cursor ?? 0, lowestOffset);
@@ -232,7 +235,10 @@ function workersOf(groups: ActiveGroups, group: Group): string[] {
   return [...workers];
 }
 
-/** Counts a lane's leased records. This can be less than `to - from`, because their offsets need not be consecutive. */
+/**
+ * Counts a lane's leased records. The count can be less than `to - from`, because records with other keys can lie in
+ * between, and offsets can have gaps.
+ */
 function leasedIn(lane: Lane, to: number): number {
   const { from, source } = lane;
   const count = source.group.order === "key" ? 1 + (lane.laterBelow(to)?.length ?? 0) : lane.count;

@@ -138,7 +138,8 @@ export class RecordCache {
     const { erasures } = log;
     const [batch] = await readFrom(log, offset, 1);
     const chunks = await meter.during(bytes, async () => {
-      // Check the compression again, because compaction or an erasure may have replaced the batch.
+      // The batch may no longer be compressed, because compaction or an erasure may have rewritten it since the first
+      // read.
       const inflated = isCompressed(batch)
         ? await inflate(batch, baseLimits.readableBatchBytesMax, subject)
         : undefined;

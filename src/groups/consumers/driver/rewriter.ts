@@ -33,7 +33,10 @@ export class StateRewriter {
     return this.#running !== undefined;
   }
 
-  /** Resolves with whether the older records were deleted. If not, the next rewrite deletes them. */
+  /**
+   * Starts a rewrite, unless one is running. Resolves with true once the records that it supersedes are deleted. If it
+   * resolves with false, those records remain until the next rewrite.
+   */
   start(): Promise<boolean> {
     this.#running ??= {
       steps: this.#core.rewrite(),

@@ -32,8 +32,8 @@ export class Backlog {
   readonly groups: RoundRobinQueue<Group> = new RoundRobinQueue();
   readonly queued: Set<Group> = new Set();
   /**
-   * Whether the next round serves `groups` before `calls`. It is set when worker calls have filled a whole entry, so
-   * that a steady stream of calls cannot starve the groups.
+   * Whether the next round processes the `groups` queue before the `calls` queue. Set when worker calls have filled a
+   * whole entry. Otherwise, a steady stream of calls could leave no room for granting leases or writing dead letters.
    */
   areGroupsFirst = false;
   /**
@@ -76,7 +76,7 @@ export class ConsumerRound {
   readonly #nowMs: number;
   /** The polls that were taken from the backlog in this round. */
   readonly #arrived: Call[] = [];
-  /** The groups that have no work for further polls, and are not about to find any. */
+  /** The groups that have no more records to lease in this round, and are not still searching for any. */
   readonly #idle = new Set<Group>();
   #steps = limits.roundStepsMax;
 
@@ -109,7 +109,8 @@ export class ConsumerRound {
   #admitCalls(backlog: Backlog): void {
     const { calls } = backlog;
     this.#steps = limits.roundStepsMax;
-    // A call that must wait blocks only later calls from the same subject.
+    // The principals whose next call must wait for a later round. Their remaining calls wait too, but the calls of
+    // other principals are still processed.
     const held = new Set<string>();
     while (held.size < calls.subjectCount && this.#hasCapacity()) {
       const call = calls.peek() as Call;
@@ -131,7 +132,8 @@ export class ConsumerRound {
   #serveGroups(backlog: Backlog): void {
     const { calls, groups, queued } = backlog;
     const { core } = this.#groups;
-    // Defer the expiry of a lease if a queued call for its group may have arrived in time to extend it.
+    // A worker call that is still queued may extend a lease. So do not expire a lease yet if its group has queued
+    // calls, and the oldest queued call of any group arrived before the lease's deadline.
     let untilMs = this.#nowMs;
     for (const { arrivedAtMs } of calls.firsts()) untilMs = Math.min(untilMs, arrivedAtMs);
     core.expire(this.#nowMs, (group, dueAtMs) => dueAtMs > untilMs && backlog.hasCallsFor(group));
@@ -245,7 +247,8 @@ export class ConsumerRound {
     const { isFirstDone, rejection } = applyResult(group, result, call.poll.policy, error?.message);
     if (isFirstDone && attachments !== undefined) this.attachments.add(attachments);
     if (rejection === undefined) return true;
-    // Creating an error with a stack trace costs as much CPU time as applying many results.
+    // Charge a rejected result extra against the round's CPU budget. Creating its error, with a stack trace, takes as
+    // long as applying many results.
     this.#steps -= limits.stepsPerCall;
     if (rejection !== "outputs") call.rejections.push(leaseLost(result, rejection));
     else if (error !== undefined) call.rejections.push({ lease, error });

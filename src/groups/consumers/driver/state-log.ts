@@ -16,7 +16,10 @@ import type { Dependencies } from "./options.ts";
 
 const POLICIES_HEADER = "policies";
 const OUTCOMES_HEADER = "outcomes";
-/** Skips validation: outputs were checked when their call arrived, and dead letters are kept whatever they contain. */
+/**
+ * Append options that disable schema validation. Handler outputs were already validated when the worker's call arrived,
+ * and dead letters must be stored even if they are invalid.
+ */
 const CHECKED = { isChecked: true, isOfServer: true };
 const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FORMAT"];
 
@@ -26,11 +29,14 @@ const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FO
  */
 export class StateLog {
   readonly #deps: Dependencies;
-  /** The topic is created with the first record, so that a cluster without consumers does not have it. */
+  /** Whether the state topic exists. The first append creates it, so a cluster without consumers has no such topic. */
   exists = false;
   /** The offset of the next record. */
   next = 0;
-  /** The bytes appended since the last rewrite. Until the first rewrite, the loaded bytes count too. */
+  /**
+   * Counts the bytes appended since the state topic was last compacted (see `StateRewriter`). A new leader starts the
+   * count with the bytes that it has loaded.
+   */
   readonly growth: StateGrowth;
   /**
    * Used while loading the state: the timestamp of the last record read, and the total by which timestamps have jumped
@@ -68,8 +74,8 @@ export class StateLog {
   }
 
   /**
-   * Commits a state record and its error records together with `attached`, and returns the results for `attached`.
-   * After a failure, the state must be reloaded.
+   * Atomically appends a state record, the records with handler errors, and the `attached` batches for other topics.
+   * Resolves with the append results of `attached`. If the append fails, the caller must reload the state.
    */
   async append(
     record: StateRecord,
@@ -102,7 +108,8 @@ export class StateLog {
     const turn = (): Promise<void> => nextTurn(this.#deps);
     this.next = await scanTopic(log, signal, turn, (batch, from) => {
       for (const { offset, value, headers, timestampMs } of decodeBatch(batch)) {
-        // After a point-in-time restore, the state can contain error records that were erased.
+        // The records after the first in a batch hold handler errors. After a point-in-time restore, some of them may
+        // have been erased, which leaves a null value. Skip those.
         const isErasedError = value === null && offset > batchBaseOffset(batch);
         if (offset < from || isErasedError) continue;
         replay(stored, value ?? new Uint8Array(0), offset, {
@@ -137,7 +144,8 @@ export function isDamage(error: unknown): error is ProglogError {
 }
 
 /**
- * Workers get this error in responses about their own topics, so it says that the damage is in the consumers' state.
+ * Wraps a read error in one that names the consumer state topic. Workers receive the error in responses about the
+ * topics that they consume, and would otherwise assume that those topics are damaged.
  */
 function damaged(cause: ProglogError): ProglogError {
   const remedy =

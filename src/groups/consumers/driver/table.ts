@@ -42,7 +42,7 @@ export class OperatorTable implements ConsumerTable {
   readonly #leadership: Leadership;
   readonly #groups: ActiveGroups;
   readonly #keys: LaneKeys;
-  /** The groups that calls are about to create, keyed by name. */
+  /** The groups whose names are reserved because a worker call is about to create them, keyed by group name. */
   readonly #reserved = new Map<string, Set<ConsumerKey>>();
 
   constructor(leadership: Leadership) {

@@ -11,7 +11,10 @@ import type { GroupRecords } from "./group-records.ts";
 import * as limits from "./limits.ts";
 
 export class Waits {
-  /** Where an open transaction has stopped a cursor, and when that was first seen. */
+  /**
+   * For each partition in which an open transaction blocks a group: the blocked offset, and the time at which the
+   * leader first noticed the blockage.
+   */
   readonly #stops = new WeakMap<Source, { readonly offset: number; readonly sinceMs: number }>();
   /** The latest deletion of a group's unfinished records, and until when it is reported to the group's workers. */
   readonly #deletions = new WeakMap<
@@ -71,8 +74,8 @@ export class Waits {
 }
 
 /**
- * Names the first source whose records cannot be read. Otherwise a worker could not tell unreadable records from having
- * no work.
+ * Returns a message about the first partition, or the dead-letter topic, that the group cannot read. Without this
+ * message, a read failure would look to a worker as if there were no new records.
  */
 export function unreadableWaitOf(group: Group, records: GroupRecords | undefined): GroupWait[] {
   for (const source of group.sources) {

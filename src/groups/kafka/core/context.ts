@@ -34,7 +34,10 @@ export interface PendingMember {
   readonly id: string;
 }
 
-/** The deadline of the rebalance: for JoinGroup in `preparing`, and then for SyncGroup. */
+/**
+ * The key in `deadlines` for the timeout of the current rebalance phase. Members must send JoinGroup before the first
+ * phase times out, and SyncGroup before the second one does.
+ */
 export const PHASE = { kind: "phase" } as const;
 
 /** The deadline at which a KIP-848 group resumes computing its target assignment, or appending its member changes. */
@@ -44,11 +47,11 @@ export const RESUME = { kind: "resume" } as const;
 export interface WaitingOffsets {
   readonly kind: "commit" | "deleteOffsets";
   readonly request: RequestId;
-  /** The response if the entry is committed. */
+  /** The per-partition error codes to respond with if the append succeeds. */
   readonly errorCodes: readonly number[];
 }
 
-/** A static member that has restarted, until its new id is committed. */
+/** A restarted static member whose new member id is not committed yet. */
 export interface Replacement {
   readonly member: Member;
   /** The id that the member had before it restarted. */
@@ -66,15 +69,21 @@ export type Purpose =
   | { readonly kind: "offsets"; readonly waiting: readonly WaitingOffsets[] }
   | { readonly kind: "deletion"; readonly request: RequestId };
 
-/** The state of one group, shared by the rules of the core. */
+/** The mutable state of one group, which `GroupCore` passes to its request handlers. */
 export class GroupContext {
   readonly id: string;
   readonly host: GroupHost;
-  /** The subject whose quota the group counts against; empty if unknown. */
+  /** The principal that owns the group, and whose quota is charged for it. Empty if the owner is unknown. */
   owner = "";
-  /** The subject of the current request; empty for other events, and if clients are not authenticated. */
+  /**
+   * The principal that sent the current request. Empty if the current event is not a request, or if clients are not
+   * authenticated.
+   */
   subject = "";
-  /** Whether the group exists, as far as requests can see. */
+  /**
+   * Whether the group is reported to clients as existing. This object can also represent a group that has not been
+   * created yet, or has been deleted.
+   */
   isKnown = false;
   state: GroupState = "empty";
   generation = 0;
@@ -84,12 +93,15 @@ export class GroupContext {
   leader = "";
   readonly members: GroupMembers = new GroupMembers();
   readonly pending: Map<string, PendingMember> = new Map();
-  /** Defined if the group has the protocol of KIP-848. `state` and `members` are empty then. */
+  /** Set if the group uses the modern (KIP-848) protocol. `state` is then "empty", and `members` is unused. */
   modern: ModernGroup | undefined;
   readonly deadlines: Deadlines<
     Member | PendingMember | ModernMember | typeof PHASE | typeof RESUME
   > = new Deadlines();
-  /** Set during an empty group's initial rebalance delay, which new members extend by up to `leftMs` in total. */
+  /**
+   * Set while an empty group delays its first rebalance to wait for more members. `isAwaited` means that a member has
+   * joined during the current wait, so the delay should be extended. `leftMs` is the time left for such extensions.
+   */
   initial: { leftMs: number; isAwaited: boolean } | undefined;
   /** The token of the in-flight `AppendAction` that stores this generation's assignments, if there is one. */
   assigning: number | undefined;
@@ -104,8 +116,8 @@ export class GroupContext {
     bytes: 0,
   };
   /**
-   * The ids of the topics for which uncommitted offsets have reserved space. Cleared when `reserved.bytes` returns to
-   * 0.
+   * The ids of the topics whose offsets will enlarge the group table once they are committed to the log. Permission
+   * checks include these topics. Cleared when `reserved.bytes` returns to 0.
    */
   comingTopicIds: readonly number[] = [];
   /** Offset changes that are queued behind the offsets entry in flight. */
@@ -114,9 +126,12 @@ export class GroupContext {
     requests: WaitingOffsets[];
     bytes: number;
   } = { changes: new Map(), requests: [], bytes: 0 };
-  /** Restarted static members whose new ids will be appended once the in-flight "replacements" entry completes. */
+  /**
+   * Restarted static members whose new member ids have yet to be appended. Only one entry with such ids is in flight at
+   * a time, so later restarts are queued here.
+   */
   replacements: Replacement[] = [];
-  /** The token of the last entry that says that the group is empty, until it is committed. */
+  /** The append token of the latest entry that marks the group as empty. Cleared when that entry is committed. */
   emptying: number | undefined;
   nowMs = 0;
   actions: GroupAction[] = [];
@@ -171,14 +186,14 @@ export class GroupContext {
     return false;
   }
 
-  /** Forgets an id that no member has joined with yet. Returns false if there is none. */
+  /** Removes a member id that was issued to a client but not yet used to join. Returns false if `id` is not pending. */
   dropPending(id: string): boolean {
     const pending = this.pending.get(id);
     if (pending !== undefined) this.deadlines.delete(pending);
     return this.pending.delete(id);
   }
 
-  /** The member that sent a request, or the error for the request. */
+  /** Returns the member that sent the request, or an error code if the member is unknown or fenced. */
   senderOf({ memberId, instanceId }: Sender): Member | number {
     const holder = instanceId === null ? memberId : this.members.idOf(instanceId);
     if (holder === undefined) return GROUP_ERROR.unknownMember;
@@ -198,7 +213,8 @@ export class GroupContext {
 
   park(member: Member, parked: Parked): void {
     this.members.update(member, () => (member.parked = parked));
-    // New members keep their deadline, so that a client that has gone is removed even during a long rebalance.
+    // Suspend the session timeout while the request waits. A new member keeps its deadline, so that it is removed even
+    // during a long rebalance if its client has disconnected.
     if (!member.isNew) this.deadlines.delete(member);
   }
 

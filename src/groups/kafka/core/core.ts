@@ -224,8 +224,8 @@ export class GroupCore {
     const errorCode = isCommitted ? GROUP_ERROR.none : GROUP_ERROR.notCoordinator;
     group.reply(request, { kind: "delete", errorCode });
     if (!isCommitted) return;
-    // `emptying` keeps this object in memory until the entry that marks the group as empty is committed. If that entry
-    // preceded the deletion, it no longer matters whether it was stored, so stop waiting for it.
+    // While `emptying` is set, this object stays in memory to wait for the entry that marks the group as empty. A
+    // deletion that was appended later supersedes that entry, so stop waiting.
     if (group.emptying !== undefined && group.emptying < token) group.emptying = undefined;
     if (this.isIdle) group.isKnown = false;
   }

@@ -104,7 +104,10 @@ export interface CommitEvent extends Sender {
   /** The member epoch in a modern group. Negative for clients that are not members. */
   readonly generationId: number;
   readonly offsets: readonly CommittedPartition[];
-  /** If true, the offsets are only validated. The reply carries their entry, which the transaction's commit appends. */
+  /**
+   * True for TxnOffsetCommit. The group then validates the offsets without storing them. Its reply contains them as an
+   * encoded entry, which is appended when the transaction commits.
+   */
   readonly isTransactional?: boolean;
 }
 
@@ -137,7 +140,7 @@ export type GroupEvent =
   | GroupRequest
   /** A deadline may have passed: see the action `wakeAt`. */
   | { readonly kind: "tick" }
-  /** The outcome of an `append`. `isCommitted` is also false if the outcome is unknown. */
+  /** Reports the outcome of an `append` action. `isCommitted` is false if it failed or its outcome is unknown. */
   | { readonly kind: "appended"; readonly token: number; readonly isCommitted: boolean }
   /** Restores the group's stored state. For a group that exists in the table, this must be the first event. */
   | { readonly kind: "elected"; readonly group: StoredGroup }

@@ -231,7 +231,7 @@ export class Groups {
     return (this.#cores.get(groupId) ?? this.#stored(groupId))?.use;
   }
 
-  /** Whether a request of this subject could be rejected for lack of capacity in the table. */
+  /** Whether an offset commit from the principal `subject` could be rejected by the group table's quota. */
   isShortOfCapacity(groupId: string, subject: string): boolean {
     const owner = this.#cores.get(groupId)?.owner ?? this.#host?.table.owner(groupId);
     return this.#host?.quota.fits({ owner: owner || subject, subject }, "offsets", 1) === false;
@@ -289,7 +289,7 @@ export class Groups {
     return core;
   }
 
-  /** Passes an event to a group, and tracks its deadline and in-flight entries. */
+  /** Passes an event to a group, and records the wake-up time and the appends that the group requests. */
   #handle(core: GroupCore, event: GroupEvent, nowMs: number, subject = ""): GroupsAction[] {
     const { owner, bytes, reservedBytes } = core;
     const actions: GroupsAction[] = [];

@@ -147,8 +147,8 @@ function update(group: GroupContext, member: Member, event: JoinEvent): void {
 }
 
 /**
- * A static member has restarted (KIP-345): the new id replaces the old one, takes over its assignment, and the previous
- * id is rejected from now on.
+ * Handles the restart of a static member (KIP-345). The member keeps its assignment under a new member id, and requests
+ * with the previous id are rejected from now on.
  */
 function replace(group: GroupContext, previous: Member, id: string, event: JoinEvent): void {
   rejectParked(group, previous, GROUP_ERROR.fencedInstance);

@@ -3,9 +3,15 @@ const MiB = 1024 * KiB;
 
 /** The maximum members per group, including pending members, which have an id but have not joined yet. */
 export const groupMembersMax = 2_000;
-/** The maximum size of a group entry, which holds offsets, or all members with their subscriptions and assignments. */
+/**
+ * The maximum size of one log entry for a group. Such an entry holds either committed offsets, or the full member list
+ * with subscriptions and assignments.
+ */
 export const groupEntryBytesMax: number = 1 * MiB - 4 * KiB;
-/** The maximum size of the group table, which a new leader loads before it coordinates. All subjects share it. */
+/**
+ * The maximum size of the group table, summed over all group owners. A new leader must load the whole table before it
+ * can serve group requests.
+ */
 export const groupTableBytesMax: number = 12 * MiB;
 /**
  * Each owner's quota in the group table, as a fraction of the space that is still free. The fraction depends on what a
@@ -32,7 +38,10 @@ export const groupSessionMsMax: number = 30 * 60 * 1000;
 export const groupNewMemberMs: number = 5 * 60 * 1000;
 /** The wait for further members before the first rebalance of an empty group; Kafka's default. */
 export const groupInitialDelayMs = 3_000;
-/** The maximum length of a group id, instance id or protocol name. Kafka strings have at most 32,767 bytes. */
+/**
+ * The maximum number of characters in a group id, instance id or protocol name. Encoded as UTF-8, such a name always
+ * fits into a Kafka string (32,767 bytes).
+ */
 export const groupNameCharsMax = 8_000;
 /** The maximum size of the metadata that a client stores with an offset; Kafka's default. */
 export const groupOffsetTextBytesMax = 4_096;
@@ -52,7 +61,7 @@ export const groupHeartbeatMsMin = 100;
 export const groupMemberBytesMax: number = groupEntryBytesMax - 72 * KiB;
 /** The maximum size of member changes that wait to be appended. Beyond this, members must retry their heartbeats. */
 export const groupJournalBytesMax: number = 2 * MiB;
-/** The pause before changes that the log has rejected are appended again. */
+/** How long a group waits before it retries an append that the log has rejected. */
 export const groupAppendPauseMs = 1_000;
 /** A group looks for new topics and partitions at most this often. */
 export const groupLookUpEveryMs = 1_000;

@@ -17,7 +17,7 @@ export interface Member extends StoredMember {
   rebalanceTimeoutMs: number;
   protocols: readonly GroupProtocol[];
   assignment: Uint8Array;
-  /** The member's first JoinGroup has no response yet. */
+  /** True until the coordinator responds to the member's first JoinGroup. */
   isNew: boolean;
   /** The member has joined the generation, but not asked for its assignment. */
   mustSync: boolean;
@@ -28,8 +28,8 @@ export interface Member extends StoredMember {
 const MEMBER_BYTES = 256;
 
 /**
- * The members in join order. Running counts drive the rebalance, so that handling one member's request does not require
- * iterating over all members.
+ * The members of a group, in join order. The totals that a rebalance needs, such as the number of joined members, are
+ * updated incrementally. Handling one member's request therefore does not iterate over all members.
  */
 export class GroupMembers {
   readonly #byId = new Map<string, Member>();
@@ -49,7 +49,7 @@ export class GroupMembers {
     return this.#bytes;
   }
 
-  /** The number of members with a parked JoinGroup. */
+  /** The number of members that have sent JoinGroup and are waiting for the response. */
   get joining(): number {
     return this.#joining;
   }

@@ -48,8 +48,9 @@ export function commit(group: GroupContext, event: CommitEvent): void {
 }
 
 /**
- * Encodes the offsets entry that is appended when the transaction commits. No quota is reserved for it in the meantime,
- * so transactions can push an owner over its quota. The limit on open transactions bounds the excess.
+ * Encodes a transaction's consumer offsets as an entry, to be appended when the transaction commits. The entry does not
+ * count against the group owner's quota until then, so the owner can end up over its quota. The excess is bounded,
+ * because the number of open transactions is limited.
  */
 function entryOf({ id, owner }: GroupContext, changes: readonly OffsetChange[]): Uint8Array {
   // Include the owner, because this entry may create the group when the transaction commits: the group may be new, or
@@ -58,7 +59,10 @@ function entryOf({ id, owner }: GroupContext, changes: readonly OffsetChange[]):
   return encodeOffsetsEntry(id, all);
 }
 
-/** OffsetDelete. Subscribed topics are rejected, because the members would commit their offsets again. */
+/**
+ * Handles OffsetDelete. A topic's offsets cannot be deleted while a member subscribes to the topic, because that member
+ * would commit them again.
+ */
 export function deleteOffsets(group: GroupContext, event: DeleteOffsetsEvent): void {
   const { request, partitions } = event;
   const subscribed = subscribedIn(group);

@@ -10,7 +10,7 @@ import { CONSUMER } from "./subscription.ts";
  * content changes, because permission decisions are cached by array identity.
  */
 export interface GroupUse {
-  /** The subject of the group's first member or commit; empty if it is not known. */
+  /** The principal that owns the group, normally the first to join it or commit offsets. Empty if unknown. */
   readonly owner: string;
   /** The topics that the group's members subscribe to. */
   readonly subscribed: readonly string[];
@@ -20,8 +20,9 @@ export interface GroupUse {
    */
   readonly topicIds: readonly (readonly number[])[];
   /**
-   * Whether the group stays reserved for its owner even when it has no topics to check permissions against. False for a
-   * consumer group without members, so that another authenticated client with the same topics can join it next.
+   * Access to a group normally depends on the permissions for its topics. If the group has no topics and this is true,
+   * the group is reserved for its owner. False for a consumer group without members, so that another client can reuse
+   * it.
    */
   readonly isTaken: boolean;
 }

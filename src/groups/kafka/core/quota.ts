@@ -5,13 +5,13 @@ import type { GroupTable } from "./table.ts";
 /** The kind of data that a request adds to the group table. Each kind has its own quota: see `GroupQuota`. */
 export type Growth = "offsets" | "members" | "assignments";
 
-/** Called for each request that exceeds a subject's share or a per-group limit. */
+/** Called for each request that is rejected by the group owner's quota or by a per-group limit. */
 export type OnRejected = (
   limit: "group_offsets" | "group_members" | "group_size",
   subject: string,
 ) => void;
 
-/** The owner of a group, and the subject of the current request. */
+/** The two principals in a quota check: `owner` owns the group, and `subject` sent the current request. */
 interface Asking {
   readonly owner: string;
   readonly subject: string;
@@ -61,7 +61,7 @@ export class GroupQuota {
     };
   }
 
-  /** Like `fits`, but also reports a rejection. */
+  /** Returns whether `bytes` more fit into the quota (see `fits`), and calls `onRejected` if they do not. */
   admits(asking: Asking, growth: Growth, bytes: number): boolean {
     if (this.fits(asking, growth, bytes)) return true;
     this.#onRejected?.(growth === "offsets" ? "group_offsets" : "group_members", asking.owner);

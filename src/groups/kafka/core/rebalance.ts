@@ -67,7 +67,8 @@ function complete(group: GroupContext): void {
   assert(group.state === "preparing", "only a rebalance in progress can be completed");
   const { members } = group;
   group.initial = undefined;
-  // Static members stay until their session ends, because they restart without leaving.
+  // Remove the dynamic members that have not rejoined. A static member that has not rejoined may just be restarting, so
+  // it stays until its session expires.
   for (const member of members) {
     if (member.parked === undefined && member.instanceId === null) removeMember(group, member);
   }

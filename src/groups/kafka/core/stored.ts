@@ -52,7 +52,10 @@ export interface GroupPartition {
 }
 
 export interface StoredOffset {
-  /** The offset of the next record to process. A negative value is not a position, but is kept for the client. */
+  /**
+   * The offset of the next record to process. If a client commits a negative value, it is stored for that client, but
+   * does not refer to a record.
+   */
   readonly offset: number;
   /** −1 if the client did not send it. */
   readonly leaderEpoch: number;

@@ -2,7 +2,7 @@ import { isTopicName } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import type { GroupProtocol } from "./stored.ts";
 
-/** The protocol type of Kafka's consumers. Only they have subscriptions that can be read. */
+/** The protocol type of Kafka consumers. The coordinator can decode subscriptions only for this protocol type. */
 export const CONSUMER = "consumer";
 
 const decoder = new TextDecoder();

@@ -26,7 +26,7 @@ type OffsetsByPartition = Map<number, StoredOffset>;
 
 interface Row {
   readonly id: string;
-  /** The subject whose quota the group counts against; empty if unknown. */
+  /** The principal that owns the group, and whose quota is charged for it. Empty if the owner is unknown. */
   owner: string;
   /** The row's size in `encode()`, without the owner. */
   bytes: number;
@@ -42,7 +42,7 @@ interface Row {
   readonly offsets: Map<number, OffsetsByPartition>;
   /** The cached keys of `offsets`, cleared when they change. */
   topicIds: readonly number[] | undefined;
-  /** The cached encoding of the row, because encoding a full table in one turn would take too long. */
+  /** The cached encoding of this group. Encoding all groups at once would block the event loop for too long. */
   encoded: Uint8Array | undefined;
 }
 
@@ -280,7 +280,10 @@ export class GroupTable {
     return writer.finish();
   }
 
-  /** Does most of the work of the next `encode` in steps, between which the table may change. */
+  /**
+   * Encodes and caches each group, so that the next `encode` call is fast. Yields regularly, and the table may be
+   * modified while the generator is suspended.
+   */
   *prepareEncoding(): Generator<void, void> {
     let bytes = 0;
     for (const row of [...this.#rows.values()]) {

@@ -296,7 +296,10 @@ export class Coordinator {
     return reply;
   }
 
-  /** Resolves once all of the group's commits so far have a response. Undefined if none is outstanding. */
+  /**
+   * Returns a promise that resolves once all of the group's outstanding offset commits have a response, or undefined if
+   * there are none.
+   */
   commitsOf(groupId: string): Promise<unknown> | undefined {
     return this.#lastCommits.get(groupId);
   }
@@ -313,7 +316,7 @@ export class Coordinator {
     return groupId === undefined || !this.has(groupId);
   }
 
-  /** Waits until `list` includes the native consumer groups, for a limited time. */
+  /** Waits, with a timeout, for the native consumer groups to load, so that `list` can include them. */
   async prepareList(): Promise<void> {
     if (this.#isUndecided()) await this.#consumers.load();
   }
@@ -352,7 +355,8 @@ export class Coordinator {
     if (access === undefined) return true;
     await access.prepareFor({ topics: this.#claimsOf(groupId)?.topics ?? [] });
     const claims = this.#claimsOf(groupId);
-    // If the group is not reserved for its owner, the client could take it over, so check as if the client owned it.
+    // Another client can become the owner of a group that is not reserved (see `GroupUse.isTaken`). For such a group,
+    // check the permissions as if this client were already the owner.
     const isFree = claims?.isTaken === false;
     return access.allowsToSee(isFree ? { ...claims, owner: access.caller.subject } : claims);
   }
@@ -406,7 +410,7 @@ export class Coordinator {
     }
   }
 
-  /** Updates the metrics of the table, in which deleted topics may have freed capacity. */
+  /** Removes the offsets of deleted topics from the group table, and updates the quota usage metrics. */
   updateUsage(): void {
     this.#log?.forgetDeletedTopics();
     this.#reportUsage();

@@ -7,7 +7,10 @@ export function notCoordinating(): ProglogError {
   return new ProglogError("NOT_LEADER", text, { notAppended: true });
 }
 
-/** The error code for a pattern that was rejected, or for a feature level that could not be raised. */
+/**
+ * Converts an error to a ConsumerGroupHeartbeat error code. The error comes either from matching the subscription
+ * pattern, or from raising the cluster's feature level.
+ */
 export function heartbeatErrorOf({ code, details }: ProglogError): number {
   if (code === "INVALID_ARGUMENT") return GROUP_ERROR.invalidPattern;
   if (code === "NOT_LEADER") return GROUP_ERROR.notCoordinator;

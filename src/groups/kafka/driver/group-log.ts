@@ -55,7 +55,7 @@ interface Stored {
  */
 export class GroupLog {
   readonly #options: GroupLogOptions;
-  /** Aborted when another server may coordinate. */
+  /** Aborted when this server may have lost the coordinator role to another server. */
   readonly #over: AbortSignal;
   readonly table: GroupTable = new GroupTable();
   /** The offset of the next record. */
@@ -258,7 +258,7 @@ async function readStored(topics: Topics, signal: AbortSignal): Promise<Stored> 
         continue;
       }
       const [from = 0, part = 0, count = 0] = key.split("/").map(Number);
-      // An earlier coordinator may have stopped partway through writing its table.
+      // Part 0 begins a new snapshot. Discard earlier parts, which may be from a snapshot that was never completed.
       if (part === 0) parts.length = 0;
       parts.push(entry.payload);
       if (parts.length !== part + 1 || part + 1 !== count) continue;

@@ -28,7 +28,10 @@ export class GroupService {
     return this.#running;
   }
 
-  /** Coordinates from now on whenever this server leads. Call it only if members can reach this server. */
+  /**
+   * Starts a permanent coordinator, which is active whenever this server is the leader. Call this only if Kafka clients
+   * can connect to this server, because their sessions would otherwise expire.
+   */
   start(): Coordinator {
     assert(this.#running === undefined, "the coordinator starts once");
     this.#running = this.#open();

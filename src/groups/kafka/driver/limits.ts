@@ -5,7 +5,10 @@ const MiB = 1024 * KiB;
 export const groupElementsPerTurn = 1_000;
 /** Quota usage is recomputed when the size of the groups has changed by this much. */
 export const groupUsageStepBytes: number = 16 * KiB;
-/** The table is rewritten once the entries since the last rewrite exceed its own size by this many bytes. */
+/**
+ * A new snapshot of the group table is written once the bytes appended since the last snapshot exceed the table's size
+ * plus this margin.
+ */
 export const groupTableEveryBytes: number = 1 * MiB;
 /** The pause before a coordinator reads the groups again after a failed append. */
 export const groupReloadPauseMs = 100;

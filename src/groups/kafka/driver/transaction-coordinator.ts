@@ -10,9 +10,15 @@ import type { CommitReply, GroupPartition } from "#groups/kafka/core";
 import type { TransactionCall, Transactions } from "#server/service";
 import { notCoordinating } from "./errors.ts";
 
-/** What transactions need of the coordinator. Promises reject with `NOT_LEADER` if this server does not lead. */
+/**
+ * The group coordinator's operations that `TransactionCoordinator` uses. The asynchronous ones reject with `NOT_LEADER`
+ * if this server is not the leader.
+ */
 export interface TransactionGroups {
-  /** The term in which this server leads, once `Coordinator.onElected` has reported it. */
+  /**
+   * The current Raft term. Undefined if this server is not the leader, or has not yet notified the
+   * `Coordinator.onElected` listener in this term.
+   */
   term(): number | undefined;
   /** Creates the topic of the groups if it is missing. */
   createTopic(): Promise<void>;
@@ -48,7 +54,7 @@ export class TransactionCoordinator {
    */
   readonly #inTransit = new Set<Uint8Array>();
   readonly #claims = new WeakMap<Uint8Array, Claim>();
-  /** Cached for one event loop turn, because listing the groups looks up every group. */
+  /** The cache for `pendingTopicIds`, which a group listing calls for every group. Valid for one event loop turn. */
   #topicIdsByGroup: Map<string, Set<readonly number[]>> | undefined;
 
   constructor(transactions: Transactions, groups: TransactionGroups) {

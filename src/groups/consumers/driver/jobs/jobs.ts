@@ -60,7 +60,10 @@ export class Jobs {
     });
   }
 
-  /** Schedules a check of the watched jobs. The delay grows with their number, so that more commits share a check. */
+  /**
+   * Called after a commit. Schedules a check of whether any job that a client is waiting for has finished. The more
+   * such jobs there are, the longer the check is delayed, so that one check covers more commits.
+   */
   committed(): void {
     if (this.#waits.size === 0) return;
     const pauseMs = Math.floor(this.#watched.total / limits.jobChecksPerMs);

@@ -31,7 +31,7 @@ export class LetterIndex {
   readonly epoch: number;
   /** The next offset to read in the dead-letter topic. */
   end = 0;
-  /** Every dead letter from this offset up to `end` could be read. Earlier ones may have been deleted or erased. */
+  /** No dead letter is missing between this offset and `end`. Earlier ones may have been deleted or erased. */
   completeFrom = 0;
   size = 0;
   readonly #group: Group;
@@ -53,13 +53,14 @@ export class LetterIndex {
     if (known === undefined) return "unknown";
     const at = positionIn(known.origins, offset);
     if (known.origins[at] === offset) return known.letters[at] as number;
-    // The record's dead letter may be missing if a gap follows the partition's last indexed one. The same holds if the
-    // record is above all indexed origins, for example because a restore lost the end of the dead-letter topic.
+    // No dead letter is indexed for this record, but one may have been lost. That is possible if the dead-letter topic
+    // has a gap after this partition's last indexed dead letter. It is also possible if the record's offset is above
+    // all indexed ones, for example because a restore lost the end of the dead-letter topic.
     const mayBeMissing = known.last < this.completeFrom || at === known.origins.length;
     return mayBeMissing || offset < known.unknownBelow ? "unknown" : "none";
   }
 
-  /** Reads the next letters. Concurrent calls share the read. */
+  /** Reads the next chunk of the dead-letter topic into the index. Concurrent callers wait for the same read. */
   readMore(cache: RecordCache, subject: string): Promise<void> {
     this.#reading ??= this.#read(cache, subject).finally(() => (this.#reading = undefined));
     return this.#reading;
@@ -72,7 +73,7 @@ export class LetterIndex {
     });
     for (const offset of chunk?.offsets ?? []) {
       const found = offset < this.end ? undefined : chunk?.recordAt(offset);
-      // An erased letter has no headers.
+      // Skip dead letters that have been erased, which can be recognized by their missing headers.
       if (found?.kind !== "record" || found.record.headers.length === 0) continue;
       this.#skipTo(offset);
       this.#add(offset, found.record.headers);

@@ -8,7 +8,7 @@ import { keyOf } from "./partitions.ts";
 const STALE_SINCE = 9;
 const TRANSACTIONAL_STALE_SINCE = 6;
 
-/** The member that sent a request, or the error for the request. */
+/** Returns the member that sent the request, or an error code if the member is unknown or fenced. */
 export function senderIn(
   { members, instances }: ModernGroup,
   { memberId, instanceId }: Sender,

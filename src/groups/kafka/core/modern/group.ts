@@ -21,7 +21,9 @@ export interface ModernMember extends MemberState {
    * the assignment.
    */
   isAcknowledged: boolean;
-  /** The member is removed unless it has confirmed `revoking` by this time. */
+  /**
+   * The deadline for confirming that the partitions in `revoking` were given up. A member that misses it is removed.
+   */
   revokeByMs: number;
   /**
    * Connection sequence numbers, which `mayBeDelayed` uses to detect stale heartbeats. `last` is the connection of the
@@ -43,7 +45,7 @@ const MEMBER_BYTES = 1_024;
 const NAME_BYTES = 32;
 export const PARTITION_BYTES = 128;
 
-/** The state of a group with the protocol of KIP-848. Its epoch is the `generation` of its context. */
+/** The state of a group that uses the modern (KIP-848) protocol. The group epoch is in `GroupContext.generation`. */
 export class ModernGroup {
   readonly members: Map<string, ModernMember> = new Map();
   readonly instances: Map<string, ModernMember> = new Map();
@@ -61,7 +63,7 @@ export class ModernGroup {
   topics: ReadonlyMap<string, AssignableTopic> = new Map();
   partitionCount = 0;
   lookedUpAtMs: number = -Infinity;
-  /** Whether the targets would exceed the owner's memory quota. */
+  /** True if the target assignment was not computed, because it would exceed the group owner's memory quota. */
   isTooLarge = false;
   #membersBytes = 0;
 

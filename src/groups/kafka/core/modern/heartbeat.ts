@@ -1,4 +1,7 @@
-/** ConsumerGroupHeartbeat, by which a member joins, gets and revokes partitions, and leaves. */
+/**
+ * Handles ConsumerGroupHeartbeat (KIP-848). A member uses this one request to join, to receive its assignment, to
+ * confirm revocations, and to leave.
+ */
 import { textFieldBytes } from "#base";
 import type { ConsumerHeartbeatReply as Reply } from "../action.ts";
 import type { GroupContext } from "../context.ts";
@@ -36,7 +39,8 @@ export function consumerHeartbeat(group: GroupContext, event: Heartbeat): void {
   const body = rejection ?? respond(group, modern, event);
   // The response to a member that has left waits until its removal is committed.
   const change = modern.members.get(event.memberId)?.lastChange ?? modern.journal.last;
-  // A client takes `unknownMember` as the confirmation of a repeated leave. An election must not bring the member back.
+  // A client that retries a leave treats `unknownMember` as success. That response must therefore also wait until the
+  // removal is committed. Otherwise, a new Raft leader could restore a member that believes it has left.
   const isRepeatedLeave =
     event.memberEpoch === EPOCH.leave && body.errorCode === GROUP_ERROR.unknownMember;
   const mustWait = body.errorCode === GROUP_ERROR.none || isRepeatedLeave;
@@ -60,7 +64,11 @@ function respond(group: GroupContext, modern: ModernGroup, event: Heartbeat): Re
   return reply;
 }
 
-/** The member that the client replaces, or a new one, which is not in the group yet. */
+/**
+ * Returns the member object for a joining client, or an error response. A client that rejoins, or a static member that
+ * has restarted, gets the existing object. Otherwise, the result is a new member that has not been added to the group
+ * yet.
+ */
 function joiner(group: GroupContext, modern: ModernGroup, event: Heartbeat): ModernMember | Reply {
   if (group.state !== "empty") return CLASSIC;
   const { memberId, instanceId } = event;
@@ -121,19 +129,22 @@ function advance(
   if (modern.computation === undefined) updateTargets(group, modern);
   const { owned } = report;
   const { assigned } = member;
-  // The client has not yet acquired some assigned partitions. Resend the assignment in case they are revoked now.
+  // Whether the client has yet to take over some of its assigned partitions. `reconcile` may be about to revoke those
+  // partitions, so the response must then include the assignment.
   const isTaking = owned !== undefined && !isSubset(assigned.keys(), owned);
   const { hasChanged, isFull } = reconcile(group, modern, member, report);
   if (isUpdated || hasChanged) storeMember(group, modern, member, previousId);
   if (isFull || modern.isTooLarge) {
-    // A new member is removed again, so that its subscription does not block the assignment of the others.
+    // A size limit or quota is exceeded. If the member has just joined, undo the join, so that its subscription does
+    // not prevent the other members from getting their assignments.
     if (isNew) endSession(group, modern, member);
     return FULL;
   }
   if (owned !== undefined) {
     member.isAcknowledged = owned.size === assigned.size && isSubset(owned, assigned);
   }
-  // Clients send all fields when they join, and after an error.
+  // A client sends all fields when it joins, and after an error. Always include the assignment in the response to such
+  // a heartbeat.
   const isComplete = event.rebalanceTimeoutMs >= 0 && owned !== undefined;
   return {
     kind: "consumerHeartbeat",
@@ -146,7 +157,10 @@ function advance(
   };
 }
 
-/** Adds or changes a member. Returns false if there is no capacity for that. */
+/**
+ * Adds the member to the group, or updates its id and settings. Returns false if that would exceed the member size
+ * limit or the group owner's quota.
+ */
 function update(
   group: GroupContext,
   modern: ModernGroup,
@@ -161,7 +175,8 @@ function update(
   const growth = storedBytes - member.storedBytes + idGrowth + rowGrowth;
   if (!admitsGrowth(group, member, "members", growth)) return false;
   group.reserve(Math.max(0, growth));
-  // Clear `emptying`, because this member's entry replaces any classic group state in the table.
+  // `emptying` tracks an uncommitted entry that marks the classic group as empty. That entry no longer matters, because
+  // storing this member overwrites the classic group state in the table.
   Object.assign(group, { modern, isKnown: true, protocolType: CONSUMER, emptying: undefined });
   if (isNew || !isSameSubscription(member.settings, settings)) outdateTargets(group, modern);
   if (!isNew) modern.remove(member);
@@ -169,7 +184,10 @@ function update(
   return true;
 }
 
-/** A member that waits for partitions sends heartbeats more often: up to one per millisecond for the whole group. */
+/**
+ * Returns the member's heartbeat interval. A member that is waiting for partitions gets a shorter one. That interval
+ * grows with the group's size, to keep the waiting members' combined rate within one heartbeat per millisecond.
+ */
 function intervalMsOf(group: GroupContext, modern: ModernGroup, member: ModernMember): number {
   const usualMs = Math.min(limits.groupHeartbeatMs, Math.ceil(group.host.modernSessionMs / 3));
   const isWaiting = isReconciled(member, group.generation)

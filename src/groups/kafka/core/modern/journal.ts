@@ -40,7 +40,9 @@ export class Journal {
     return true;
   }
 
-  /** The oldest changes that fit into an entry, but at least one. */
+  /**
+   * Returns the oldest queued changes, up to `bytesMax` in total. The first change is included even if it is larger.
+   */
   oldest(bytesMax: number): Uint8Array[] {
     let bytes = 0;
     const end = this.#changes.findIndex(({ length }) => (bytes += length) > bytesMax);

@@ -29,7 +29,7 @@ export function storeMember(
   member.lastChange = journal.last;
 }
 
-/** Whether a member may grow by these bytes. */
+/** Whether the member's stored size can grow by `bytes` within the member size limit and the group owner's quota. */
 export function admitsGrowth(
   group: GroupContext,
   member: ModernMember,

@@ -12,7 +12,10 @@ import { ASSIGNORS } from "./assignors.ts";
 import { type AssignableTopic, type ModernGroup, PARTITION_BYTES, subscribedBy } from "./group.ts";
 import type { PartitionKey } from "./partitions.ts";
 
-/** Call this when members or subscriptions have changed. */
+/**
+ * Increments the group epoch and marks the target assignment for recomputation. Call this when members or subscriptions
+ * have changed.
+ */
 export function outdateTargets(group: GroupContext, modern: ModernGroup): void {
   group.generation += 1;
   modern.isOutdated = true;

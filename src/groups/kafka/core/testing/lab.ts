@@ -48,7 +48,7 @@ export class Lab {
     return this.#requests;
   }
 
-  /** The reply to the last request, or to another one. */
+  /** Returns the reply to `request`, which defaults to the most recent request. */
   reply<K extends GroupReply["kind"]>(kind: K, request = this.last): Body<K> {
     const reply = this.replies.get(request);
     if (reply?.kind !== kind) throw new Error(`request ${request} has no reply of kind ${kind}`);
@@ -117,7 +117,7 @@ export class Lab {
     return this.send({ kind: "leave", version, members: senders });
   }
 
-  /** Commits offset 5 of partition 0, or other values. */
+  /** Sends an OffsetCommit, by default for offset 5 of partition 0. `asked` overrides fields of the request. */
   commit(memberId: string, generationId: number, asked: Asked<"commit"> = {}): number {
     const offset = { topicId: 7, partition: 0, offset: 5, leaderEpoch: -1, metadata: "m" };
     const event = {
