@@ -50,7 +50,7 @@ import type { TopicTable } from "./topics/topic-table.ts";
  * - Readers never see records at or above their `limitOffset`.
  */
 export class Log implements AsyncDisposable {
-  /** Reads by index, for Raft and for copies of the log. */
+  /** Reads entries by their index. Used by Raft, and by the code that copies the log. */
   readonly entries: LogEntries;
   /** Reads by offset, for clients. */
   readonly records: LogRecords;
@@ -59,9 +59,9 @@ export class Log implements AsyncDisposable {
   readonly repairs: LogRepair;
   readonly tiering: Tiering;
   readonly space: SpaceGuard;
-  /** The topics after the last appended entry, committed or not. New entries are validated against this table. */
+  /** The topic table as of the last appended entry, committed or not. New entries are validated against this table. */
   readonly topics: TopicTable;
-  /** The topics after the last committed entry, for readers. */
+  /** The topic table as of the last committed entry. Readers use this table. */
   readonly committedTopics: CommittedTopics;
 
   readonly #options: ResolvedLogOptions;
@@ -241,8 +241,8 @@ export class Log implements AsyncDisposable {
   }
 
   /**
-   * Writes all pending entries and the state that lets the next start skip reading the log.
-   * Idempotent.
+   * Writes all pending entries, and closes the log. Also saves the log's state, so that the next startup does not have
+   * to scan the active segment. Idempotent.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close().catch((error: unknown) => {
@@ -279,7 +279,8 @@ export class Log implements AsyncDisposable {
       await writeClosingSide(this.#options, active, this.#appender);
       await durably(this.#stateFile.saveMark({ ...this.#appender.mark, clean: true }));
     } catch (error) {
-      // Without this state, the next start reads the last segment. No data is lost.
+      // Tolerate a full disk, because no data is lost: if the state is not saved, the next startup rebuilds it by
+      // scanning the active segment.
       if (!isDiskFull(error)) throw error;
       this.#options.observer.log("warn", "log.disk-full");
     }

@@ -31,7 +31,7 @@ export interface LogOptions {
   readonly state?: SideState;
   /** Creates an empty state of the same kind, which is needed to recompute a damaged `.side` file. */
   readonly newState?: () => SideState | undefined;
-  /** The initial state of a new log. */
+  /** The Raft configuration and vote with which a newly created log starts. */
   readonly initial?: { readonly configuration: Configuration; readonly vote: number };
   /**
    * - `make`: creates a log if there is none, as at the first start.
@@ -99,7 +99,7 @@ export interface LogOptions {
   readonly onFailure?: (error: ProglogError) => void;
 }
 
-/** The options with their defaults, and the open files that all parts of a log share. */
+/** The log's options with defaults filled in, plus the pool of open files that all components of the log share. */
 export interface ResolvedLogOptions extends Required<LogOptions> {
   readonly files: FilePool;
   readonly chunkCache: ChunkCache;

@@ -26,7 +26,7 @@ import type { Tiering } from "./tiering/tiering.ts";
 import type { CommittedTopics } from "./topics/committed-topics.ts";
 import type { Partition, TopicTable } from "./topics/topic-table.ts";
 
-/** Runs work on the active segment after all earlier work there, while nothing is appended. */
+/** Runs `work` once all earlier operations on the active segment have finished, and blocks appends until it ends. */
 export type InTurn = (work: () => Promise<void>) => Promise<void>;
 
 type ReleasedTiering = Pick<
@@ -191,7 +191,7 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.sync();
   }
 
-  /** Sets the commit index. The next fence stores it. */
+  /** Sets the commit index. It is persisted later, in the fence that begins the next write. */
   setCommitIndex(index: number): void {
     this.#log.setCommitIndex(index);
   }
@@ -204,12 +204,12 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.truncation.isRunning;
   }
 
-  /** The topics after the last appended entry, committed or not. New entries are validated against this table. */
+  /** The topic table as of the last appended entry, committed or not. New entries are validated against this table. */
   get topics(): TopicTable {
     return this.#log.topics;
   }
 
-  /** The topics after the last committed entry, for readers. */
+  /** The topic table as of the last committed entry. Readers use this table. */
   get committedTopics(): CommittedTopics {
     return this.#log.committedTopics;
   }
@@ -227,12 +227,12 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.entries.conflictWith(entry);
   }
 
-  /** The free space when it was last read, and the space that is reserved. */
+  /** The most recent measurement of the free disk space, and the amount of disk space that is kept in reserve. */
   get space(): { readonly freeBytes: number; readonly reserveBytes: number } {
     return this.#log.space;
   }
 
-  /** The error for new data while space is short (`RESOURCE_EXHAUSTED`); undefined otherwise. */
+  /** Returns a `RESOURCE_EXHAUSTED` error if new data must be rejected for lack of disk space, otherwise undefined. */
   admission(): ProglogError | undefined {
     return this.#log.space.admission();
   }
@@ -243,9 +243,9 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Returns whole batches with records in `[offset, limitOffset)`; the first may start before
-   * `offset`. Rejects with `OFFSET_OUT_OF_RANGE` below the lowest offset, and with `DATA_LOSS` for
-   * damaged data. Like all reads of records, it throws `ColdRead` if they must be fetched first.
+   * Returns the whole batches that contain records in `[offset, limitOffset)`, so the first batch may start before
+   * `offset`. Throws `OFFSET_OUT_OF_RANGE` if `offset` is below the lowest offset, and `DATA_LOSS` if the data is
+   * damaged. Like every record read, it throws `ColdRead` if the records must first be downloaded from the archive.
    */
   readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
     return this.#log.records.readBatches(offset, options);
@@ -284,10 +284,7 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.entries.termAt(index);
   }
 
-  /**
-   * The terms of the whole log, oldest first, starting with the term of the entry before the first
-   * one.
-   */
+  /** Returns the log's Raft terms, oldest first. The list starts with the term of the entry at `firstIndex - 1`. */
   termRuns(): Promise<TermRun[]> {
     return this.#log.entries.termRuns();
   }
@@ -314,7 +311,8 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Frees the space of removed records now, at full speed. It also happens in the background, after `startReclaiming`.
+   * Frees the disk space of removed records now, without rate limiting. Once `startReclaiming` has been called, the log
+   * also does this in the background.
    */
   reclaim(): Promise<void> {
     return this.#log.retention.reclaim.run();
@@ -344,7 +342,8 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Damage before the log start. Only new servers are affected, because they copy whole segments.
+   * The damaged ranges below the log start. Clients never read these entries, but the damage affects a server that
+   * joins the cluster, because that server copies whole segments.
    */
   get hiddenDamage(): readonly DamagedRange[] {
     return this.#log.repairs.hiddenDamage;
@@ -364,7 +363,9 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.repairs.run(source, keepIndex, inTurn);
   }
 
-  /** The log start required by the retention rule; undefined if nothing needs to be deleted. */
+  /**
+   * Computes the new log start that the retention settings require. Returns undefined if there is nothing to delete.
+   */
   planRetention(nowMs: number, commitIndex?: number): LogStart | undefined {
     return this.#log.retention.planLogStart(nowMs, commitIndex);
   }
@@ -412,12 +413,12 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.retention.topics.findFirstNeededIndex();
   }
 
-  /** The removal of all records of a partition below an offset. */
+  /** Builds a `Removal` for all of the partition's records below `offset`, without applying it. */
   removalBefore(partition: Partition, offset: number): Promise<Removal> {
     return this.#log.retention.topics.removalBefore(partition, offset);
   }
 
-  /** The log start that makes `offset` the lowest one, for a `logStart` entry. */
+  /** Computes the content of a `logStart` entry that would delete the `default` topic's records below `offset`. */
   logStartAt(offset: number): LogStart {
     return this.#log.retention.logStartAt(offset);
   }
@@ -431,7 +432,7 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.retention.startAt(start);
   }
 
-  /** Removes all entries from `fromIndex`. None of them may be committed. */
+  /** Removes the entries at and after `fromIndex`, which must all be uncommitted. */
   truncateBack(fromIndex: number): Promise<void> {
     return this.#log.truncation.removeFrom(fromIndex);
   }
@@ -444,7 +445,10 @@ export class ReleasedLog implements AsyncDisposable {
     await this.#log.truncation.saveDeletions();
   }
 
-  /** The log start and the topics from before a truncation, until the truncated deletions have been appended again. */
+  /**
+   * Returns the log start and topic state that `saveDeletions` stored before a truncation, so that the caller can
+   * reapply the deletions that the truncation undid. Returns undefined if no deletions are waiting to be reapplied.
+   */
   formerState(): Promise<Pick<PrefixMarker, "logStart" | "state"> | undefined> {
     return this.#log.truncation.formerState();
   }
@@ -475,8 +479,8 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Writes all pending entries and the state that lets the next start skip reading the log.
-   * Idempotent.
+   * Writes all pending entries, and closes the log. Also saves the log's state, so that the next startup does not have
+   * to scan the active segment. Idempotent.
    */
   close(): Promise<void> {
     return this.#log.close();

@@ -4,7 +4,7 @@ import type { EntryPlace } from "../sorted/chunk-format.ts";
 import { type FoundBatches, foundBatch } from "./found-batches.ts";
 import { BATCH_FIELD, BATCH_FIELDS, type ScannedRun, type ScannedWindow } from "./window-scan.ts";
 
-/** Consecutive batches of one partition in the memory of a window. */
+/** A view of one partition's consecutive batches within the buffer that a segment scan returned (`ScannedWindow`). */
 export class BatchRun implements PartitionId {
   readonly topicId: number;
   readonly partition: number;
@@ -64,7 +64,7 @@ export class BatchRun implements PartitionId {
     return end - first;
   }
 
-  /** A copy of this run's rows in `ScannedWindow.batches`. */
+  /** Returns a copy of the metadata of this run's batches, taken from `ScannedWindow.batches`. */
   copyRows(): Float64Array {
     const start = this.#firstRow * BATCH_FIELDS;
     return this.#window.batches.slice(start, start + this.#count * BATCH_FIELDS);

@@ -28,8 +28,9 @@ export interface PartitionReads {
 }
 
 /**
- * The committed records of a topic partition: first those in its compacted copy, then its own. One read never mixes the
- * two. Throws `UNKNOWN_LOG` once the topic has been deleted.
+ * Reads the committed records of a topic partition. After compaction, the older offsets are read from the compacted
+ * copy, and the newer offsets from the partition itself. A single read uses only one of these two sources. Throws
+ * `UNKNOWN_LOG` once the topic has been deleted.
  */
 export class CommittedPartition implements PartitionReads, PartitionId {
   readonly topicId: number;

@@ -145,7 +145,10 @@ export class FoundBatches {
     return this.batches.length > 0 && this.#isDue?.() === true;
   }
 
-  /** Returns false if no batch after this one is wanted. */
+  /**
+   * Adds `batch` to the result if it contains the next wanted offset and is within the read's limits. Returns false if
+   * the caller should stop, because the result is full or offsets are missing.
+   */
   take(batch: FoundBatch, keeps: "view" | "copy" = "view"): boolean {
     if (this.#isFull || this.gapEnd !== undefined) return false;
     if (batch.to <= this.next) return true;

@@ -12,7 +12,7 @@ import type { Segment } from "../segment/segment.ts";
 import { type FoundBatch, type FoundBatches, foundBatch, ROW_READ_BYTES } from "./found-batches.ts";
 import { clientFlow } from "./reader.ts";
 
-/** The maximum number of index rows that are read and followed in one step. */
+/** The maximum number of index rows that a read fetches at a time, before it loads the batches that they point to. */
 export const INDEX_ROWS_MAX = 128;
 /** Index rows whose file positions are at most this far apart form a *group*, which is loaded with one disk read. */
 const GAP_BYTES_MAX = 64 * 1024;
@@ -51,7 +51,10 @@ export async function readSegment(
   }
 }
 
-/** Adds the batches of these rows. Returns false if the read must end. */
+/**
+ * Reads the batches that the index rows point to, and adds them to `found`. Returns false if the read must stop because
+ * `found` is full, a batch is damaged or missing, or the deadline has passed.
+ */
 export async function readRows(
   segment: BatchFile,
   id: PartitionId,
@@ -130,10 +133,13 @@ export interface GroupRead {
 }
 
 /**
- * Reads a partition's batches at a group of index rows, and stops at the first damaged frame.
+ * Reads the partition's batches that the index rows in `group` point to. Stops at the first damaged frame.
  *
- * `isAhead` marks one of many concurrent, speculative reads. Such a read stops before a large frame instead of loading
- * it. `expectedBytes` is the expected size of the batch at the last row. If it is about right, one disk call is enough.
+ * Set `isAhead` for a speculative read-ahead. Many of these run concurrently, so each stops before a large frame
+ * instead of loading it.
+ *
+ * `expectedBytes` estimates the size of the batch that the last row points to. With a good estimate, one disk call
+ * loads the whole group.
  */
 export function readGroup(
   segment: BatchFile,

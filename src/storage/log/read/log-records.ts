@@ -18,7 +18,7 @@ export interface LogRecordsDeps {
   readonly finder: BatchFinder;
 }
 
-/** `log.records`: the records of `default` by offset, and through `partition` those of the other topics. */
+/** Implements `log.records`, which reads the `default` topic by offset. To read other topics, call `partition`. */
 export class LogRecords implements PartitionReads {
   readonly #start: VisibleStart;
   readonly #committed: CommittedTopics;
@@ -50,9 +50,9 @@ export class LogRecords implements PartitionReads {
   }
 
   /**
-   * Returns whole batches with records in `[offset, limitOffset)`; the first may start before
-   * `offset`. Rejects with `OFFSET_OUT_OF_RANGE` below the lowest offset, and with `DATA_LOSS` for
-   * damaged data. Like all reads of records, it throws `ColdRead` if they must be fetched first.
+   * Returns the whole batches that contain records in `[offset, limitOffset)`, so the first batch may start before
+   * `offset`. Throws `OFFSET_OUT_OF_RANGE` if `offset` is below the lowest offset, and `DATA_LOSS` if the data is
+   * damaged. Like every record read, it throws `ColdRead` if the records must first be downloaded from the archive.
    */
   async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
     const batches = await this.#retried(offset, () => this.#reader.batches(offset, options));

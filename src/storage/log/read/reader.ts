@@ -26,7 +26,7 @@ export interface ReadBatchesOptions {
   readonly maxBytes: number;
   /** Records at or above this offset are not read, because they are not committed. */
   readonly limitOffset: number;
-  /** By default, a read of a topic returns no open or aborted records, and no markers. */
+  /** By default, a read omits the records of open and aborted transactions, as well as commit and abort markers. */
   readonly isolation?: Isolation | undefined;
 }
 
@@ -50,7 +50,8 @@ export interface TimedReadOptions extends ReadBatchesOptions {
    */
   readonly companions?: readonly PartitionId[] | undefined;
   /**
-   * Allows one array to hold several batches if none of them needs filtering. For readers that only forward the bytes.
+   * If true, the read may concatenate batches that need no filtering into one byte array. Intended for callers that
+   * forward the bytes without parsing them.
    */
   readonly joinsBatches?: boolean | undefined;
 }
@@ -82,11 +83,13 @@ interface Search {
   /** Receives each entry. Returns true to end the search. */
   readonly take: (entry: Entry) => boolean;
   readonly hasSome: () => boolean;
-  /** Whether the requested data is in this damaged range. Without it, the search passes over damage. */
+  /**
+   * Returns whether a damaged range contains the requested data. If this callback is omitted, the search skips damage.
+   */
   readonly isLost?: (range: DamagedRange) => boolean;
   readonly onDamage?: (range: DamagedRange) => void;
   readonly chunkBytes: number;
-  /** Search all entries, not only records of `default`. */
+  /** If true, the search covers entries of all types. Otherwise it looks only for records of the `default` topic. */
   readonly forEntries?: boolean;
   readonly flow?: IoFlow;
 }
@@ -112,7 +115,10 @@ export class Reader {
     return this.#tail.read(offset, limitOffset, maxBytes);
   }
 
-  /** Whole batches from the one with `offset`; empty if there is none below the limit. */
+  /**
+   * Reads whole batches, starting with the batch that contains `offset`. Returns an empty array if there are no records
+   * between `offset` and `limitOffset`.
+   */
   async batches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
     const { maxBytes, limitOffset } = options;
     if (offset >= limitOffset) return [];
@@ -356,8 +362,9 @@ export class Reader {
     const known = segment.damage.find(isLost);
     if (known !== undefined) throw dataLoss(segment, known);
     const row = await search.from(segment);
-    // Apparent damage exactly where the scan starts may only mean that the index row is wrong, in which case the scan
-    // would skip intact entries. So it triggers an index rebuild, even in a search that otherwise ignores damage.
+    // If the scan reports damage at its very first position, the data may be intact and the index row wrong. Ignoring
+    // that report would skip intact entries. So rebuild the index in this case, even if the search normally ignores
+    // damage.
     const isAtRow = (range: DamagedRange): boolean => range.position === row?.position;
     const lost = await this.#walk(segment, row, search, search.isLost ?? isAtRow);
     this.#segments.markIndexesUsed(segment);
@@ -446,8 +453,8 @@ function dataLoss(segment: Segment, range: DamagedRange): ProglogError {
 }
 
 /**
- * Reads from an offset, and retries once if the disk returns an error, which may be temporary. Throws
- * `OFFSET_OUT_OF_RANGE` below the lowest offset. `unreadable` classifies a second error.
+ * Calls `read`, and retries it once after a disk error, which may be transient. If the retry fails too, throws the
+ * error as converted by `unreadable`. Throws `OFFSET_OUT_OF_RANGE` if `offset` is below the lowest offset.
  */
 export async function readTwice<T>(
   offset: number,

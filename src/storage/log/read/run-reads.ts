@@ -36,7 +36,7 @@ interface Plan {
   endPosition: number;
   /** Whether these loads reach the read's size or offset limit, so that no later chunk is needed. */
   isLast: boolean;
-  /** The chunk after the loads, if its directory is damaged. */
+  /** Set if planning stopped at a chunk whose directory is damaged. That chunk follows the ones in `loads`. */
   damaged?: SortedChunk;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Runs the jobs that read an unsorted segment for clients. In a thread, such a job reads synchronously. The bytes then
- * stay in the CPU cache between the read, the checksum and the copy, which halves the CPU time.
+ * Runs the jobs that scan unsorted segments to serve client reads. On a worker thread, a job uses synchronous I/O. The
+ * bytes that it reads are then still in the CPU cache when it checksums and copies them, which halves the CPU time.
  */
 import { readSync } from "node:fs";
 import { type Clock, hasCode, type Job, sameThread } from "#base";

@@ -110,7 +110,7 @@ export class SharedWindows {
     this.#places = new BatchPlaces(ports);
   }
 
-  /** Adds the next batches of a partition that are in memory. Returns whether there were any. */
+  /** Adds the partition's next batches to `found` from the cached windows. Returns whether it added any. */
   takeCached(id: PartitionId, found: FoundBatches): boolean {
     let last: Window | undefined;
     const firstOffset = found.next;
@@ -128,13 +128,19 @@ export class SharedWindows {
     return found.next > firstOffset;
   }
 
-  /** Adds the next batches if their file positions were kept from an evicted window. Returns undefined otherwise. */
+  /**
+   * Reads the next batches into `found`, using the file positions that were saved when their window was evicted from
+   * the cache. Returns undefined if no such positions are available.
+   */
   readPlaces(id: PartitionId, found: FoundBatches, segment: Segment): Promise<void> | undefined {
     if (found.shape === undefined) return undefined;
     return this.#places.read(id, found)?.then(() => this.expect(id, found, segment));
   }
 
-  /** Registers a reader that uses no window now, so that windows loaded ahead of it cache its batches. */
+  /**
+   * Records that the partition is being read, although this read does not use a window. When other readers load windows
+   * further ahead in the log, they then cache this partition's batches too.
+   */
   expect(id: PartitionId, found: FoundBatches, segment: Segment): void {
     if (found.shape !== undefined && !found.isProbe && found.companions === undefined) {
       this.#noteDemand(id, found, segment);
@@ -311,7 +317,8 @@ export class SharedWindows {
     try {
       await window.loading;
       window.isComplete ||= keepsAll;
-      // The window has no batch of this partition, or damage or the deadline has ended the scan before it.
+      // Record that the scan found no batch of this partition. Either the window contains none, or the scan stopped
+      // early because of damage or its deadline.
       if (window.runs.get(id) === undefined) window.missingPartitions.set(id, true);
     } finally {
       window.loading = undefined;

@@ -27,7 +27,10 @@ interface CachedBatch {
   readonly transaction: CachedTransaction | undefined;
 }
 
-/** Shared by the batches and the marker of a transaction in a partition, so that an abort needs no search. */
+/**
+ * The state of one transaction in one partition. The transaction's cached batches and its commit or abort marker all
+ * reference this object, so setting one flag marks all the batches as aborted.
+ */
 interface CachedTransaction {
   /** Set when the abort is committed. */
   isAborted: boolean;
@@ -36,7 +39,7 @@ interface CachedTransaction {
 interface CachedPartition extends PartitionId {
   /** Consecutive batches, oldest first. */
   readonly batches: Deque<CachedBatch>;
-  /** The transactions whose markers have not followed yet, by producer id. */
+  /** The transactions that have no commit or abort marker yet, keyed by producer id. */
   open?: Map<number, CachedTransaction>;
 }
 
@@ -49,7 +52,7 @@ export class TailCache {
   /** All batches in the order of their entries. */
   readonly #all = new Deque<CachedBatch>();
   readonly #default: CachedPartition = { ...DEFAULT_PARTITION, batches: new Deque() };
-  /** The partitions of topics that have batches here. */
+  /** The partitions that have cached batches, except for that of the `default` topic. */
   readonly #topics = new PartitionMap<CachedPartition>();
   #bytes = 0;
 
@@ -142,9 +145,9 @@ export class TailCache {
     // An emptied batch is only the header of a batch whose records were removed, and must not be returned to readers. A
     // follower can receive one before the entry that removes the records, while its offsets still look readable.
     if (isEmptiedBatch(cached.batch)) {
-      // `abort` finds a transaction through its cached marker, so it could not hide this transaction's batches. Their
-      // offsets stay readable until compaction switches to the compacted copy. Clear the cache, so that it cannot
-      // return aborted records.
+      // If the emptied batch is a transaction marker, clear the whole cache. `abort` looks up a transaction by its
+      // cached marker, so without the marker it cannot flag the transaction's cached batches. The cache could then
+      // return aborted records, because their offsets stay readable until compaction switches to the compacted copy.
       if (isMarkerBatch(cached.batch)) this.clear();
       return;
     }
@@ -180,7 +183,10 @@ export class TailCache {
   }
 }
 
-/** The transaction of a partition's next batch. A marker ends it. */
+/**
+ * Returns the transaction that a newly appended batch belongs to, or undefined if the batch is not transactional. Also
+ * updates `partition.open`: a data batch adds its transaction, and a commit or abort marker removes it.
+ */
 function transactionOf(
   batch: Uint8Array,
   partition: CachedPartition,

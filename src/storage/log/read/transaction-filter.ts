@@ -86,8 +86,8 @@ export class TransactionFilter {
   }
 
   /**
-   * Returns a filtered prefix of `found` with at least one batch. Throws `DATA_LOSS` if damage hides the outcome of the
-   * first batch's transaction.
+   * Filters `found` according to the isolation level. Stops before the first batch whose transaction outcome cannot be
+   * determined because of damage. Throws `DATA_LOSS` if that would leave no batch to return.
    */
   async apply(
     found: readonly PlacedBatch[],
@@ -165,7 +165,10 @@ export class TransactionFilter {
     return found;
   }
 
-  /** Must be called in the order of offsets. */
+  /**
+   * Returns "abort" if the batch lies in one of its producer's aborted offset ranges, and otherwise "commit". Pass
+   * batches in ascending offset order, because each call discards the ranges before its batch.
+   */
   #resultByRanges({ batch, from }: PlacedBatch): TransactionResult {
     const ranges = this.#aborted.get(batchProducerId(batch)) ?? [];
     while ((ranges.at(-1)?.to ?? Infinity) <= from) ranges.pop();

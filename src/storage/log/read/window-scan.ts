@@ -36,7 +36,10 @@ import { grown } from "../segment/parts-index.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 import { type FileInput, readableOf, runOnFile, type ScanPorts } from "./scan-jobs.ts";
 
-/** A partition is wanted if its first batch in the window begins between these offsets. */
+/**
+ * Selects a partition for a scan. The scan collects the partition's batches only if the first batch that it finds
+ * starts between `offsetMin` and `offsetMax`.
+ */
 export interface WantedPartition extends PartitionId {
   readonly offsetMin: number;
   readonly offsetMax: number;
@@ -132,7 +135,7 @@ export const scanWindow: Job<WindowToScan, ScannedWindow> = {
   },
 };
 
-/** Runs a scan in a thread, unless it is too small for that. */
+/** Scans a byte range of `file`. A large range is scanned on a worker thread, and a small one on this thread. */
 export function runScan(
   ports: ScanPorts,
   file: DiskFile,
@@ -153,7 +156,7 @@ const ROWS_INITIAL = 256;
 
 /** The consecutive batches of one partition that the scan has collected so far. */
 interface OpenRun extends PartitionId {
-  /** The positions of its batches in `#rows`. */
+  /** For each batch of this run, the location of the batch's metadata in the scan's `#rows` array. */
   readonly rows: number[];
   endOffset: number;
   /** Set when a batch is missing, because the batches of a run must be consecutive. */
@@ -208,7 +211,10 @@ class WindowScan {
     }
   }
 
-  /** Takes the batches of the frames that begin in a range. Returns false if the scan cannot continue. */
+  /**
+   * Collects the wanted batches from the frames that start in the byte range `[from, to)`. Returns false if the scan
+   * cannot continue.
+   */
   async #scanFrames(from: number, to: number): Promise<boolean> {
     const file = this.#file;
     const { endPosition, rows } = this.#input;

@@ -3,10 +3,13 @@ import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
 import { retryAfterEdits } from "../segment/segment-changed.ts";
 
-/** Runs the passes of one kind of cleanup, one after another: in the background, or for a caller. */
+/**
+ * Runs the passes of one cleanup task, such as erasing or sorting, one at a time. A pass is either scheduled in the
+ * background (`start`) or requested by a caller that waits for it (`run`).
+ */
 export class CleanupLoop {
   readonly #deps: LogParts;
-  /** Resolves with the pause until the next pass in the background. */
+  /** Runs one pass, and resolves with the delay in milliseconds before the next background pass. */
   readonly #pass: () => Promise<number>;
   readonly #loop: BackgroundLoop;
   #callers = 0;
@@ -36,7 +39,7 @@ export class CleanupLoop {
     this.#loop.start(afterMs);
   }
 
-  /** Runs a pass without pauses, after `first` if that is given. */
+  /** Awaits the optional `first` callback, and then runs one pass. The loop is not throttled during either step. */
   async run(first?: () => Promise<void>): Promise<void> {
     this.#callers += 1;
     this.#loop.endPauses();

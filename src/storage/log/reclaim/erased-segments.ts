@@ -103,7 +103,10 @@ export class ErasedSegments {
     this.#oldest = { index, appendedAt: (entries?.[0] ?? end).appendedAt };
   }
 
-  /** Searches the disk for the `pending` ranges. A range whose content is not found is no longer pending. */
+  /**
+   * Finds the local segments that still contain data of the `pending` erasures. If none of an erasure's data is left on
+   * the disk, marks that erasure as complete, so that later searches skip it.
+   */
   async find(pending: Pending, signal: AbortSignal): Promise<FoundErased> {
     const deps = this.#deps;
     const { segments, appender } = deps;
@@ -160,7 +163,7 @@ interface Looked {
  */
 class ErasedOriginals {
   readonly found = new Set<Segment>();
-  /** Ranges that may still have content. */
+  /** The erasure ranges whose record data may still be on the disk. */
   readonly unfinished = new Set<KnownErasure>();
   readonly #deps: LogParts;
   readonly #ranges: Erasures;
@@ -204,8 +207,8 @@ class ErasedOriginals {
         // file to rewrite.
         const ranges = segment?.isCold ? [] : this.#ranges.within(erasure, offsets);
         if (ranges.length > 0 && (await this.#hasContent(batch, ranges))) {
-          // One result covers all offsets that it has checked. Leave this batch to the next call, so that the offsets
-          // before it can be reported as having nothing left to erase.
+          // This batch still contains erased data, but the result has only one `isClean` flag for all checked offsets.
+          // If earlier batches had nothing to erase, report those first, and leave this batch to the next call.
           if (end > from) break;
           if (segment === undefined) return { end: to, isClean: false, readBytes: 0 };
           this.found.add(segment);
@@ -375,7 +378,10 @@ class ErasedCopies {
     return false;
   }
 
-  /** Whether a copy still has content to erase. Reads only its first batch, and the batches with erased offsets. */
+  /**
+   * Whether the compacted copy with the id `topicId` still has erased record data in this segment. Reads only the
+   * copy's first batch, which identifies the original partition, and the batches that overlap an erasure range.
+   */
   async #copyHasContent(segment: Segment, topicId: number): Promise<boolean> {
     const id = { topicId, partition: 0 };
     const rows = await segment.partRows(id, 0, Infinity);

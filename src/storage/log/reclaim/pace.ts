@@ -7,7 +7,9 @@ import type { Segment } from "../segment/segment.ts";
 /** Shorter pauses accumulate until they reach this length, which is the resolution of timers. */
 const PAUSE_MS_MIN = 1;
 
-/** The sizes of the steps in which one segment is read. Each takes a few turns of the event loop. */
+/**
+ * Chooses how many bytes a background task reads from a segment in each step. A step takes a few event loop iterations.
+ */
 export class StepSizes {
   readonly #segments: SegmentList;
   readonly #entryBytes: number;
@@ -68,7 +70,7 @@ export class WriteRate {
     this.#nextAtMs = clock.monotonic();
   }
 
-  /** The pause after these bytes were written. */
+  /** Counts `writtenBytes` against the rate limit, and returns how long the caller must sleep to stay within it. */
   pauseMs(writtenBytes: number): number {
     this.#nextAtMs += writtenBytes / this.#bytesPerMs;
     const ms = this.#nextAtMs - this.#clock.monotonic();

@@ -20,7 +20,7 @@ export interface ReclaimDeps extends MergeDeps {
   readonly appended: { readonly awaitsRepair: boolean };
 }
 
-/** `repair/self-repair.ts` implements and describes this. */
+/** The interface through which `Reclaim` uses `SelfRepair`. See `repair/self-repair.ts` for the members. */
 export interface LocalRepairs {
   readonly isDue: boolean;
   readonly needsSparse: boolean;
@@ -158,7 +158,7 @@ export class Reclaim {
     return isOutdated && !isFreeing ? undefined : this.#outlook;
   }
 
-  /** Grows with each removal from a topic or from `default`. */
+  /** A change counter that increases whenever records are removed from any topic, including `default`. */
   get #removalCount(): number {
     return this.#deps.committed.removals + this.#deps.start.lowestOffset;
   }
@@ -206,7 +206,10 @@ export class Reclaim {
     return Infinity;
   }
 
-  /** Rewrites the segments that are worth it. Resolves with the pause until the next pass. */
+  /**
+   * Runs one pass that frees disk space by merging or rewriting segments with enough removed records. Resolves with the
+   * delay before the next pass.
+   */
   async #free(): Promise<number> {
     const { appender, options, hold, space } = this.#deps;
     const { clock } = options;
@@ -331,17 +334,24 @@ export class Reclaim {
     return this.#freeing.isHurried || this.#deps.owners.isDue(segment, "rewrite");
   }
 
-  /** Whether a segment is due for a rewrite, which reads all its entries and keeps at least a stub of each. */
+  /**
+   * Whether the segment should be rewritten now. Unlike a merge, a rewrite has to read every entry, and keeps even the
+   * entries whose records are all removed, in emptied form.
+   */
   #isDue(removed: RemovedSegment): boolean {
     const { segment } = removed;
     if (!isWorthFreeing(removed) && !this.#urgent.has(segment)) return false;
     if (!this.#mayRewrite(segment) || this.#isMerged(removed)) return false;
     const { isAllowed } = this.#merger;
-    // The last sealed segment can be merged as soon as the next segment is sealed, so its rewrite is postponed.
+    // If merging is allowed, postpone the rewrite. The newest sealed segment cannot be merged yet, but can be as soon
+    // as the next segment is sealed, and that merge would make the rewrite unnecessary.
     return this.#hasWaited(isAllowed ? { segment, expiresSoon: true } : removed);
   }
 
-  /** Work on a segment waits if retention may soon make it unnecessary. */
+  /**
+   * Whether a merge or rewrite of the segment may start now. If retention may soon make the work unnecessary, the work
+   * is delayed by `reclaimWaitMs`, unless a caller is waiting for it or disk space is low.
+   */
   #hasWaited({ segment, expiresSoon }: Pick<RemovedSegment, "segment" | "expiresSoon">): boolean {
     if (!expiresSoon || this.#freeing.isHurried || this.#deps.space.isShort) return true;
     return this.#deps.owners.hasWaited(segment, "expiry", limits.reclaimWaitMs);

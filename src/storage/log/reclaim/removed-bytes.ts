@@ -48,7 +48,7 @@ export interface PartitionBytes {
   readonly partition: Partition;
   readonly isCopy: boolean;
   readonly bytes: number;
-  /** The fraction of their offsets that are removed. */
+  /** The fraction of these batches' offsets that have since been removed, from 0 to 1. */
   readonly removedFraction: number;
   /**
    * The live part of `bytes`, derived from the partition's `removedBytes` counter. That counter can be too low by up to
@@ -58,8 +58,9 @@ export interface PartitionBytes {
 }
 
 /**
- * The size of the batches appended between two topic tables: `knownBytes` for all existing topics and copies, and
- * `keptBytes` for the part that is not removed.
+ * Sums the sizes of the batches that were appended between the topic table snapshots `before` and `after`. `knownBytes`
+ * is the total for the topics and compacted copies that still exist. `keptBytes` estimates how much of that total has
+ * not been removed.
  */
 export function topicBytesBetween(
   before: TopicRows,
@@ -76,7 +77,7 @@ export function topicBytesBetween(
   });
 }
 
-/** Like `topicBytesBetween`, with the caller's estimate of the bytes that a partition keeps. */
+/** Like `topicBytesBetween`, but calls `keptBytesOf` to estimate how many of each partition's bytes are still live. */
 export async function sumBetween(
   before: TopicRows,
   after: TopicRows,

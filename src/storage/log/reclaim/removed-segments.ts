@@ -7,10 +7,10 @@ import type { TopicRows } from "../segment/side-search.ts";
 import { flagsOfTable, type Partition } from "../topics/topic-table.ts";
 import { fractionBelow, removedBytesIn } from "./removed-bytes.ts";
 
-/** A sealed segment, and the removed records that a rewrite would drop. */
+/** Describes how much space a rewrite of a sealed segment would free by dropping its removed records. */
 export interface RemovedSegment {
   readonly segment: Segment;
-  /** The generation of the segment during the search. */
+  /** The value of `segment.generation` when the segment was examined. If that has changed, this result is outdated. */
   readonly generation: number;
   /** The approximate size of the removed records. */
   readonly bytes: number;
@@ -65,11 +65,17 @@ export class RemovedSegments {
   readonly #heads = new Map<string, PartitionHead>();
   /** The previous heads of partitions whose new head has not been found yet. */
   readonly #moved = new Map<string, PartitionHead>();
-  /** The value of the `CommittedTopics.removals` counter at the last search. If it is unchanged, no head has moved. */
+  /**
+   * The value of the `CommittedTopics.removals` counter at the last search. While the counter is unchanged, every
+   * partition still has the same oldest live record.
+   */
   #removals = -1;
   /** Whether the topic table was incomplete when `#looks` was filled; undefined if that cache must be discarded. */
   #wasIncomplete: boolean | undefined;
-  /** The bytes of removed records that each segment had when its rewrite was completed or skipped. */
+  /**
+   * For each segment, the size of the removed records that no longer count as reclaimable, because a rewrite for them
+   * has already completed or was skipped.
+   */
   readonly #settled = new WeakMap<
     Segment,
     { readonly generation: number; readonly bytes: number }
@@ -85,8 +91,8 @@ export class RemovedSegments {
   }
 
   /**
-   * Returns the committed segments that the log still needs, oldest first, except those whose topic tables are damaged.
-   * Calls must not overlap.
+   * Estimates the removed bytes in each sealed, committed segment, oldest first. Omits a segment if it is below the log
+   * start, or if the topic table snapshot at its start or end is damaged. Calls must not overlap.
    */
   async find(signal: AbortSignal): Promise<RemovedSegment[]> {
     const { appender, segments, committed } = this.#deps;
@@ -207,8 +213,8 @@ export class RemovedSegments {
   }
 
   /**
-   * Drops partitions from `#moved` if they have no records in `next` or later segments. The search would never find
-   * their new head, and would needlessly examine all remaining segments again.
+   * Drops partitions from `#moved` if they have no records in `next` or later segments. Otherwise the search would
+   * re-examine all remaining segments for such a partition's oldest live record, and never find it.
    */
   async #forgetEnded(next: Segment, after: TopicRows): Promise<void> {
     const { table } = this.#deps.committed;

@@ -17,7 +17,10 @@ export interface RewriteJob {
   readonly bytes: number;
   /** Whether the job downloads records from the archive. Such a job consumes disk space instead of freeing it. */
   readonly downloads?: boolean;
-  /** Whether the job only speeds up reads. Such a job does not use the reserve, and stops if the disk is filling up. */
+  /**
+   * True if the job's only purpose is to speed up reads. Such a job may not use the reserved disk space, and stops if
+   * the disk is filling up.
+   */
   readonly isOptional?: boolean;
   /** A precondition that is checked once no other task owns the input segments. */
   readonly mayStart?: () => boolean;
@@ -26,7 +29,7 @@ export interface RewriteJob {
 /** `skipped` means that the segment is damaged or cold, would not shrink, or that the new file failed verification. */
 export type RewriteResult = "rewritten" | "skipped" | "no-room" | "unavailable";
 
-/** Runs rewrites and merges within the free space and the write rate that they share. */
+/** Runs segment rewrites and merges. Concurrent jobs share one budget of free disk space and one write rate limit. */
 export class Rewriter {
   readonly #deps: LogParts;
   readonly #sortPolicy: SortPolicy;
@@ -42,7 +45,8 @@ export class Rewriter {
   /** With `isErasing`, the new file replaces the old one even if it is larger. */
   async rewrite(segment: Segment, job: RewriteJob, isErasing: boolean): Promise<RewriteResult> {
     const { owners, hold } = this.#deps;
-    // A merge of cold segments can wait for the archive, and must not delay an erasure.
+    // Cancel a merge that holds this segment if the merge includes cold segments. It may be blocked on the archive,
+    // which must not delay an erasure.
     if (isErasing && owners.ownerOf(segment)?.segments.some(({ isCold }) => isCold) === true) {
       owners.cancel((owner) => owner.task === "merge" && owner.segments.includes(segment));
     }
@@ -124,7 +128,8 @@ export class Rewriter {
     try {
       result = await owners.own(inputs, task, start, mayStart);
       if (result === "no-room" || result === "unavailable") return result;
-      // The old files are freed in the background. Until then, the disk is fuller than before the work.
+      // The replaced files are freed in the background, so for now both the old and the new files occupy the disk. If
+      // space is low, wait until the old files are gone.
       if (space.isShort) await options.files.untilFreed();
     } finally {
       claim.endLoan();

@@ -1,16 +1,16 @@
 /** Decides which segments to reclaim early because the disk is filling up. It has no clock and reads nothing. */
 import * as limits from "../limits.ts";
 
-/** Why removed records stay on the disk. */
+/** The reason why the disk space of removed records cannot be freed at the moment. */
 export type ReclaimObstacle =
-  /** The new file does not fit beside the old one. */
+  /** The disk has too little free space to write the new segment file while the old file still exists. */
   | "no-room"
   | "damaged"
   /** The archive or a backup has not copied the records yet. */
   | "held"
   /** The last attempt failed, or other work uses the segment. */
   | "postponed"
-  /** A log below `TOPICS_LEVEL` has no format for a rewritten segment. */
+  /** The feature level is below `TOPICS_LEVEL`, so segments cannot be rewritten, only deleted as a whole. */
   | "whole-segments";
 
 /** The estimated effect of rewriting or merging one segment. */
@@ -21,13 +21,13 @@ export interface Saving {
   readonly obstacle: Exclude<ReclaimObstacle, "no-room"> | undefined;
 }
 
-/** What reclaiming can do about a full disk. */
+/** Reports how much disk space reclaiming can free, or why it cannot free any. */
 export interface ReclaimOutlook {
-  /** The size of the removed records that can be freed or, if `obstacle` is set, that the obstacle blocks. */
+  /** The number of bytes that reclaiming can free. If `obstacle` is set, the number that it could free otherwise. */
   readonly bytes: number;
-  /** Set only if nothing can be freed. */
+  /** The reason why no space can be freed. Undefined if some space can be freed. */
   readonly obstacle?: ReclaimObstacle | undefined;
-  /** With `no-room`: the additional free space with which reclaiming can begin. */
+  /** If `obstacle` is `no-room`, how much more free disk space is needed before reclaiming can begin. */
   readonly missingBytes?: number | undefined;
 }
 

@@ -26,7 +26,10 @@ export class SortPolicy {
   readonly #level: CommittedLevel;
   /** Cached results of `isWorth` for sealed segments. */
   readonly #verdicts = new WeakMap<Segment, { readonly generation: number; isWorth: boolean }>();
-  /** The segments whose verdict assumes that consumer groups will finish their records soon. */
+  /**
+   * The segments whose cached `isWorth` result must be re-evaluated later. The result assumed that their records are
+   * short-lived, because consumer groups would soon finish processing them.
+   */
   readonly #provisional = new WeakSet<Segment>();
 
   constructor(deps: LogParts) {
@@ -48,7 +51,10 @@ export class SortPolicy {
     return this.#deps.options.sortedChunkBytes * limits.sortedSegmentFractionMin;
   }
 
-  /** The size of the chunks for a copy of the entries of these segments; undefined if the copy stays unsorted. */
+  /**
+   * Decides whether a new file with these segments' entries should be sorted by partition. Returns the chunk size to
+   * sort with, or undefined to leave the file unsorted.
+   */
   async chunkBytesFor(segments: readonly Segment[]): Promise<number | undefined> {
     if (!this.isAllowed) return undefined;
     const { sortedChunkBytes } = this.#deps.options;
@@ -73,7 +79,10 @@ export class SortPolicy {
     return known?.generation !== segment.generation || known.isWorth;
   }
 
-  /** Whether sorting the segment pays off. Reads the topic tables around it and part of its index, but no entries. */
+  /**
+   * Whether the segment is worth sorting. To decide, this reads part of the segment's index and the topic table
+   * snapshots at its start and end, but no entries.
+   */
   async isWorth(segment: Segment): Promise<boolean> {
     const { generation } = segment;
     if (!this.mayBeWorth(segment)) return false;
@@ -119,7 +128,10 @@ export class SortPolicy {
     return missingRows <= 0;
   }
 
-  /** The partitions that have grown in a segment. Empty if the topic table before or after it is damaged. */
+  /**
+   * Returns the record count and size that each partition appended within the segment, omitting partitions that
+   * appended nothing. The result is empty if the topic table snapshot at the segment's start or end is damaged.
+   */
   async #sharesOf(segment: Segment): Promise<Iterable<Share>> {
     const { segments, committed } = this.#deps;
     const next = segments.after(segment);

@@ -11,7 +11,7 @@ import type { SortPolicy } from "./sort-policy.ts";
 export interface SorterDeps extends LogParts {
   readonly rewriter: Rewriter;
   readonly policy: SortPolicy;
-  /** Whether a merge or a rewrite will replace the segment, and so write its sorted form. */
+  /** Whether the segment is due for a merge or a rewrite. Either would also sort it, so no separate sort is needed. */
   readonly awaitsRewrite: (segment: Segment) => boolean;
 }
 
@@ -44,7 +44,7 @@ export class Sorter {
     this.#startIndex = deps.segments.active.firstIndex;
   }
 
-  /** Whether segments would be sorted if the log had `SORTED_LEVEL`. */
+  /** Whether a segment is worth sorting, but must wait for the feature level to be raised to `SORTED_LEVEL`. */
   get needsLevel(): boolean {
     return this.#hasFoundWork && !this.#hasLevel;
   }
@@ -75,14 +75,14 @@ export class Sorter {
     this.#loop.start(limits.sortPauseMs);
   }
 
-  /** Schedules a pass if a segment may need one. This reads no file. */
+  /** Schedules a background pass if any segment may need sorting. The check does no I/O. */
   lookSoon(): void {
     if (this.#isStarted && !this.needsLevel && this.#candidates().length > 0) {
       this.#loop.start(limits.sortPauseMs);
     }
   }
 
-  /** Sorts all that can be sorted now, without pauses. */
+  /** Sorts all eligible segments now, without rate limiting. */
   async run(): Promise<void> {
     const { sealed } = this.#deps.segments;
     if (sealed.some((segment) => this.#isCandidate(segment, true))) await this.#loop.run();

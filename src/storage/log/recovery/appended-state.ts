@@ -35,10 +35,11 @@ export class AppendedState {
   }
 
   /**
-   * The topic table, or undefined if it was built without damaged entries of the active segment.
+   * The topic table, or undefined if building it had to skip damaged entries in the active segment.
    *
-   * Neither condition below is enough alone. If entries were damaged after they were applied, the table is still
-   * correct. If the table is incomplete but the damage is in a sealed segment, no repair would change the table.
+   * That requires both an incomplete table and a damaged active segment. Damage alone is harmless if it occurred after
+   * the entries were applied. An incomplete table alone means that the skipped entries are in a sealed segment, and
+   * repairing that segment would not change the table.
    */
   get wholeTopics(): TopicTable | undefined {
     const lacksEntries =
@@ -47,15 +48,16 @@ export class AppendedState {
   }
 
   /**
-   * Whether the state was built without damaged entries that other replicas can still supply. Such a state must not be
-   * persisted. If a segment roll wrote it to a `.side` file, later replays would start there, and never apply the
-   * repaired entries. If a shutdown saved it, the next startup would skip the scan that finds the damage.
+   * Whether the replay that built this state skipped damaged entries, which other replicas can still supply. The state
+   * must not be persisted until those entries are repaired. If a segment roll wrote it to a `.side` file, later replays
+   * would start from that file, and never apply the repaired entries. If a shutdown saved it, the next startup would
+   * skip the scan that finds the damage.
    */
   get awaitsRepair(): boolean {
     return this.wholeTopics === undefined && this.isShared;
   }
 
-  /** Whether other replicas have the log. */
+  /** Whether the log is replicated to other servers. */
   get isShared(): boolean {
     const { stateFile, options } = this.#deps;
     return isShared(stateFile.hard.configuration, options);

@@ -18,8 +18,9 @@ export interface CommittedStateDeps {
 }
 
 /**
- * Reads the state that is visible to readers from the segments: the topics and the log start after the last committed
- * entry. Neither is stored. Each commit updates them, so they are read only at startup and after a repair.
+ * Rebuilds the state that readers see: the topic table and the log start as of the last committed entry. This state is
+ * not persisted, so it is recomputed from the segments at startup and after a repair. At all other times, each commit
+ * updates it in memory.
  */
 export class CommittedState {
   readonly #deps: CommittedStateDeps;
@@ -28,7 +29,10 @@ export class CommittedState {
     this.#deps = deps;
   }
 
-  /** Reads the committed topics and the log start at startup. Returns the first damaged range that was skipped. */
+  /**
+   * Restores the topic table and the log start as of `commitIndex`, at startup. If the replay had to skip damaged
+   * entries, returns the first such range.
+   */
   async restore(commitIndex: number): Promise<DamagedRange | undefined> {
     const { appender, appended, start } = this.#deps;
     const logStart = await this.logStartAsOf(commitIndex);
@@ -73,7 +77,7 @@ export class CommittedState {
     if (past === undefined || past.lacked) {
       committed.completeFrom(appended.wholeTopics, lastIndex, appender.control);
     }
-    // More may have been committed meanwhile.
+    // Apply the entries that were committed while the replay was running.
     committed.commit(appender.commitIndex);
     return past?.lacked;
   }

@@ -43,8 +43,8 @@ export async function replay(segment: Segment, state: SideState): Promise<Contro
 }
 
 /**
- * The log start that is in effect after the entry `upToIndex`. Reads at most one segment, because
- * its `.side` file has the state before it. Undefined if it cannot be read.
+ * Returns the log start as of the entry `upToIndex`, or undefined if it cannot be read. Scanning one segment is enough,
+ * because each segment's `.side` file stores the log start that results from all earlier entries.
  */
 export async function lastLogStart(
   segments: SegmentList,
@@ -94,7 +94,7 @@ export async function topicsBefore(
     if (entry.index <= upToIndex) {
       table.apply(entry);
     }
-    // Copied, because the payload is a view of a larger buffer.
+    // Copy the payload, because it is a view into the scan's larger read buffer.
     else if (changesTopicTable(entry)) {
       later.push(withPayload(entry, new Uint8Array(entry.payload)));
     }
@@ -106,7 +106,7 @@ export async function topicsBefore(
     found.forEach(onEntry);
     if (found.length > toIndex - fromIndex) return;
     lacked ??= range;
-    // The lost entries may have created topics.
+    // Mark the table as incomplete, because the lost entries may have created topics.
     table.lost([]);
   };
   for (const segment of all.slice(first)) {

@@ -52,14 +52,17 @@ export class LogTruncation {
   }
 
   /**
-   * Whether entries are being truncated, including after a write to a full disk. During a truncation, the appended
-   * topics and the state of the layers above the log are incomplete.
+   * Whether a truncation is in progress. This includes discarding unsynced entries after a write has failed on a full
+   * disk. Until the truncation ends, `Log.topics` and all other state derived from the entries are incomplete.
    */
   get isRunning(): boolean {
     return this.#deps.appender.isTruncating;
   }
 
-  /** Removes all entries from `fromIndex`. None of them may be committed. See `Appender.restart` for `onTruncated`. */
+  /**
+   * Removes the entries at and after `fromIndex`, which must all be uncommitted. `onTruncated` runs before any reader
+   * sees the new end of the log, and may append entries.
+   */
   async removeFrom(fromIndex: number, onTruncated?: () => void): Promise<void> {
     const { appender, segments } = this.#deps;
     assert(fromIndex > appender.commitIndex, "committed entries are never truncated");
@@ -101,7 +104,7 @@ export class LogTruncation {
     const { salt } = segments.active.head;
     const cold = await stageCold(options, packs, { installIndex: marker.firstIndex, salt });
     await this.#edit("marker", (swap) => this.#replaceAll(swap, marker, cold));
-    // An archive has only committed entries.
+    // Mark the whole log as committed, because the archive only ever stores committed entries.
     appender.setCommitIndex(appender.lastIndex);
   }
 

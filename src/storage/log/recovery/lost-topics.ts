@@ -36,7 +36,10 @@ export async function skipLostTopics(
 
 const TYPES: ReadonlySet<number> = new Set(Object.values(ENTRY_TYPE));
 
-/** The end offsets of the batches in a damaged range; undefined if it cannot be parsed as the lost entries' frames. */
+/**
+ * Tries to parse the frames in a damaged byte range, and returns the partition and end offset of each batch in them.
+ * Returns undefined if the bytes cannot be parsed, or do not match the indexes of the lost entries.
+ */
 async function endsIn(segment: Segment, range: DamagedRange): Promise<LostEnd[] | undefined> {
   const length = range.endPosition - range.position;
   if (length > limits.lostBytesSearchedMax) return undefined;

@@ -1,6 +1,6 @@
 /**
- * Lets a log open without some of its `.log` files. Unless a file is known to have been empty, that needs
- * `toleratesMissingFiles`, and its entries count as damaged.
+ * Handles missing `.log` files when a log is opened. A missing file is harmless if it is known to have been empty. Any
+ * other missing file is accepted only if `toleratesMissingFiles` is set, and its entries are then treated as damaged.
  */
 import { isListIntact } from "../cold/list-file.ts";
 import { durably } from "../disk/disk-errors.ts";

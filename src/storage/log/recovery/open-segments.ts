@@ -64,9 +64,10 @@ export async function sealedSegments(
 }
 
 /**
- * Returns the expected size of a sealed segment. The next segment's `.side` header records the size at sealing. The
- * file can differ from that because it was rewritten, or because it lost its end. So its actual size is trusted if it
- * ends with a fence that covers the segment's last entry.
+ * Returns the size that a sealed segment's file should have. The next segment's `.side` header records the size at the
+ * time of sealing. A file with a different size was either rewritten or accidentally truncated. If the file ends with a
+ * fence that covers the segment's last entry, it is complete, and its actual size is returned. Otherwise the recorded
+ * size is returned.
  */
 async function sealedBytes(
   { disk, directory }: ResolvedLogOptions,
@@ -180,7 +181,7 @@ async function loadParts(
     const file = await disk.open(segmentPath(directory, firstIndex, "parts"), "read");
     return await PartsIndex.load(file, fileBytes).finally(() => file.close());
   } catch {
-    // The segment is scanned instead.
+    // Returning undefined makes the caller fall back to scanning the segment.
     return undefined;
   }
 }
@@ -224,9 +225,9 @@ async function openUnclean(
 }
 
 /**
- * Truncates an incomplete write, repairs damaged fences, then rewrites and fsyncs everything after
- * the last valid fence. After a failed fsync, the page cache can contain bytes that the disk does
- * not have; rewriting them makes both equal.
+ * Truncates an incomplete write and repairs damaged fences. Then writes all bytes after the last valid fence again, and
+ * fsyncs them. Writing them again is necessary because, after an earlier failed fsync, they may exist only in the page
+ * cache.
  */
 async function settle(file: DiskFile, result: ScanResult, salt: Uint8Array): Promise<void> {
   if (result.tornBytes > 0) await file.truncate(result.endPosition);
@@ -276,8 +277,9 @@ async function activeSide(
 }
 
 /**
- * Computes the state before a segment from the previous segment. Throws if that segment has lost entries too and the
- * log is replicated, because the state would permanently differ from that of other replicas.
+ * Recomputes the active segment's `.side` state by replaying the previous segment. Throws if the previous segment has
+ * damaged entries and the log is replicated, because the result would permanently differ from the state of the other
+ * replicas. The `salvages` option disables that check.
  */
 async function sideFromSegmentBefore(
   options: ResolvedLogOptions,

@@ -93,7 +93,8 @@ async function recoverFrom(
   const isFresh = isMissing && !isLost && !found.hasState;
   const interrupted = interruptedIn(found.names);
   if (interrupted !== undefined) {
-    // A killed process may have committed the installation only in the page cache.
+    // The previous process may have been killed after it committed the installation, but before it fsynced the
+    // directory. Make that commit durable before finishing the installation.
     await durably(disk.syncDirectory(directory));
     await finishInstallation(options, interrupted, opened);
     found = await listFiles(disk, directory);
@@ -147,7 +148,8 @@ async function recoverFrom(
     scanned: active.clean ? undefined : active.segment.firstIndex,
   });
   if (!active.clean) {
-    // The directory entries may not be durable yet, but new entries will depend on them.
+    // After a crash, the names of the segment files may not be durable yet. Fsync the directory before appending, or a
+    // power failure could lose a file along with the new entries.
     await durably(disk.syncDirectory(directory));
     // Write the synced mark even if it looks unchanged. A killed process may have cleared its `cutting` flag only in
     // the page cache. After a power failure, recovery would then repeat that truncation, and delete new entries.

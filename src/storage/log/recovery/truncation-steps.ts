@@ -165,8 +165,8 @@ export async function forgetPredecessor(
 }
 
 /**
- * Writes a `.side` file that a truncation needs. If the disk is full, nothing has changed, and the
- * error is `RESOURCE_EXHAUSTED`.
+ * Durably writes a `.side` file in preparation for a truncation. If the disk is full, throws `RESOURCE_EXHAUSTED` and
+ * leaves the log unchanged.
  */
 export async function writeBeforeCut(
   disk: Disk,
@@ -185,11 +185,13 @@ export async function writeBeforeCut(
 }
 
 /**
- * Commits the replacement of the whole log by a prefix marker. There are three steps: the
- * marker is made durable in a separate file, the intent is made durable in `raft.state`, and then
- * `finishInstall` deletes the old segments and renames the marker. After a crash from the second step on,
- * the next start completes the work. Returns the new segments: the `cold` ones of `stageCold`, and an
- * empty one.
+ * Begins to replace the whole log with a Raft snapshot (`PrefixMarker`). This function writes the snapshot durably to a
+ * separate file, and then records the installation in `raft.state`. Afterwards, `finishInstall` deletes the old
+ * segments and renames the snapshot file into place. If the server crashes once `raft.state` is updated, recovery
+ * completes the installation.
+ *
+ * Returns the log's new segments: a cold segment for each row of `cold` (see `stageCold`), followed by an empty active
+ * segment.
  */
 export async function commitMarker(
   options: ResolvedLogOptions,
@@ -218,7 +220,10 @@ export async function commitMarker(
   return [...before, emptySegment(options, marker)];
 }
 
-/** The third step of installing a marker (see `commitMarker`). It is idempotent. */
+/**
+ * Completes the snapshot installation that `commitMarker` began. Deletes the old segments, and creates an empty segment
+ * with the snapshot as its `.side` file. Idempotent, so recovery can repeat it after a crash.
+ */
 export async function finishInstall(
   options: ResolvedLogOptions,
   stateFile: StateFile,

@@ -23,10 +23,13 @@ export interface IncompleteTopicsDeps extends LogParts {
   readonly appended: Pick<AppendedState, "topics">;
 }
 
-/** The orphans of one partition in one segment. */
+/** Describes a partition's orphans in one segment: intact batches whose topic, partition or producer is unknown. */
 interface Orphans extends PartitionId {
   readonly endOffset: number;
-  /** Whether the table had their topic. If so, deleting or truncating that topic removes them. */
+  /**
+   * Whether the orphaned batches' topic was in the topic table when they were replayed. If so, deleting or truncating
+   * that topic removes the batches.
+   */
   readonly hadTopic: boolean;
 }
 
@@ -36,7 +39,10 @@ export class IncompleteTopics {
    */
   orphanedSegment: Segment | undefined;
   readonly #deps: IncompleteTopicsDeps;
-  /** One search of a segment is enough, because appends are checked against the table, and so add no orphans. */
+  /**
+   * Caches the orphaned batches found in each segment. A segment never needs a second scan: new entries are validated
+   * against the topic table, so appends cannot add orphans.
+   */
   readonly #orphans = new WeakMap<Segment, readonly Orphans[]>();
 
   constructor(deps: IncompleteTopicsDeps) {
@@ -53,7 +59,8 @@ export class IncompleteTopics {
   async clear(signal: AbortSignal): Promise<boolean> {
     const { appended, committed, editor, segments } = this.#deps;
     const expects = segments.expect([segments.active]);
-    // A restart would skip the damaged entries again, so the active segment must be sealed first.
+    // If the active segment is damaged, wait until it is sealed. Otherwise the next startup would replay it, skip the
+    // damaged entries, and mark the table as incomplete again.
     if (await lacksEntries(segments.active)) return false;
     const { all } = segments;
     const known = this.orphanedSegment;
@@ -125,8 +132,8 @@ function complete(topics: TopicTable): Uint8Array {
 }
 
 /**
- * Replays a segment to find its orphans. For a sealed segment, `after` is the state that follows it. Returns undefined
- * if the segment's `.side` file is damaged.
+ * Replays a segment to find the batches that the topic table cannot account for (orphans). For a sealed segment,
+ * `after` is the topic table snapshot at its end. Returns undefined if the segment's `.side` file is damaged.
  */
 async function findOrphans(
   segment: Segment,

@@ -28,8 +28,9 @@ export async function scrubColdList(deps: IndexScrubDeps): Promise<void> {
 }
 
 /**
- * Checks the files of a sealed segment that are derived from its entries, and returns the approximate number of bytes
- * read. The indexes of a local segment are rebuilt here. A cold segment is marked, and `Tiering` repairs it.
+ * Verifies a sealed segment's indexes and other derived files, and returns the approximate number of bytes read. If a
+ * local segment's indexes are damaged, this rebuilds them. For a cold segment, it only sets `needsFile`, and `Tiering`
+ * does the repair.
  */
 export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Promise<number> {
   const { options, segments, editor } = deps;
@@ -63,7 +64,8 @@ export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Prom
   if (!isDamaged) return stored.bytes;
   if (lossesIn(segment).length === 0) await segment.rebuildIndexes();
   segments.markIndexesUsed(segment);
-  // Do not store the indexes of a damaged segment: they lack rows, and its repair will replace them.
+  // Do not write index files for a damaged segment. They would omit the damaged entries, and repairing the segment
+  // replaces them anyway.
   if (lossesIn(segment).length > 0) return sizeBytes;
   await editor.apply(edit, () => segment.writeIndexes(featureLevel));
   observer.log("info", "log.indexes-rebuilt", { file: stored.damagedFile });

@@ -23,7 +23,10 @@ export interface RebuildOptions extends Pick<ReplacementSetup, "options" | "owne
   readonly keepIndex: number;
   /** If set, the entries that `source` returns are appended to this array for the caller. */
   readonly kept?: Entry[] | undefined;
-  /** Whether no state depends on the lost entries, so that skips may take their place. */
+  /**
+   * Whether the repair may accept skip entries in place of the lost entries. This is safe only if the lost entries
+   * never need to be replayed to rebuild state.
+   */
   readonly takesSkips: boolean;
   /**
    * Set when repairing a sparse segment: the records that are removed as of `committed.index`. The other replica may
@@ -76,7 +79,7 @@ export class Rebuild {
         await rebuild.#copyTo(gap.range.position);
         await rebuild.#fill(gap, options);
       }
-      // Entries written meanwhile are copied in `complete`, when nothing is appended.
+      // Copy up to the segment's current end. `complete` later copies any newer entries, while appends are blocked.
       if (rebuild.#cut === undefined) await rebuild.#copyTo(segment.sizeBytes);
       return rebuild;
     } catch (error) {
@@ -112,7 +115,10 @@ export class Rebuild {
     return this.#file.drop();
   }
 
-  /** Finds the damaged ranges, and adds the intact entries up to `keepIndex` to the proof's source. */
+  /**
+   * Scans the segment and returns its damaged ranges. Also adds the intact entries up to `keepIndex` to `proof.source`,
+   * so that the new file is later verified to contain their live records.
+   */
   async #findGaps(keepIndex: number): Promise<Gap[]> {
     const gaps: Gap[] = [];
     let cursor = this.#segment.start;
@@ -146,7 +152,8 @@ export class Rebuild {
     const start = this.#file.writtenBytes;
     const last = Math.min(range.toIndex, keepIndex);
     let cursor: Cursor = before;
-    // The timestamp of `before` is good enough here, because a skip's timestamp is only a lower bound.
+    // `end` reuses the timestamp from before the damaged range. That is acceptable because a skip entry's timestamp
+    // only has to be a lower bound.
     const end = { ...before, index: range.toIndex + 1, offset: range.toOffset };
     /** The start of the current range of dropped entries. `endSkip` writes one skip entry for the whole range. */
     let dropped: Cursor | undefined;
@@ -184,7 +191,8 @@ export class Rebuild {
       throw lost(this.#segment, "the received entries do not end where the next ones start");
     }
     if (!whole) this.#cut = cursor;
-    // Pad with fences up to the next intact frame. If the length changes anyway, write a single fence.
+    // Fill the rest of the damaged byte range with fences, so that later frames keep their file positions. If the range
+    // cannot keep its original length, write just one fence.
     const restBytes = range.endPosition - range.position - (this.#file.writtenBytes - start);
     const fits = whole && !this.#hasSkips && restBytes >= 0 && restBytes % FENCE_BYTES === 0;
     await this.#file.writeFences(cursor, fits ? restBytes / FENCE_BYTES : 1);

@@ -94,7 +94,7 @@ import { loseSkips } from "../sparse/lose-skips.ts";
 import type { MergedTiering } from "../sparse/merge.ts";
 import { type EntrySource, Rebuild, type RebuildOptions } from "./rebuild.ts";
 
-/** Runs work on the active segment after all earlier work there, while nothing is appended. */
+/** Runs `work` once all earlier operations on the active segment have finished, and blocks appends until it ends. */
 export type Exclusively = (work: () => Promise<void>) => Promise<void>;
 
 /** For callers that do not append during a repair. */
@@ -137,7 +137,8 @@ export class LogRepair {
   }
 
   /**
-   * Damage before the log start. It affects no reader, but it does affect a new server, which copies whole segments.
+   * The damaged ranges below the log start. Clients never read these entries, but the damage affects a server that
+   * joins the cluster, because that server copies whole segments.
    */
   get hiddenDamage(): readonly DamagedRange[] {
     const { segments, start } = this.#deps;
@@ -215,7 +216,7 @@ export class LogRepair {
   async verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
     const { segments } = this.#deps;
     const damaged = new Map<string, readonly DamagedRange[]>();
-    // Iterate by entry index, so that after an edit only the edited segments are checked again.
+    // Track progress by entry index. If segments are replaced concurrently, only those need to be verified again.
     const verifyAt = async (index: number): Promise<number> => {
       const segment = segments.forIndex(index) ?? segments.first;
       await segment.readSide();
@@ -337,13 +338,13 @@ export class LogRepair {
         active.shrink(file.result.endPosition, file.result.cursor);
         tail.clear();
         await appender.restart();
-        // Entries about topics may have been among the repaired ones.
+        // Rebuild the committed topic table, because the repaired entries may affect it.
         await committedState.restoreTopics(appender.commitIndex);
       });
     });
   }
 
-  /** The entry that moved the log start may have been among the repaired ones. */
+  /** Recomputes the log start after a repair, because one of the repaired entries may advance it. */
   async #raiseStart(): Promise<void> {
     const { committedState, appender, start } = this.#deps;
     const logStart = await retryAfterEdits(() => committedState.logStartAsOf(appender.commitIndex));

@@ -51,7 +51,10 @@ export class ScrubPositionFile {
     return this.#stored;
   }
 
-  /** Writes a changed position after `scrubSaveIntervalMs`, or immediately if a long pause follows. */
+  /**
+   * Saves the scrub's position once the file has been out of date for `scrubSaveIntervalMs`. With `isPausing`, the
+   * scrub is about to sleep for a long time, so a changed position is saved immediately.
+   */
   async save(
     position: ScrubPosition,
     { isPausing }: { readonly isPausing: boolean },
@@ -78,7 +81,8 @@ export class ScrubPositionFile {
     putU64(bytes, 0, entryIndex);
     putU64(bytes, 8, sideIndex);
     putU32(bytes, CHECKSUM_AT, checksumOf(bytes));
-    // The file is overwritten in place, because a crash after its truncation would lose the position.
+    // Overwrite the file without truncating it. Otherwise a crash before the write would leave an empty file, and the
+    // scrub position would be lost.
     const file = await disk.open(this.#path, "write").catch(() => disk.open(this.#path, "replace"));
     await file.write(bytes, 0).finally(() => file.close());
   }

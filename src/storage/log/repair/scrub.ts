@@ -20,7 +20,7 @@ interface Progress {
   readonly segment: Segment;
   /** `position` is valid only while this expectation holds, that is, until the segment is edited. */
   readonly expects: Expectation;
-  /** Above 0 if the scan was resumed inside the segment. */
+  /** The byte position at which the scan of this segment began. It is 0 unless the scrub resumed mid-segment. */
   readonly startPosition: number;
   position: number;
   cursor: Cursor;
@@ -37,7 +37,10 @@ export class Scrub {
   readonly #options: ResolvedLogOptions;
   readonly #segments: SegmentList;
   readonly #loop: BackgroundLoop;
-  /** Checks `.side` files in separate rounds, because cold segments and the active segment have them too. */
+  /**
+   * The loop that verifies `.side` files. It is separate from `#loop`, which scans only sealed local segments, because
+   * cold segments and the active segment also have `.side` files.
+   */
   readonly #sideLoop: BackgroundLoop;
   readonly #positionFile: ScrubPositionFile;
   /** The entry index at which the scan resumes if `#at` is unset, for example after a restart or a read failure. */
@@ -51,7 +54,7 @@ export class Scrub {
   #sideIndex = 0;
   /** The log's end index and the time at the previous step, for measuring the append rate. */
   #last: { readonly index: number; readonly atMs: number };
-  /** The number of remaining steps that run on the log's worker threads. */
+  /** How many more scrub steps will run on worker threads. This countdown restarts whenever the append rate is high. */
   #busySteps = 0;
   #at: Progress | undefined;
   /** The read buffer. It is freed while the scrub pauses between rounds. */
@@ -73,7 +76,8 @@ export class Scrub {
   }
 
   /**
-   * A worker thread adds a third to a server's idle memory, and helps only if the scrub would otherwise delay appends.
+   * Uses worker threads only under a high append rate, when scrubbing on the main thread would delay appends. On an
+   * idle server, a worker thread would bring no benefit, and would increase memory use by a third.
    */
   get #jobs(): JobRunner {
     return this.#busySteps > 0 ? this.#options.jobs : sameThread;
@@ -136,7 +140,8 @@ export class Scrub {
       if (isLast) await scrubColdList(this.#deps);
       else bytes += await scrubIndexes(this.#deps, segment);
     } catch (error) {
-      // An edit has interrupted the check, or the disk had a transient error. The next round checks again.
+      // Ignore the error, because the scrub's next pass checks this segment again. Either the segment was modified
+      // during the check, or the disk had a transient error.
       if (error instanceof AssertionError) throw error;
     }
     const readMs = (1_000 * bytes) / this.#options.scrubBytesPerSecond;
@@ -146,7 +151,7 @@ export class Scrub {
     return isPausing ? limits.scrubPauseMs : Math.max(limits.scrubStepMs, readMs);
   }
 
-  /** Checks the next part. Returns true after all sealed segments have been checked. */
+  /** Verifies about `bytes` more bytes of the log. Returns true once all sealed segments have been checked. */
   async step(bytes: number): Promise<boolean> {
     if (this.#at === undefined) await this.#resume();
     else if (!this.#at.expects.holds()) this.#at = this.#firstFrom(this.#at.segment.firstIndex);
@@ -311,8 +316,8 @@ function noteDamage({ segment, startPosition, damage }: Progress, scannedEnd: nu
 }
 
 /**
- * The index row at or before an entry. The row is verified, because a scan from a wrong row would report intact entries
- * as damaged.
+ * Returns the offset index row that points at or before the entry `index`. If no intact entry can be read there,
+ * rebuilds the index first, because a scan that starts at a wrong position would report intact entries as damaged.
  */
 async function verifiedRow(segment: Segment, index: number): Promise<IndexRow | undefined> {
   const row = (await segment.indexes()).offsets.rowForIndex(index);

@@ -139,7 +139,10 @@ export class SelfRepair implements LocalRepairs {
     return true;
   }
 
-  /** The previous segment, this one, and all that follow with a damaged `.side` file. */
+  /**
+   * Returns the segments to merge in order to get rid of the damaged `.side` file of `segment`. These are its
+   * predecessor, the segment itself, and any directly following sealed segments whose `.side` files are damaged too.
+   */
   async #aroundSideOf(segment: Segment): Promise<Segment[]> {
     const { all } = this.#deps.segments;
     const at = all.indexOf(segment);

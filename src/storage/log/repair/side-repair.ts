@@ -115,7 +115,10 @@ export async function writePlaceholderSide(deps: SideRepairDeps, first: Segment)
   });
 }
 
-/** The topics that were created before an index, without their records. */
+/**
+ * Encodes a placeholder topic table. It lists the topics of `later` that were created before the entry `index`, all
+ * with empty partitions.
+ */
 function emptyTopicsBefore(index: number, later: TopicTable): Uint8Array {
   const table = new TopicTable();
   const header = { type: ENTRY_TYPE.topic, term: 0, baseOffset: 0, appendedAt: 0, recordCount: 0 };

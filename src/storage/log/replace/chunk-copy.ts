@@ -31,7 +31,10 @@ export interface Survey extends ScannedChunk {
 export interface ChunkToSurvey extends ChunkToScan {
   /** The entry indexes of the first stretch. A stretch is a range of consecutive entries to copy. */
   readonly wanted: IndexRange;
-  /** Further stretches, from `stretchRows`. The bytes between stretches are not verified, and not copied. */
+  /**
+   * Additional ranges of entries to copy, encoded by `stretchRows`. The bytes between the ranges are neither verified
+   * nor copied.
+   */
   readonly later?: Float64Array | undefined;
 }
 
@@ -91,7 +94,7 @@ export const surveyChunk: Job<ChunkToSurvey, Survey> = {
         coverage.add(entry);
         unpackedBytes += ENTRY_HEADER_BYTES + entry.payload.length;
       }
-      // The first stretch is in its place already.
+      // Move the frames toward the front of the buffer. The first range already starts there, so it needs no move.
       if (scanned.bytes.byteOffset > chunk.bytes.byteOffset) chunk.bytes.set(scanned.bytes, length);
       length += scanned.bytes.length;
       result = scanned.result;
@@ -154,7 +157,10 @@ export async function copyChunk<Task, Output extends Chunk>(
   return copied;
 }
 
-/** For the second job: the wanted entries, in groups after which a writer can put a fence. */
+/**
+ * Yields the chunk's entries that are to be copied, in groups of about `replacementStepBytes`. The copy job can write a
+ * fence after each group.
+ */
 export async function* groupsIn(chunk: ChunkToCopy<unknown>): AsyncGenerator<Entry[], void> {
   let group: Entry[] = [];
   let bytes = 0;

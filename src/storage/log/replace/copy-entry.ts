@@ -17,15 +17,18 @@ export interface CopyRules {
    */
   readonly dropsOnlyForgotten?: boolean;
   /**
-   * The erasures to apply. A batch that cannot be encoded without the erased records stays unchanged. Reads still hide
-   * those records.
+   * The erasures to apply. If re-encoding a batch to drop its erased records fails, the batch is copied unchanged.
+   * Reads still filter out the erased records.
    */
   readonly erasures?: Erasures;
-  /** The subset of `erasures` that must be applied: it is an error if a batch cannot be encoded without them. */
+  /** The subset of `erasures` that is mandatory. If one of these cannot be applied to a batch, copying fails. */
   readonly requiredErasures?: Erasures;
 }
 
-/** The entry without its removed and erased records. The result is a promise only if it has erased ones. */
+/**
+ * Returns the entry with its removed and erased records dropped. The result is a promise only if there are records to
+ * erase.
+ */
 export function copyEntry(entry: Entry, rules: CopyRules): Entry | Promise<Entry> {
   const { removed, dropsOnlyForgotten = false, erasures, requiredErasures } = rules;
   let left = entry;

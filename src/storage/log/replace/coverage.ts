@@ -24,12 +24,15 @@ interface Losses {
   readonly holes: number;
 }
 
-/** Consecutive offsets, with no loss between their batches. */
+/** A range of consecutive offsets in one partition. No lost entries lie between the batches that make up the range. */
 interface Run extends PartitionRange, Losses {
   to: number;
 }
 
-/** A `Coverage` without holes as plain data, which passes between threads quickly. */
+/**
+ * A `Coverage` serialized as a typed array, which is fast to send between threads. This form cannot represent the holes
+ * of a salvaged segment (see `OffsetGap`).
+ */
 export interface CoverageRows {
   readonly runs: Float64Array;
   readonly lostSkips: number;
@@ -87,7 +90,7 @@ export class Coverage {
     return { runs: Float64Array.from(fields), lostSkips: this.#losses.lostSkips };
   }
 
-  /** Has the same effect as `add` for the entries of another coverage. */
+  /** Merges a serialized `Coverage` into this one, as if its entries had been passed to `add`. */
   async addRows({ runs, lostSkips }: CoverageRows): Promise<void> {
     const { lostSkips: earlier, holes } = this.#losses;
     await inSlices(runs.length / RUN_FIELDS, (first, end) => {

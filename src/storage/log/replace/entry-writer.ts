@@ -37,12 +37,15 @@ export class EntryWriter {
     this.#cursor = start;
   }
 
-  /** The position after the entries that were passed to `take`. */
+  /** The log position that follows the last entry passed to `take`. */
   get cursor(): Cursor {
     return this.#cursor;
   }
 
-  /** Writes `entry`, which is the result of `copyEntry` for `original`. The caller can reuse their memory. */
+  /**
+   * Buffers `entry` for writing. `entry` is the result of calling `copyEntry` on `original`. The caller may reuse the
+   * buffers of both entries afterwards.
+   */
   take(original: Entry, entry: Entry | Promise<Entry> = original): void {
     const bytes = entry instanceof Promise ? 0 : runBytes(entry);
     if (entry instanceof Promise) {
@@ -125,7 +128,9 @@ export class FramesInMemory implements FrameSink {
     return this.write(fenceBytes(cursor, this.#salt));
   }
 
-  /** Concatenates all frames. If they fit, this reuses the underlying buffer of `chunk`, and overwrites it. */
+  /**
+   * Returns the frames as one byte array. If the buffer behind `chunk` is large enough, it is overwritten and reused.
+   */
   over(chunk: Uint8Array): Uint8Array {
     const length = this.#parts.reduce((sum, part) => sum + part.length, 0);
     if (length > chunk.buffer.byteLength) return concatBytes(this.#parts);
@@ -139,7 +144,7 @@ export class FramesInMemory implements FrameSink {
   }
 }
 
-/** A fence that confirms everything before the cursor as durable. */
+/** Encodes a fence, which states that all entries before `cursor` are durable. */
 export function fenceBytes(cursor: Cursor, salt: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(FENCE_BYTES);
   writeFence(bytes, 0, fenceAt(cursor, 0), salt);

@@ -40,7 +40,10 @@ export interface Expected {
  */
 export class ProofFailed extends ProglogError {
   readonly missing: PartitionRange;
-  /** True if the writer read the missing records, which indicates a bug. If false, its source may lack them. */
+  /**
+   * True if the writer read the missing records and then dropped them, which indicates a bug. If false, the records may
+   * already have been missing from the original data.
+   */
   readonly wasRead: boolean;
 
   constructor(missing: PartitionRange, wasRead: boolean) {
@@ -80,7 +83,7 @@ export class Proof {
   readonly source: Coverage = new Coverage((range) => range.to > this.#firstLive(range));
   readonly #removed: RemovalRules | undefined;
 
-  /** Without `removed`, all records are live. */
+  /** If `removed` is undefined, no record counts as removed, so the new data must contain every record. */
   constructor(removed: RemovalRules | undefined) {
     this.#removed = removed;
   }

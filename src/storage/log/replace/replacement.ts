@@ -31,13 +31,16 @@ type ReadBack = NewFile & { readonly result: ScanResult };
 interface CheckedFile extends ReadBack {
   /** Replaces the file of the segment in place. Durable when it resolves. */
   readonly install: (swap: RunSwap, publish?: Swap["publish"]) => Promise<void>;
-  /** For a file that replaces several segments (`sparse/install.ts`). The caller makes the name durable. */
+  /**
+   * Renames the file to `path`. Use this instead of `install` if the file replaces several segments
+   * (`sparse/install.ts`). The caller must fsync the directory.
+   */
   readonly renameTo: (path: string) => Promise<void>;
 }
 
 export interface ReplacementSetup {
   readonly options: Pick<ResolvedLogOptions, "chunkCache" | "disk" | "files" | "observer">;
-  /** Appears in the name of the file, and in the alert. */
+  /** A label for the temporary file's name, and for the alert that is logged if the file fails verification. */
   readonly purpose: "rewrite" | "merge" | "fetch" | "salvage" | "repair" | "piece" | "lost";
   readonly rules?: CopyRules;
   readonly owner?: Owner;
@@ -74,7 +77,10 @@ const UNPAUSED: Pace = {
 export class Replacement {
   readonly path: string;
   readonly writer: EntryWriter;
-  /** A caller that bypasses `copy` must add what it reads to the `source` of this proof. */
+  /**
+   * Verifies that the new file contains every live record of the original. `copy` adds each original entry to
+   * `proof.source`. A caller that writes without `copy` must add the entries itself.
+   */
   readonly proof: Proof;
   readonly #segment: Segment;
   readonly #setup: ReplacementSetup;
@@ -102,7 +108,7 @@ export class Replacement {
     }
   }
 
-  /** Creates an empty file. Always call `drop` when done. */
+  /** Creates an empty temporary file. The caller must always call `drop` afterwards to clean up. */
   static async open(segment: Segment, setup: ReplacementSetup): Promise<Replacement> {
     const path = setup.options.files.temporaryPath(segment.path("log"), `.${setup.purpose}`);
     return new Replacement(
@@ -147,7 +153,7 @@ export class Replacement {
     return this.#sorting?.write(bytes) ?? this.#store(bytes);
   }
 
-  /** Fsyncs in small parts, so that the log's own fsyncs never wait for long. */
+  /** Writes `bytes` to the file, with frequent fsyncs. One large fsync at the end would delay the fsyncs of appends. */
   async #store(bytes: Uint8Array): Promise<void> {
     const [stepBytes, syncBytes] =
       this.#sorting === undefined
@@ -172,9 +178,9 @@ export class Replacement {
   }
 
   /**
-   * Makes the file durable, reads it back, and verifies that it has every live record. Returns undefined if it is
-   * damaged or does not end at `end`. Throws `ProofFailed`, and raises the alert if the writer has dropped a live
-   * record.
+   * Fsyncs the file, reads it back, and verifies its content. Returns undefined if the file is damaged or does not end
+   * at `end`. Throws `ProofFailed` if a live record is missing. If the writer had read that record and dropped it, also
+   * logs an alert.
    */
   async prove(end: Cursor, expected?: Expected): Promise<ProvenFile | undefined> {
     const { options, purpose, owner } = this.#setup;
@@ -239,7 +245,7 @@ export class Replacement {
     }
   }
 
-  /** Deletes the file, unless it has replaced the segment's. */
+  /** Deletes the temporary file, unless it has been installed as the segment's file. */
   async drop(): Promise<void> {
     this.#sorting?.free();
     await this.#close().finally(() => this.#setup.options.files.discard(this.path));

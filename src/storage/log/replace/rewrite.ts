@@ -94,7 +94,10 @@ export interface RewriteTask {
   readonly writer: EntryWriterState;
 }
 
-/** Returns the next bytes of the new file. */
+/**
+ * The job that rewrites one chunk of a segment. It returns the bytes to append to the new file, and the writer state
+ * for the next chunk.
+ */
 export const rewriteChunk: Job<ChunkToCopy<RewriteTask>, Chunk & Pick<RewriteTask, "writer">> = {
   name: "log.rewrite-chunk",
   async run(chunk) {

@@ -1,4 +1,7 @@
-/** The part of the committed topics that one chunk needs. The whole table can be too large to send to a job. */
+/**
+ * Extracts the part of the committed topic table that is needed to rewrite one chunk of a segment. The whole table can
+ * be too large to send to a worker thread.
+ */
 import { assert, isCompressed } from "#base";
 import type { Entry } from "#base";
 import { batchesOf, comparePartitions, offsetsOf } from "../format/topic-entry.ts";

@@ -1,6 +1,6 @@
 /**
- * Retention inside segments. All topics share the segments, and those of a quiet log stay open for
- * months, so the removal of whole segments alone would keep records far beyond their limits.
+ * Applies retention to individual batches. All topics share the segments, and with little traffic one segment can stay
+ * active for months. Deleting only whole segments would therefore keep records far beyond their retention limits.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ProglogError, retentionOf } from "#base";
@@ -59,11 +59,11 @@ interface PartitionHead {
    * cumulative size is known. Subtracting the sum from that size gives `removedBytes`.
    */
   count?: { readonly end: TopicRow; nextOffset: number; bytes: number } | undefined;
-  /** The number of the next pass that may read, after a failure. */
+  /** Set after a failed read. The partition is not read again until the retention pass with this number. */
   pausedUntil?: number;
 }
 
-/** The limits of a topic at the time of a pass. */
+/** A topic's retention limits, as computed for the current retention pass. */
 interface Rule extends TopicRetentionRule {
   readonly old: TimeRange;
   readonly slackMs: number;
@@ -72,7 +72,7 @@ interface Rule extends TopicRetentionRule {
    * For a compacted copy: the size of the partition's own batches, which follow the copy and count toward the limit.
    */
   readonly laterBytes: number;
-  /** See `deletableEnd`. */
+  /** Retention may delete only records below this offset. See `deletableEnd`. */
   readonly endOffset: number;
 }
 
@@ -92,7 +92,7 @@ export class BatchRetention {
   readonly #finder: BatchFinder;
   readonly #random: Random;
   readonly #heads = new WeakMap<Partition, PartitionHead>();
-  /** The last partition of a pass that ended early. */
+  /** If a retention pass stopped early, the next pass resumes after this partition. */
   #resumeAfter: PartitionId = DEFAULT_PARTITION;
   #hasEndedEarly = false;
   #passes = 0;
@@ -269,7 +269,8 @@ export class BatchRetention {
       return undefined;
     }
     const bytes = bytesBefore + removed.bytes;
-    // This cache entry becomes valid once the removal is committed.
+    // Cache the state that the partition will have after the removal. This state is used only once the removal is
+    // committed, and the partition's lowest offset equals `offset`.
     this.#heads.set(partition, {
       lowestOffset: offset,
       first,
@@ -280,7 +281,10 @@ export class BatchRetention {
     return { topicId, partition: partition.partition, offset, removedBytes };
   }
 
-  /** Determines `head.removedBytes`, in several passes if necessary. */
+  /**
+   * Computes `head.removedBytes`, the exact size of the partition's removed batches. If the read budget runs out, a
+   * later retention pass continues the count.
+   */
   async #countRemoved(partition: Partition, head: PartitionHead, pass: Pass): Promise<void> {
     const { lowestOffset } = head;
     const count = (head.count ??= {
@@ -313,7 +317,7 @@ export class BatchRetention {
         pass.leftBytes -= (state?.count ?? 0) * TOPIC_ROWS.rowBytes;
       }
       const row = pass.states.get(each)?.find(partition);
-      // A position beyond the partition's `nextOffset` is not committed.
+      // Ignore a segment boundary beyond the partition's `nextOffset`, because its size includes uncommitted records.
       if (row !== undefined && row.nextOffset >= offset && row.nextOffset < nextOffset) return row;
     }
     return { nextOffset, appendedBytes };
@@ -326,7 +330,7 @@ export class BatchRetention {
     limitOffset: number,
     pass: Pass,
   ): AsyncGenerator<readonly FoundBatch[], void> {
-    // Cold records are removed only with their whole segment.
+    // Do not read cold segments. Retention removes their records a whole segment at a time, not batch by batch.
     const first = this.#segments.hasCold
       ? await this.#finder.segmentWith(partition, from)
       : undefined;
@@ -383,7 +387,7 @@ function isTooLarge(partition: Partition, head: PartitionHead, rule: Rule): bool
   return bytes - rule.retentionBytes >= Math.max(rule.slackBytes, head.first?.formerBytes ?? 1);
 }
 
-/** The reads of `Log` that `expiredEnd` needs. */
+/** The subset of `log.records` that `expiredEnd` uses to read the `default` topic. */
 interface DefaultRecords {
   readonly lowestOffset: number;
   entryAt(offset: number): Promise<Entry | undefined>;
@@ -417,7 +421,7 @@ export async function expiredEnd(
     // earlier records.
     return last.appendedAt >= old.from && last.appendedAt < old.to ? end : undefined;
   } catch (error) {
-    // Damaged and cold records are removed only with their whole segment.
+    // The records are damaged or in a cold segment. Leave them until retention deletes their whole segment.
     if (error instanceof ProglogError) return undefined;
     throw error;
   }

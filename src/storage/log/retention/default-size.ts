@@ -109,7 +109,10 @@ export class DefaultSize {
   }
 }
 
-/** A failing disk or store is reported elsewhere, and must not stop the rest of retention. The next pass retries. */
+/**
+ * Ignores a disk or archive error, so that the rest of the retention pass still runs. Such errors are reported
+ * elsewhere, and the next pass retries the measurement.
+ */
 function leaveUncounted(error: unknown): void {
   if (!(error instanceof ProglogError)) throw error;
 }

@@ -68,7 +68,10 @@ export class LogRetention {
     };
   }
 
-  /** The times of entries that are certainly older than a limit, even if a clock was wrong. */
+  /**
+   * Returns the range of append timestamps whose entries are certainly more than `limitMs` old, even if a clock was
+   * wrong.
+   */
   olderThan(limitMs: number, nowMs: number): TimeRange {
     return this.#ages.olderThan(this.#deps.appender.appended.appendedAt, nowMs, limitMs);
   }
@@ -81,7 +84,9 @@ export class LogRetention {
     return this.#defaultSize.count(this.#deps.appender.control.logStart, mayContinue);
   }
 
-  /** The log start required by the retention rule; undefined if nothing needs to be deleted. */
+  /**
+   * Computes the new log start that the retention settings require. Returns undefined if there is nothing to delete.
+   */
   planLogStart(
     nowMs: number,
     commitIndex: number = this.#deps.appender.commitIndex,
@@ -169,7 +174,7 @@ export class LogRetention {
     return retryAfterEdits(() => planTotalCut(segments.all, committed, sized, rule));
   }
 
-  /** The log start that makes `offset` the lowest one, for a `logStart` entry. */
+  /** Computes the content of a `logStart` entry that would delete the `default` topic's records below `offset`. */
   logStartAt(offset: number): LogStart {
     const { segments, appender } = this.#deps;
     const segment = segments.forOffset(offset) ?? segments.first;
