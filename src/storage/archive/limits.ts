@@ -9,23 +9,27 @@ export const headErasuresMax = 100_000;
  * ranges. This limits how much one update adds to `head`.
  */
 export const listedErasuresMax = 20_000;
-/** The maximum size of `head`, including its newest rows and its pending erasures. */
+/** The maximum size of the `head` object, which includes the newest catalog rows and the pending erasures. */
 export const headBytesMax: number = 4 * MiB;
-/** The rows in one catalog page. `head` itself always holds fewer. */
+/** The number of rows (one per pack) in a catalog page. `head` stores the newest rows until they fill a page. */
 export const pageRowsMax = 4_096;
 /** The maximum number of concurrent reads of pages or tail object rows. */
 export const catalogReadsMax = 16;
-/** Attempts to read an archive. A read restarts if the writer deletes an object during it. */
+/** The maximum number of attempts to read an archive. A read restarts if the writer concurrently deletes an object. */
 export const viewAttemptsMax = 32;
-/** Attempts to claim an archive. A claim restarts if `head` changes concurrently. */
+/** The maximum number of attempts to become an archive's writer. An attempt fails if `head` changes concurrently. */
 export const claimAttemptsMax = 4;
-/** The keys that a sweep deletes at a time. */
+/** The maximum number of unreferenced objects that a sweep deletes in one batch. */
 export const sweptKeysMax = 1_000;
-/** A rebuilt `head` skips this many epochs, because writers may have claimed epochs without storing any object yet. */
+/**
+ * How far a rebuild advances the writer epoch beyond the highest one found in the store. A writer may have claimed a
+ * higher epoch without uploading anything yet, and that epoch must not be reused.
+ */
 export const rebuildEpochsSkipped = 1_000;
 /**
- * How long a starting server waits for the archive's owner to show that it is running. The owner polls for the question
- * object every ten seconds (see `catalog/presence.ts`).
+ * How long a starting server waits to learn whether the archive's owner is still running. The server uploads a probe
+ * object, and a running owner responds by deleting it. The owner checks for that object every ten seconds (see
+ * `catalog/presence.ts`).
  */
 export const ownerResponseMsMax = 25_000;
 /** How often the starting server polls for the owner's response. */
@@ -37,23 +41,27 @@ export const commandRetriesMsMax = 60_000;
 
 /** A pack ends when its entries reach this size, which is slightly above the default segment size. */
 export const packBytesMax: number = 129 * MiB;
-/** A pack that is received, rewritten or merged keeps this much in memory, and the rest in a temporary file. */
+/**
+ * How many bytes of a pack are buffered in memory while the pack is received, rewritten or merged. The rest goes to a
+ * temporary file (the spool file).
+ */
 export const spoolMemoryBytesMax: number = MiB;
 /** The size of one read or write of a spool file. */
 export const spoolBlockBytes: number = MiB / 2;
 /** The free space that a disk needs to hold spool files. A backup uses two of them at a time. */
 export const spoolFreeBytesMin: number = 3 * packBytesMax;
 /**
- * An entry that is cut off at the end of a read must be read again. To limit that waste, each read of the log is sized
- * for this many entries as large as the last one, but between `copyStepBytes` and `readBytesMax`.
+ * Each read of the log is sized to fit this many entries, estimated from the size of the previous entry. The read size
+ * is clamped between `copyStepBytes` and `readBytesMax`. Reading many entries at once limits waste, because an entry
+ * that is cut off at the end of a read must be read again.
  */
 export const readEntriesMin = 16;
 export const readBytesMax: number = 2 * MiB;
 /** A pack is rewritten, or merged on its own, if removed records are at least this fraction of its entries. */
 export const rewrittenFractionMin = 0.5;
 /**
- * The maximum size of the live batches in a multi-pack merge. With frames and skips added, they still fit into one
- * pack.
+ * The maximum total size of the live batches in packs that are merged together. It leaves enough room for framing and
+ * skip entries, so that the result fits into one pack.
  */
 export const mergedPackBytesMax: number = 32 * MiB;
 /**
@@ -63,7 +71,10 @@ export const mergedPackBytesMax: number = 32 * MiB;
 export const smallPackBytesMax: number = 64 * 1024;
 /** A restore starts an fsync after this many bytes, so up to twice as many may be appended but not yet durable. */
 export const restoreSyncBytes: number = 4 * MiB;
-/** The objects that a restore or a check downloads at a time. The memory plan limits their size. */
+/**
+ * The maximum number of objects that a restore or an archive verification downloads concurrently.
+ * `memoryPlan().restoreReadAheadBytes` limits their total size.
+ */
 export const readAheadObjectsMax = 16;
 /**
  * The approximate disk size of an entry whose records have been removed. It takes `emptiedEntryBytes` when first
@@ -77,11 +88,17 @@ export const packedEntryBytes = 8;
  */
 export const restoreReclaimBytesMin: number = MiB;
 export const restoreReclaimFractionMin: number = 1 / 8;
-/** How many times a restore or a check rereads `head` without making progress. */
+/** How many times an archive reader reloads `head` without making progress before it gives up. */
 export const rereadsMax = 8;
-/** The approximate memory overhead of an entry. It is added to the payload size for `restoreSyncBytes`. */
+/**
+ * The approximate memory overhead of an entry. Each entry counts towards `restoreSyncBytes` with this plus its payload
+ * size.
+ */
 export const restoredEntryBytes = 256;
-/** How long repair caches the catalog, and how long it pauses after the archive lacked the requested entries. */
+/**
+ * When a damaged log is repaired from the archive, the catalog is cached for this long. If the archive lacks the
+ * requested entries, the repair also waits this long before it queries the archive again.
+ */
 export const repairPauseMs = 30_000;
 /** How long repair retries a failed request. */
 export const repairRetriesMsMax = 5_000;
@@ -93,13 +110,19 @@ export const repairRetriesMsMax = 5_000;
  * server with little traffic never starts a thread.
  */
 export const jobBytesMin: number = 256 * 1024;
-/** The size of a job's reads from the log's files. Hashing one read blocks the other jobs of the same thread. */
+/**
+ * How many bytes a worker thread reads from the log's files at a time. While the thread hashes these bytes, its other
+ * jobs cannot run.
+ */
 export const jobStepBytes: number = MiB;
-/** A job returns a range of a pack in a single buffer, so longer ranges are streamed on the event loop. */
+/**
+ * The largest byte range of a pack that a worker thread downloads. The thread returns the range in a single buffer, so
+ * larger ranges are streamed on the main thread instead.
+ */
 export const jobRangeBytesMax: number = 8 * MiB;
 /**
- * After this time, a download job returns the frames that have arrived so far, because a reader that receives nothing
- * for `fetchMsMax` fails.
+ * The time limit for a range download in a worker thread. When it expires, the thread returns the frames received so
+ * far. Otherwise a slow download would deliver nothing for `fetchMsMax`, and the read would time out.
  */
 export const jobRangeMsMax = 5_000;
 
@@ -111,7 +134,7 @@ export const packIndexesMax = 32;
 export const replayRequestBytesMin: number = MiB;
 /** How long a fetch of cold entries retries a failed request. */
 export const coldRetriesMsMax = 2_000;
-/** How long a server may base evictions on a cached `head`. */
+/** The maximum age of the cached `head` that a server uses to decide whether a local segment may be evicted. */
 export const coldHeadAgeMsMax = 500;
 
 /**
@@ -146,7 +169,10 @@ export const chunkRequestsMax = 4;
 /** Limits for converting sorted chunks back to log order: the number of concurrent reads, and the size of each. */
 export const chunkRestoresMax = 2;
 export const chunkRestoreBytes: number = 1024 * 1024;
-/** The number of sorted packs whose chunk directories are cached. A single reader prefetches from several packs. */
+/**
+ * The number of sorted packs whose chunk directories are cached. Even a single reader needs several, because it
+ * prefetches from multiple packs.
+ */
 export const sortedPacksMax = 16;
 /**
  * How many bytes of the cached packs' directories stay decoded, not counting the most recently used pack. A decoded

@@ -28,8 +28,8 @@ export interface RebuildOptions extends CommandOptions {
 }
 
 /**
- * Returns false and changes nothing if there is a `head`. The new one has no owner, and all erasures in
- * the packs are pending again.
+ * Rebuilds `head`, or returns false and changes nothing if `head` already exists. The rebuilt `head` has no owner. It
+ * lists the erasures found in the packs as pending, even those that have already been applied.
  */
 export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
   const ports = commandPorts(options);
@@ -57,8 +57,9 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
     !damaged.has(keyOf(row)) && !withdrawn.some((range) => overlaps(row, range));
   let packs: Row[];
   let erasures: readonly KnownErasure[];
-  // Reading a chosen pack's erasures can reveal that the pack is damaged. In that case choose again, because the store
-  // may still have an older pack with the same entries. Each iteration has fewer candidates, so the loop terminates.
+  // Reading a chosen pack's erasures can reveal that the pack is damaged. In that case, choose the packs again without
+  // the damaged one: the store may still have an older pack with the same entries. Each iteration has fewer candidates,
+  // so the loop terminates.
   do {
     const rows = found.flatMap((row) => (row !== undefined && counts(row) ? row : []));
     packs = choosePacks(rows, listed, tails);
@@ -177,9 +178,9 @@ async function erasuresOf(
   const { all } = erasureTable(found.flat());
   const last = packs.at(-1);
   if (all.length <= limits.headErasuresMax || last === undefined) return all;
-  // There are more erasures than fit into `head`, so the lost `head` cannot have had them all pending. Keep only those
-  // that may not have been applied to the packs yet: the newest ones, and those in the last pack's log state. That is
-  // sufficient because the log delays dropping a pending erasure from its state.
+  // The packs contain more erasures than fit into `head`. They cannot all have been pending in the lost `head`, so some
+  // have already been applied. Keep those that may still be pending: the newest erasures, and those in the log state
+  // stored in the last pack. That is sufficient because the log delays dropping a pending erasure from its state.
   const side = await unlessDamaged(keyOf(last), () => readSide(ports, last));
   const remembered = side === undefined ? [] : erasuresIn(side.state);
   const newest = all.toSorted((a, b) => b.index - a.index);

@@ -114,8 +114,8 @@ async function mayBeLastCopy(
   const logStart = packs.at(-1)?.logStartAfter ?? 0;
   const row = await readRow(ports, object).catch(frozenOrUndefined);
   if (row === "frozen") {
-    // The pack is frozen (in an offline storage class) and its end index cannot be read, so the pack is deleted only if
-    // retention has passed it.
+    // The pack is in an offline storage class, so its footer cannot be read and its end index is unknown. Keep the pack
+    // unless it starts before the catalog's oldest pack, and the catalog reaches back to the log start.
     const begin = packs[0]?.before.index ?? Infinity;
     return first >= begin || begin > logStart;
   }
@@ -145,7 +145,10 @@ async function isIntact(reading: Promise<unknown>): Promise<boolean> {
   return (await reading.then(() => true, frozenOrUndefined)) === true;
 }
 
-/** For `catch`: a frozen pack must not stop the sweep of the others. */
+/**
+ * A `catch` handler that keeps one unreadable pack from aborting the sweep. Returns "frozen" for a pack in an offline
+ * storage class, and undefined for a missing or damaged pack. Rethrows other errors.
+ */
 function frozenOrUndefined(error: unknown): "frozen" | undefined {
   if (isFrozen(error)) return "frozen";
   undefinedIfDamaged(error);
@@ -164,7 +167,8 @@ export async function erasuresInKept(
   const first = firstIndexOfPack(key);
   const sought = erasures.filter(({ index }) => index > first);
   const later = packs.filter(({ before }) => before.index > first);
-  // The unlisted pack can extend across listed packs into a gap.
+  // The kept pack's end index is unknown. It may overlap several packs in the catalog and reach into a later gap, so
+  // assume that it extends to the end of the last gap.
   const next = later.findLast(({ before }, at) => before.index !== later[at - 1]?.after.index);
   return next === undefined ? sought : erasuresBefore(ports, next, sought);
 }

@@ -12,10 +12,10 @@ import type { Head, TailEpoch } from "./head.ts";
 import { asTail, byKey } from "./keys.ts";
 import type { ListedTail } from "./keys.ts";
 
-/** The tail objects that continue the packs. */
+/** The sequence of tail objects that hold the entries after the archive's last pack. */
 export interface TailChain {
   readonly objects: readonly ListedTail[];
-  /** The epochs that have such objects, each with its end. */
+  /** The writer epochs that the chain spans, each with the index after its last entry. */
   readonly epochs: readonly TailEpoch[];
   /** The index after the last entry of the archive; 0 if it has none. */
   readonly nextIndex: number;
@@ -47,10 +47,12 @@ export function isCounted(head: Pick<Head, "packsEnd" | "tails">, object: Listed
 }
 
 /**
- * Collects the valid tail objects that follow the last pack, epoch by epoch. `listed` must be sorted by key.
+ * Collects the valid tail objects that follow the last pack, one writer epoch at a time. `listed` must be sorted by
+ * key.
  *
- * A missing object is reported in `missingIndex` but does not end the chain. Later objects can contain erasures, which
- * would be lost if a claim closed the epoch at the gap.
+ * If an object is missing, `missingIndex` reports the gap, but the later objects are still included. A new writer ends
+ * the previous epoch where this chain ends. Stopping at the gap would therefore discard the later objects, and any
+ * erasures in them.
  */
 export function chainOf(
   head: Pick<Head, "packsEnd" | "tails">,

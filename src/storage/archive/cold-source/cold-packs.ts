@@ -46,11 +46,11 @@ import { PackRuns } from "./pack-runs.ts";
 export interface ColdPacksOptions extends CommandOptions {
   readonly log: Pick<PackSource, "clusterId" | "commitIndex" | "cursorAt">;
   readonly reliance: Reliance;
-  /** Stores durably which archive has the cold segments; undefined if there are none. */
+  /** Persists the id of the archive that holds the cold segments. Pass undefined if no segment is cold. */
   readonly storeArchiveId: (archiveId: string | undefined) => Promise<void>;
   /**
-   * The packs that this server's writer has found lost. The writer reports them immediately, but `head` lists them
-   * later.
+   * Returns the index ranges of the packs that this server's archive writer has found to be lost. This includes recent
+   * losses that are not recorded in `head` yet.
    */
   readonly foundLost?: (() => readonly IndexRange[]) | undefined;
 }
@@ -77,9 +77,12 @@ export class ColdPacks implements ColdSource {
   readonly #sortedPacks: SortedPacks;
   #listed: ListedPacks | undefined;
   #listing: Promise<ListedPacks> | undefined;
-  /** The cached listing on which evictions are based. The promise resolves with undefined if listing failed. */
+  /**
+   * The cached catalog that `covers` uses to decide whether a segment may be evicted. `listed` resolves with undefined
+   * if the catalog could not be read.
+   */
   #forEvictions: { untilMs: number; listed: Promise<ListedPacks | undefined> } | undefined;
-  /** The archive that the last successful `covers` has checked. */
+  /** The id of the archive for which `covers` last returned true. */
   #coveringId: string | undefined;
 
   constructor(options: ColdPacksOptions) {
@@ -93,7 +96,10 @@ export class ColdPacks implements ColdSource {
     this.runs = new PackRuns(this.#ports, this.#sortedPacks, listing);
   }
 
-  /** Whether the server may evict the entries between two positions. False while the store fails. */
+  /**
+   * Whether verified packs contain this log's entries between `from` and `to`, so that the server may evict its local
+   * copy. Returns false if a request to the store fails.
+   */
   async covers(from: Cursor, to: Cursor): Promise<boolean> {
     const listed = await this.#recent();
     const rows = listed?.verified(from.index, to.index) ?? [];
@@ -113,8 +119,9 @@ export class ColdPacks implements ColdSource {
       // been verified weeks ago, and the leader takes minutes to notice a lost pack.
       await inParallel(rows, (row) => readRow(this.#ports, objectOf(row)));
     } catch (error) {
-      // The whole store is failing, not just one pack. Drop the cached listing, so that the next call lists again and
-      // that one failure applies to all segments. Otherwise each segment would wait for its own request to fail.
+      // If the error is not specific to one pack, the whole store is failing. Drop the cached catalog, so that the next
+      // call tries to reload it. A failed reload is cached too, so the checks for the other segments then fail
+      // immediately instead of each waiting for its own request.
       if (operationalError(error).code !== "DATA_LOSS" && !isFrozen(error)) {
         this.#forEvictions = undefined;
       }
@@ -125,8 +132,9 @@ export class ColdPacks implements ColdSource {
   }
 
   /**
-   * Whether the local log matches the archive at `end` or at a later position. The later position that is tried is the
-   * end of the newest verified pack whose entries this server has all committed.
+   * Whether the local log matches the archive up to the position `end`. If the comparison at `end` fails, this tries
+   * one later position: the end of the newest verified pack at or below the local commit index. A match there implies
+   * that all earlier entries match.
    */
   async #hasEndFrom(listed: ListedPacks, end: Cursor): Promise<boolean> {
     const { log } = this.#options;
@@ -343,7 +351,8 @@ export class ColdPacks implements ColdSource {
   }
 
   /**
-   * Marks the error as `absent` unless the store has a pack from this index on, which a rebuild of `head` would list.
+   * Adds the `absent` detail to the error if the store has no pack that starts at or after `index`. If there is such a
+   * pack, the error is returned unchanged, because rebuilding `head` would add that pack to the catalog.
    */
   async #absentFrom(index: number, error: ProglogError): Promise<ProglogError> {
     try {
@@ -398,7 +407,10 @@ function lossOf(cause: ProglogError, row: Row, fromIndex: number, toIndex: numbe
   return new ProglogError("DATA_LOSS", cause.message, { cause, details });
 }
 
-/** The error for entries in a frozen pack. The log fetches them from other replicas, and readers must not skip them. */
+/**
+ * Builds the error for entries whose pack is in an offline storage class. The code is `UNAVAILABLE`, because the
+ * entries are not lost and readers must not skip them. The log then fetches them from other replicas.
+ */
 function frozenAt(cause: ProglogError, { after }: Row, fromIndex: number): ProglogError {
   const range = { from_index: String(fromIndex), to_index: String(after.index - 1) };
   const details = { ...range, frozen: "true" };
@@ -422,7 +434,10 @@ function unlessAbsent(error: unknown): undefined {
   return undefined;
 }
 
-/** Wraps an error as `UNAVAILABLE`. Only the detail `absent` is kept, because others can tell clients not to retry. */
+/**
+ * Wraps an error as `UNAVAILABLE`. Drops all of its `details` except `absent`, because they could mark the error as not
+ * retryable, and clients should retry.
+ */
 function unavailable(cause: unknown): ProglogError {
   const message = `records cannot be fetched from the archive at the moment: ${operationalError(cause).message}`;
   const details = isAbsent(cause) ? { absent: "true" } : {};

@@ -1,6 +1,7 @@
 /**
- * Fills a new log for a join or a restore without downloading its history. Each pack becomes a cold
- * segment, which needs only the pack's state and indexes. `storage/log/cold/join-segments.ts` writes them.
+ * Initialises the log of a joining or restored server without downloading the old entries. Each pack becomes a cold
+ * segment, whose entries stay in the archive, so only the pack's log state and indexes are downloaded.
+ * `storage/log/cold/join-segments.ts` writes the segment files.
  */
 import { hasCode } from "#base";
 import { cursorOfMarker, Indexes, markerAt } from "#storage/log";
@@ -25,8 +26,9 @@ import type { ReadOptions } from "../restore/reading.ts";
 import { isFrozen } from "../stores/object-store.ts";
 
 /**
- * Reads from the current version of a pack: a rewrite keeps the entries, but changes the name and the indexes. Fails if
- * the pack has been merged.
+ * Calls `read` with the pack that currently covers the same index range as the given one. The writer may have rewritten
+ * the pack, which keeps its range but changes its key and its index sections. Throws if no pack has that range any
+ * more, for example after a merge.
  */
 function current<T>(
   reading: Reading,
@@ -59,7 +61,7 @@ function mergedWith({ chain }: Reading, { before, after }: Row): Row | undefined
   return row.before.index < before.index || row.after.index > after.index ? row : undefined;
 }
 
-/** Why a pack cannot become a cold segment. `lost` means missing or damaged. */
+/** Why a pack cannot be read: it is missing or damaged (`lost`), or it is in an offline storage class (`frozen`). */
 export type Unreadable = "lost" | "frozen";
 
 /** Classifies a caught error, and rethrows it unless the pack is lost or frozen. */
@@ -87,7 +89,7 @@ export interface ColdHistory {
   readonly onPassed?: ((passed: Passed) => void) | undefined;
 }
 
-/** The entries between two readable packs, with the states before and after them. */
+/** A range of unreadable entries that `resetCold` has skipped, with the log states before and after the range. */
 export interface Passed extends Omit<LostPack, "sizeBytes"> {
   readonly stretches: readonly Stretch[];
 }
@@ -102,8 +104,9 @@ export interface Stretch {
 }
 
 /**
- * Keeps lost and frozen entries in separate stretches, because readers skip a whole segment if any of its entries are
- * lost.
+ * Splits the unreadable entries from `start` to `end` into ranges that are either all lost or all frozen (in an offline
+ * storage class). The two kinds must not share a segment. Readers skip a whole segment if any of its entries are lost,
+ * so they would also skip the frozen entries, which are recoverable.
  */
 function stretchesOf(
   start: Cursor,
@@ -130,7 +133,7 @@ function stretchesOf(
   return stretches;
 }
 
-/** The state after a pack, by a replay of its entries. */
+/** Computes the log state after a pack by replaying the pack's entries. */
 async function sideAfter(reading: Reading, row: Row, above: SideState): Promise<PrefixMarker> {
   const replay = (access: Reading, listed: Row): Promise<ReplayedState> =>
     stateAfter(access, [listed], listed.after.index - 1, above);
@@ -249,9 +252,9 @@ export async function planJoin(options: ReadOptions): Promise<JoinPlan | undefin
 }
 
 /**
- * Whether a catalog rebuild has dropped the first pack, which shows as a gap between the log start and the oldest
- * remaining pack. Always false during the initial upload: the entry that advanced the log start may not be archived
- * yet, so such a gap proves nothing.
+ * Whether a catalog rebuild has dropped the first pack, leaving a gap between the log start and the oldest remaining
+ * pack. Always false during the archive's initial upload. Such a gap can be normal then, because the entry that
+ * advanced the log start past the gap may not be archived yet.
  */
 function lacksFirstPack({ head, packs }: ArchiveView): boolean {
   const first = packs[0] as Row;
@@ -265,7 +268,7 @@ export interface JoinOptions extends Omit<ReadOptions, "view">, JoinPlan {
   readonly newState: () => SideState;
 }
 
-/** Fills a new log, so that it looks like the log of a follower that lags slightly. */
+/** Initialises a joining server's empty log from the archive, so that the leader only has to send recent entries. */
 export async function fillForJoin(options: JoinOptions): Promise<void> {
   const { archiveId, owner } = options.view.head;
   for (let plan: JoinPlan = options, attempts = 1; ; attempts++) {
@@ -288,7 +291,8 @@ async function fill(options: JoinOptions): Promise<void> {
   const reading = new Reading(options, view);
   const packs = [...options.packs];
   let marker: PrefixMarker | undefined;
-  // The leader usually has its newest entries on its disk, so it can send those of an unreadable last pack.
+  // Read the log state at the start of the last planned pack, where replication from the leader will begin. If that
+  // pack is unreadable, begin one pack earlier. The leader usually still has such recent entries on its disk.
   while (marker === undefined) {
     marker = await sideBefore(reading, packs.pop() as Row).catch((error: unknown) => {
       whyUnreadable(error);

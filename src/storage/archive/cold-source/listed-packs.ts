@@ -11,7 +11,10 @@ import type { Row } from "../packs/row.ts";
  */
 const ENTRY_BYTES_MIN = 64;
 
-/** Looks up packs by entry index in one version of the catalog. Omits packs that precede a gap below the log start. */
+/**
+ * Looks up packs by entry index in one version of the catalog. If the catalog has a gap below the log start, the packs
+ * before that gap are ignored.
+ */
 export class ListedPacks {
   readonly head: Head;
   readonly pages: readonly Page[];
@@ -77,7 +80,10 @@ export class ListedPacks {
     return this.rows.findLast(({ after }) => after.index <= endIndex)?.after;
   }
 
-  /** The packs with the entries `[fromIndex, endIndex)`; undefined unless verified ones have them all. */
+  /**
+   * Returns the packs that hold the entries `[fromIndex, endIndex)`. Returns undefined if the range has a gap, or if
+   * one of the packs is lost or has not yet been read back after its upload.
+   */
   verified(fromIndex: number, endIndex: number): Row[] | undefined {
     if (endIndex > this.head.verifiedEnd) return undefined;
     const rows: Row[] = [];

@@ -7,7 +7,7 @@ export class ChunkReader {
   readonly #cutOff: () => ProglogError;
   #rest: Uint8Array = new Uint8Array(0);
 
-  /** `cutOff` creates the error for chunks that end too early. */
+  /** `cutOff` creates the error to throw if the stream ends before the requested number of bytes. */
   constructor(chunks: AsyncIterable<Uint8Array>, cutOff: () => ProglogError) {
     this.#chunks = chunks[Symbol.asyncIterator]();
     this.#cutOff = cutOff;
@@ -40,7 +40,7 @@ export class ChunkReader {
     return false;
   }
 
-  /** Releases the file or the connection of the chunks. */
+  /** Closes the underlying stream, which releases its file or connection. */
   async close(): Promise<void> {
     await this.#chunks.return?.();
   }

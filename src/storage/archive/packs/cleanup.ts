@@ -139,7 +139,8 @@ async function erasuresInCopies(
   inPartitions: readonly PartitionErasures[],
 ): Promise<readonly KnownErasure[]> {
   if (row.sectionBytes.copies === 0) return [];
-  // Compaction does not copy records that are already erased, so ignore erasures that precede this pack.
+  // Ignore erasures that were appended before this pack. Compaction does not copy erased records, so it cannot have
+  // copied the affected records into this pack.
   const isSought = ({ topicId, index }: KnownErasure): boolean =>
     topicId !== DEFAULT_TOPIC_ID && topicId < row.after.index && index > row.before.index;
   if (!inPartitions.some(isSought)) return [];
@@ -201,7 +202,10 @@ export async function erasuresBefore(
   return (await divide(access, row, whole)).earlier.map(({ erasure }) => erasure);
 }
 
-/** Splits the ranges into the offsets that may precede a pack, and the offsets that may be in it or after it. */
+/**
+ * Splits each offset range at the offset where the pack `row` begins in that partition. Lower offsets go to `earlier`,
+ * and the rest to `later`. If the pack's start offset is unknown, the whole range goes to both.
+ */
 async function divide(
   access: ReadAccess,
   row: Row,
@@ -308,7 +312,7 @@ export interface RewriteOptions {
    * it drops any, the pack's `requiredCommitIndex` is raised to the state's last index.
    */
   readonly removed?: ReplayedState | undefined;
-  /** Called after each step with its size, to limit the rate. */
+  /** Throttles the rewrite. Awaited after each step, with the number of bytes that the step processed. */
   readonly pause?: ((bytes: number) => Promise<void>) | undefined;
 }
 

@@ -48,7 +48,7 @@ interface Lookup {
   readonly isComplete: (seen: Seen) => boolean;
 }
 
-/** Lookups that one request reads. */
+/** A group of lookups that are served by a single download of the byte range `[from, to)`. */
 interface Run {
   readonly from: number;
   to: number;
@@ -74,7 +74,10 @@ export class IndexedPack {
     this.#row = row;
   }
 
-  /** Returns the ids of the topics and compaction copies that have batches in this pack, ignoring emptied batches. */
+  /**
+   * Returns the ids of the topics that have batches in this pack, including the hidden partitions that compaction
+   * writes. Batches whose records were removed do not count.
+   */
   async topicIds(): Promise<number[]> {
     return this.#intact(await (await this.#openParts()).topicIds(this.#section));
   }
@@ -175,7 +178,7 @@ export class IndexedPack {
     return Math.max(ownEnd, Math.min(end, position + 2 * baseLimits.indexIntervalBytes));
   }
 
-  /** The position of a frame that follows all entries of a lookup. */
+  /** Returns a frame boundary in the `log` section by which all entries of the lookup at `position` have ended. */
   #endOf(offsets: OffsetIndex, position: number): number {
     const later = offsets.row(firstRowFrom(offsets, position + baseLimits.indexIntervalBytes));
     return later?.position ?? this.#row.sectionBytes.log;
@@ -217,7 +220,10 @@ export class IndexedPack {
     return (this.#parts ??= this.#intact(await PartsFile.open(this.#section, log)));
   }
 
-  /** Blocks are aligned to the end of the section, so that the first request fetches the section's directory. */
+  /**
+   * Reads from the partition index (the `parts` section) through a block cache. Blocks are aligned to the end of the
+   * section, where its directory is stored, so that the first request fetches the directory.
+   */
   async #readParts(into: Uint8Array, position: number): Promise<number> {
     const size = this.#row.sectionBytes.parts;
     const end = Math.min(size, position + into.length);

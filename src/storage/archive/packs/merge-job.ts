@@ -1,4 +1,7 @@
-/** `mergePacks` in another thread, which keeps the result until it is uploaded. See `stores/threads.ts`. */
+/**
+ * Runs `mergePacks` in a worker thread. The merged pack stays in that thread until it has been uploaded. See
+ * `stores/threads.ts`.
+ */
 import { assert, hasCode, JobSession, NOT_RETRYABLE, ProglogError } from "#base";
 import type { Job } from "#base";
 import { ReplayedState } from "#storage/log";
@@ -23,7 +26,7 @@ interface Output extends Pick<MergedPack, "states"> {
 
 interface Kept {
   readonly pack: Pack;
-  /** One iterator for each pass that the event loop makes over the pack's body. */
+  /** The main thread may read the pack's body several times. This holds the iterator of each read, keyed by `pass`. */
   readonly readers: Map<number, AsyncIterator<Uint8Array>>;
 }
 
@@ -38,8 +41,8 @@ const mergeJob: Job<Input & StoreInput, Output | "too-large"> = {
     const { named: _, release, ...pack } = result.pack;
     session.kept = { pack: result.pack, readers: new Map() } satisfies Kept;
     session.onEnd(() => void release?.());
-    // The buffers of a job's output are transferred out of the thread. Clone them, because the kept pack needs them
-    // too.
+    // Return a copy. Returned buffers are transferred to the main thread and become unusable here, but the pack in
+    // `session.kept` still needs them.
     return structuredClone({ pack, states: result.states });
   },
 };
@@ -74,7 +77,7 @@ const readMergedJob: Job<{ name: RowName; pass: number }, Uint8Array | undefined
 export const mergeJobs: readonly Job<never, unknown>[] = [mergeJob, putMergedJob, readMergedJob];
 
 function keptIn(session: JobSession | undefined): Kept {
-  // An upload that has failed can still ask for its next chunk.
+  // This is not an assertion, because a failed upload can still request a chunk after the merge session has ended.
   if (session?.kept === undefined) throw new ProglogError("UNAVAILABLE", "the merge has ended");
   return session.kept as Kept;
 }

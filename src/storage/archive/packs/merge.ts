@@ -31,12 +31,12 @@ import { PackSpool, type SpoolOptions } from "./spool.ts";
 import { damagedObject, readSide, readSideAfter } from "./stored.ts";
 import type { ReadAccess } from "./stored.ts";
 
-/** A pack and the next one, which `Boundaries.after` needs to read the log state after the first of the two. */
+/** A pack together with its successor. `Boundaries.after` needs both to read the log state at the end of `row`. */
 export interface Neighbours {
   readonly row: Row;
   /**
-   * The next pack in the catalog. Its stored initial state serves as the log state after `row`, so the two must be
-   * contiguous. A gap is allowed only if `row` is sparse, because a sparse pack stores its own final state.
+   * The next pack in the catalog. The log state stored at its start is used as the state after `row`, so there must be
+   * no gap between the two packs. The exception is a sparse `row`, which stores its own final state.
    */
   readonly next: Row;
 }
@@ -54,7 +54,10 @@ export interface MergedPack {
   readonly states: readonly [before: PrefixMarker, after: PrefixMarker];
 }
 
-/** Reads the states before and after packs. It caches the last state, with which the next pack begins. */
+/**
+ * Reads the log state at the start or end of a pack. The most recently read state is cached, because the state at the
+ * end of one pack is also the state at the start of the next.
+ */
 export class Boundaries {
   readonly #access: ReadAccess;
   #last: PrefixMarker | undefined;

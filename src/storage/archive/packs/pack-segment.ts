@@ -11,9 +11,9 @@ import { damagedObject, entriesAt, readIndexes, withSortedPacks } from "./stored
 import type { ReadAccess } from "./stored.ts";
 
 /**
- * The offset index does not have a row for every entry. This is the maximum distance from an index row to the start of
- * an unindexed entry that follows it. It leaves room for one frame of consecutive emptied entries, even if that frame
- * does not compress.
+ * The offset index lists only some entries. An entry that it does not list starts at most this many bytes after the
+ * previous listed entry. The bound is the index interval plus room for one frame of consecutive emptied entries, even
+ * if that frame does not compress.
  */
 const NEAR_BYTES = baseLimits.indexIntervalBytes + logLimits.emptiedRunBytesWanted + 1024;
 

@@ -23,7 +23,7 @@ export interface ChunkRange {
   readonly sizeBytes: number;
 }
 
-/** The first pass. It decides where chunks end, and which of them are sorted. */
+/** The first of the two sorting passes. It splits the frames into chunks, and decides which chunks to sort. */
 export class PackSorter {
   readonly chunks: ChunkRange[] = [];
   readonly #chunkBytes: number;

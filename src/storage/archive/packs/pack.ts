@@ -37,7 +37,7 @@ import { encodeRow, isSamePlace, isSorted, keyOf, objectBytes, SHA256_BYTES } fr
 import type { Row, RowFacts, RowName } from "./row.ts";
 import type { PackSpool, SpoolOptions } from "./spool.ts";
 
-/** A pack or a tail object that is ready for its upload, before it has a name. */
+/** A pack or tail object that has been built but has no object key yet. `named` assigns the key for the upload. */
 export interface Pack {
   readonly facts: RowFacts;
   /** The erasures in the pack's entries, including entries that skips have replaced. */
@@ -48,12 +48,15 @@ export interface Pack {
    */
   readonly earlierErasures: readonly KnownErasure[];
   /**
-   * The entry index of the newest erasure whose exact ranges have been dropped from the log state, or 0. If that entry
-   * was never archived, the writer has missed an erasure. The value comes from the state before the pack, or for a
-   * sparse pack from the state after it.
+   * The log eventually discards the offset ranges of old erasures. This is the entry index of the newest such erasure,
+   * or 0 if there is none. If that entry was never archived, the writer can no longer apply the erasure to the archive.
+   * The value comes from the log state before the pack or, for a sparse pack, after it.
    */
   readonly forgottenIndex: number;
-  /** Set if a worker thread has already encoded a name in the pack's footer. The upload must use that name. */
+  /**
+   * The epoch and serial number, if a worker thread has already written them into the pack's footer. The upload must
+   * then pass this value to `named`.
+   */
   readonly name?: RowName;
   readonly named: (name: RowName) => NamedPack;
   /** Closes the pack's temporary file, which makes the body unreadable. Called by `Catalog.upload`. */
@@ -72,15 +75,18 @@ export interface NamedPack {
   readonly inFiles?: BodyInFiles;
   /** Set instead of `inFiles` if a worker thread holds the body. Resolves with true if the object is stored. */
   readonly putInThread?: (signal: AbortSignal | undefined) => Promise<boolean | undefined>;
-  /** Frees the frames of a tail object. Call it only when no upload runs. */
+  /** Frees the memory that holds a tail object's frames. Must not be called while the object is being uploaded. */
   readonly free?: () => void;
 }
 
-/** The bytes of an object, with its frames still in the log's files. */
+/**
+ * Describes an object's body without loading its entries: the bytes `before`, then the frames to read from the log's
+ * files, then the bytes `after`.
+ */
 export interface BodyInFiles {
   readonly before: Uint8Array;
   readonly entries: EntriesInFiles;
-  /** See `checksumOf`. */
+  /** The checksum of the frames when the object was built (see `checksumOf`). */
   readonly checksum: number;
   readonly sortedChunks: readonly ChunkRange[];
   readonly after: Uint8Array;
@@ -96,14 +102,14 @@ export interface InThread {
   readonly needsMd5: boolean;
 }
 
-/** Undefined if jobs cannot use the store. */
+/** Returns the options for building objects in a worker thread, or undefined if the store does not support threads. */
 export function inThreadFor(store: ObjectStore, newName: () => RowName): InThread | undefined {
   const { threads, needsMd5 = false } = store;
   return threads && { threads, newName, needsMd5 };
 }
 
 export interface PackOptions extends SpoolOptions {
-  /** Computes the MD5 of the body together with the row, for a store that needs it. */
+  /** Whether to compute the body's MD5 digest while building the pack. Set this if the store requires the digest. */
   readonly needsMd5?: boolean | undefined;
   readonly inThread?: InThread | undefined;
   /** Sorts the pack by partition, in chunks of this size. That needs `SORTED_LEVEL`. */
@@ -156,7 +162,7 @@ export class EntryFacts {
   hasEmptied = false;
   hasSkips = false;
   hasLost = false;
-  /** The highest `requiredCommitIndex` of the skips. */
+  /** The highest `requiredCommitIndex` stored in any skip entry added so far. */
   skipsCommitIndex = 0;
   logBytes = 0;
   batchBytes = 0;
@@ -351,7 +357,7 @@ export class PackBuilder {
   }
 }
 
-/** A tail object with the entries that were added to `entries`, whose frames are `chunks`. */
+/** Builds a tail object. `chunks` holds its encoded entries, and `entries` holds the statistics about them. */
 export function tailObject(
   entries: EntryFacts,
   chunks: readonly Uint8Array[],
@@ -438,7 +444,7 @@ export function storedFrames(
   return sortedChunks.length === 0 ? frames : sortedInSteps();
 }
 
-/** Views of at most `copyStepBytes`. */
+/** Splits `bytes` into subarrays of at most `copyStepBytes`, without copying. */
 export function* inSteps(bytes: Uint8Array): Generator<Uint8Array, void, undefined> {
   for (let at = 0; at < bytes.length; at += logLimits.copyStepBytes) {
     yield bytes.subarray(at, at + logLimits.copyStepBytes);

@@ -42,7 +42,10 @@ export interface RowFacts {
    * batches or skip entries.
    */
   readonly requiredCommitIndex: number;
-  /** Whether it has a lost skip: an operator has given up entries that may have had live records. */
+  /**
+   * Whether the object contains a skip entry that is marked as lost. Such an entry replaces entries whose loss an
+   * operator has accepted, and which may have held live records.
+   */
   readonly hasLost: boolean;
   /**
    * The log's feature level after the last entry. A tail object stores the level at build time, which may be higher.
@@ -56,8 +59,8 @@ export interface RowFacts {
   readonly defaultBytes: number;
   readonly sectionBytes: Readonly<Record<Section, number>>;
   /**
-   * The digest of all sections. A tail object stores zeros instead, because its entries have their own checksums and
-   * the catalog has no row to compare a digest with.
+   * The SHA-256 of all sections. It is all zeros in a tail object. The catalog does not list tail objects, so there
+   * would be no expected digest to compare with, and each entry has its own checksum anyway.
    */
   readonly sha256: Uint8Array;
 }
@@ -71,7 +74,7 @@ export interface RowName {
   readonly serial: number;
 }
 
-/** The last bytes of a pack or a tail object. The catalog has a copy of each pack's row. */
+/** The footer of a pack or tail object. The catalog stores a copy of each pack's footer as one row. */
 export interface Row extends RowFacts, RowName {}
 
 export const ROW_BYTES = 192;
@@ -81,7 +84,10 @@ export const TAIL_PREFIX = "tail/";
 
 const MAGIC = 0x52414c50; // "PLAR"
 const VERSION = 1;
-/** Sparse packs have their own kinds, so that older releases reject them regardless of their feature level. */
+/**
+ * Sparse packs use separate kind codes. A release that predates sparse packs therefore rejects them, whatever feature
+ * level the footer states.
+ */
 const KIND = { pack: 0, tail: 1, sparse: 2, sparseWithLost: 3 } as const;
 /**
  * Shifts a section size left by one byte, so that it can share a u32 with a one-byte field. The size of `copies` shares
@@ -144,7 +150,7 @@ export function objectBytes({ sectionBytes }: RowFacts): number {
   return SECTIONS.reduce((sum, section) => sum + sectionBytes[section], ROW_BYTES);
 }
 
-/** The object as a listing shows it. */
+/** Returns the object's key and size, as `ObjectStore.list` would report them. */
 export function objectOf(row: Row): ListedObject {
   return { key: keyOf(row), sizeBytes: objectBytes(row) };
 }
@@ -160,7 +166,9 @@ export function isSameCursor(a: Cursor, b: Cursor): boolean {
   return isSamePlace(a, b) && a.appendedAt === b.appendedAt;
 }
 
-/** Compares two cursors without their times, because a skip has only a lower bound of the time. */
+/**
+ * Compares two cursors but ignores their timestamps, because a skip entry stores only a lower bound on the timestamp.
+ */
 export function isSamePlace(a: Cursor, b: Cursor): boolean {
   return a.index === b.index && a.offset === b.offset && a.term === b.term;
 }
@@ -271,7 +279,10 @@ function getCursor(bytes: Uint8Array, at: number): Cursor {
   };
 }
 
-/** Whether all entries of `row` are below the log start. False for the last pack, which has the newest state. */
+/**
+ * Whether all entries of the pack `row` are below the log start. Always false for the last pack, which must be kept
+ * because it provides the newest log state.
+ */
 export function isBelowLogStart(row: Row, packs: readonly Row[]): boolean {
   const last = packs.at(-1);
   return last !== undefined && row !== last && row.after.index <= last.logStartAfter;

@@ -64,7 +64,10 @@ export class SortedPack {
     return this.#chunks.some(({ entries }) => entries.from <= index && index < entries.to);
   }
 
-  /** The runs of a partition in the order of their offsets, with their positions in the object. */
+  /**
+   * Returns a partition's runs (groups of consecutive batches) in offset order, each with its byte position in the
+   * pack.
+   */
   runsOf(id: PartitionId): (Run & { readonly objectPosition: number })[] {
     return this.#chunks.flatMap((chunk) => {
       chunk.runs ??= decodeDirectory(chunk, chunk.directory) ?? [];
@@ -105,7 +108,7 @@ export class SortedPacks {
     { opening: Promise<SortedPack | undefined>; pack?: SortedPack }
   >();
 
-  /** See `ChunkCache` for the clock. */
+  /** With a `clock`, idle chunks are evicted from the cache. Omit it for a short-lived cache (see `ChunkCache`). */
   constructor(clock?: Pick<Clock, "after">) {
     this.#cache = new ChunkCache(clock);
   }

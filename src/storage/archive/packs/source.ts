@@ -41,7 +41,7 @@ import { isSamePlace } from "./row.ts";
 import { streamEnd, streamFrames, streamNoState, streamState } from "./stream.ts";
 import { type BuildInput, type Built, packJob, packOf, tailJob, tailOf } from "./upload-jobs.ts";
 
-/** A log after a read barrier. */
+/** The identity and index range of the log being archived, captured after a read barrier. */
 export interface SourceState {
   readonly clusterId: string;
   readonly featureLevel: number;
@@ -68,7 +68,7 @@ export interface BackupSource {
    * later in a sparse segment.
    */
   pack(fromIndex: number, lastIndex: number, options?: CallOptions & PackOptions): Promise<Pack>;
-  /** An empty state of the kind that the log was opened with. */
+  /** Creates an empty producer table (the log's `SideState`), into which entries can be replayed. */
   newState(): SideState;
 }
 
@@ -97,7 +97,7 @@ export interface LogSourceOptions {
   readonly clusterId: () => string;
   /** Resolves when the log's commit index includes all acknowledged entries of the cluster. */
   readonly barrier: (signal?: AbortSignal) => Promise<void>;
-  /** Creates an empty state of the kind that the log was opened with: the producer table. */
+  /** Creates an empty producer table. It must be the same `SideState` type that the log was opened with. */
   readonly newState: () => SideState;
   /** Default: `packBytesMax` and `archiveTailBytes`. */
   readonly packBytesMax?: number | undefined;
@@ -145,8 +145,8 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * Keeps records from `index` on readable for archiving even after they are deleted, as long as the disk has space.
-   * Pass `Infinity` to stop keeping them.
+   * Keeps the records from entry `index` on available to the archive writer, even if they are deleted for clients. This
+   * applies only while the disk has space. Pass `Infinity` to release all records.
    */
   hold(index: number): void {
     this.#entries.hold(index);
@@ -346,8 +346,8 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * Builds an object in a worker thread. Undefined if the entries are too small for a job, or the job cannot handle
-   * them.
+   * Builds a pack or tail object in a worker thread. Returns undefined if there is too little data to justify a thread,
+   * or if the thread fails. The caller then builds the object on the main thread.
    */
   async #build<Input, Output>(
     job: Job<Input & BuildInput, Output>,

@@ -15,7 +15,10 @@ import { inPool } from "../stores/files.ts";
 const CIPHER = "aes-256-gcm";
 const KEY_BYTES = 32;
 const NONCE_BYTES = 12;
-/** The `type` of Linux's tmpfs, whose files count against a memory limit. */
+/**
+ * The `statfs` type of Linux's tmpfs. Spooling to a tmpfs saves no memory, because its files count against the memory
+ * limit.
+ */
 export const TMPFS = 0x01021994;
 
 export interface SpoolOptions {
@@ -67,7 +70,10 @@ export class PackSpool {
     }
   }
 
-  /** The bytes must stay valid, and calls must not overlap. */
+  /**
+   * Appends bytes to the spool. The spool may keep a reference to `bytes`, so the caller must not reuse the buffer.
+   * Await each call before making the next.
+   */
   async add(bytes: Uint8Array): Promise<void> {
     this.#sizeBytes += bytes.length;
     const isSmall = this.#sizeBytes <= limits.spoolMemoryBytesMax;
@@ -86,7 +92,10 @@ export class PackSpool {
     }
   }
 
-  /** Throws an `UNAVAILABLE` that is not retryable if the file is damaged: make the pack again. */
+  /**
+   * Yields the spooled bytes from the beginning. If the temporary file is damaged, this throws a non-retryable
+   * `UNAVAILABLE`, and the caller must rebuild the pack.
+   */
   async *chunks(): AsyncGenerator<Uint8Array> {
     for (const part of this.#parts) yield "tag" in part ? await readBlock(part) : part;
     if (this.#buffer !== undefined) yield this.#buffer.subarray(0, this.#bufferedBytes);

@@ -53,7 +53,7 @@ import { type Download, SortedPacks } from "./sorted-pack.ts";
 /** The store to read from, and a signal to abort the reads. `CatalogPorts` and `Reading` both satisfy this type. */
 export interface ReadAccess extends CallOptions {
   readonly store: ReadableStore;
-  /** Keeps sorted chunks between reads of parts of a pack. */
+  /** A cache that lets successive partial reads of a sorted pack reuse the chunks that were already downloaded. */
   readonly sortedPacks?: SortedPacks | undefined;
 }
 
@@ -106,7 +106,7 @@ function readSection(access: ReadAccess, row: Row, section: Section): Promise<Ui
   return readRange(access, objectOf(row), rangeOf(row, section));
 }
 
-/** The row at the end of an object, with one request. */
+/** Downloads and validates an object's footer, with one request. */
 export async function readRow(access: ReadAccess, object: ListedObject): Promise<Row> {
   const { key, sizeBytes } = object;
   const range = { from: sizeBytes - ROW_BYTES, to: sizeBytes };
@@ -141,7 +141,9 @@ function sideOf(
   throw damagedObject(store, keyOf(row), `the stored log state ${end} its entries is invalid`);
 }
 
-/** Downloads the `copies` section with one request. The pack must have one. Returns undefined if it is damaged. */
+/**
+ * Downloads a pack's `copies` section, which must exist, with one request. Returns undefined if the section is damaged.
+ */
 export async function readCopiedRanges(
   access: ReadAccess,
   row: Row,
@@ -150,7 +152,7 @@ export async function readCopiedRanges(
 }
 
 export interface ObjectVisitor {
-  /** Called first, for a pack. */
+  /** Called before `frames`, with the log state at the start of the pack. Not called for a tail object. */
   readonly side?: ((side: PrefixMarker) => Promise<void> | void) | undefined;
   /**
    * Called with each group of decoded frames. Their checksums have been verified, but the pack's digest has not yet.
@@ -210,7 +212,10 @@ export async function readObject(
   }
 }
 
-/** Decodes the section `log` of an object from its beginning, or any part of one that is not sorted. */
+/**
+ * Returns a function that decodes successive chunks of an object's `log` section. For a sorted pack, the input must
+ * start at the beginning of the section. For other objects, it may start at any frame.
+ */
 function decoderOf(row: Row, decoder: FrameReader): (chunk: Uint8Array) => Iterable<Frames> {
   if (!isSorted(row)) return (chunk) => decoder.take(chunk);
   const chunks = new ChunkStream();
@@ -393,7 +398,10 @@ export async function* entriesAt(
 
 const NO_FRAMES = new Uint8Array(0);
 
-/** Downloads a range, and returns the leading intact frames that arrived before the deadline. */
+/**
+ * Downloads a byte range in a worker thread, for at most `jobRangeMsMax`. Returns the received bytes up to the first
+ * incomplete or damaged frame.
+ */
 export const framesJob: Job<
   StoreInput & { object: ListedObject; range: ByteRange },
   Uint8Array<ArrayBuffer>
@@ -428,7 +436,9 @@ export const framesJob: Job<
   },
 };
 
-/** The positions of a pack's frames in its section `log`, with one request. */
+/**
+ * Downloads a pack's offset index with one request. The index gives the byte positions of frames in the `log` section.
+ */
 export async function readOffsetIndex(access: ReadAccess, row: Row): Promise<OffsetIndex> {
   const bytes = await readSection(access, row, "index");
   const offsets = OffsetIndex.decode(bytes, row.before.term, row.sectionBytes.log);
@@ -436,7 +446,10 @@ export async function readOffsetIndex(access: ReadAccess, row: Row): Promise<Off
   return offsets;
 }
 
-/** The three indexes of a pack, with one request. Each has checksums, which the log checks. */
+/**
+ * Downloads a pack's offset, time and partition indexes with one request. Their checksums are verified by the log, not
+ * here.
+ */
 export async function readIndexes(
   access: ReadAccess,
   row: Row,

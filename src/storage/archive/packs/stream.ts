@@ -60,8 +60,9 @@ function withLength(chunks: readonly Uint8Array[]): Uint8Array[] {
 }
 
 /**
- * Checks the chunks of `PackSource.stream`, and builds their pack. The chunks must stay
- * valid. Throws `UNAVAILABLE` if they are damaged, incomplete, or begin at another index.
+ * Validates a stream from `PackSource.stream`, and builds a pack from it. The pack may keep references to the chunks,
+ * so the caller must not reuse their buffers. Throws `UNAVAILABLE` if the stream is damaged or incomplete, or does not
+ * begin at `fromIndex`.
  */
 export function receivePack(
   chunks: AsyncIterable<Uint8Array>,

@@ -45,7 +45,9 @@ type PackJob = Job<
   Built & { readonly stateAfter: PrefixMarker | undefined }
 >;
 
-/** For `newState`, see `LogSourceOptions`. */
+/**
+ * Returns the worker thread job that builds a pack from the log's files. `newState` creates an empty producer table.
+ */
 export function packJob(newState: () => SideState): PackJob {
   return {
     name: "archive.pack",

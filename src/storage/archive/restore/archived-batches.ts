@@ -22,7 +22,10 @@ import { damagedObject, readSide, readSideAfter } from "../packs/stored.ts";
 import type { ReadAccess } from "../packs/stored.ts";
 import { isFrozen } from "../stores/object-store.ts";
 
-/** The writer replaces and deletes objects during a search. An object is lost after this many consecutive failures. */
+/**
+ * How many consecutive `DATA_LOSS` errors end a search. One error does not prove a loss, because the writer may have
+ * just replaced or deleted the object. So the search first retries with a fresh catalog.
+ */
 const VIEWS_MAX = 3;
 
 export interface BatchSearch {
@@ -43,15 +46,15 @@ export interface BatchSearch {
 interface Content {
   readonly id: number;
   /**
-   * The partition that the records belong to. For a compaction copy, this is the partition that was compacted. For a
-   * topic in a pack, the first partition stands for the whole topic.
+   * The partition that the records belong to. For records that compaction copied, this is the partition that they came
+   * from. A pack has only one `Content` per topic, whose `origin` is the topic's first partition.
    */
   readonly origin: PartitionId;
   /** The topic name for `origin`. Undefined for a tail object, which stores no topic state to look it up in. */
   readonly name?: string | undefined;
 }
 
-/** A search in one view of the archive. */
+/** One attempt at a search, using a single snapshot of the archive's catalog. */
 interface Pass extends BatchSearch {
   readonly access: ReadAccess;
   readonly wanted: Erasures;

@@ -1,7 +1,7 @@
 /**
- * Restores a log from an archive that has lost packs. The lost entries cannot be replaced by placeholders. Instead, the
- * log is built like that of a server that joins a tiered cluster: from cold segments, whose entries stay in the
- * archive. The restored cluster therefore depends on this archive from then on, and must be its owner.
+ * Restores a log from an archive in which some packs are lost. The restore cannot append placeholders for the lost
+ * entries. Instead, it builds the log from cold segments, whose entries stay in the archive, as a server does when it
+ * joins a tiered cluster. The restored cluster therefore depends on this archive from then on, and must be its owner.
  */
 import { ENTRY_TYPE, systemClock } from "#base";
 import { encodeTopicChange, ReplayedState } from "#storage/log";
@@ -113,8 +113,8 @@ export async function restoreBehindLosses(options: BehindLossesOptions): Promise
 }
 
 /**
- * Computes the state after the last pack. Replays the entries while they are intact, and guesses the effect of the
- * others.
+ * Computes the log state after the last pack, by replaying entries from the newest readable stored state. If the replay
+ * cannot reach the end because entries are lost, `guessState` estimates the final state.
  */
 async function stateAfterPacks(
   reading: Reading,

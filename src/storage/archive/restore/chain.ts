@@ -30,15 +30,18 @@ export interface Link {
   readonly row: Row;
   readonly firstIndex: number;
   readonly lastIndex: number;
-  /** The first index after the last gap. */
+  /** The first index of the gap-free sequence of objects that this link belongs to. */
   readonly runStart: number;
-  /** The index of the log start before and after these entries. */
+  /** The log start index before this link's first entry, and after its last entry. */
   readonly logStartBefore: number;
   readonly logStartAfter: number;
   /**
-   * The objects up to and including this one that lack records whose removal comes after `firstIndex`. A restore that
-   * needs such an object is exact only from its `requiredCommitIndex` on. An object is omitted if a later one has an
-   * equal or higher `requiredCommitIndex`, because the later one is then at least as restrictive.
+   * The objects up to and including this one whose `requiredCommitIndex` is above `firstIndex`. They lack records that
+   * a later entry removed. A restore that reads such an object is exact only if it continues to that
+   * `requiredCommitIndex`.
+   *
+   * An object is omitted if a later object has an equal or higher `requiredCommitIndex`, because the later object is
+   * then at least as restrictive.
    */
   readonly waiting: readonly Row[];
 }
@@ -80,7 +83,7 @@ export class Chain {
     return link !== undefined && link.firstIndex <= index ? link : undefined;
   }
 
-  /** The index of the log start after an entry of the link. */
+  /** Returns the log start index that was in effect after entry `index`, which must be in `link`. */
   async logStartAt(link: Link, index: number): Promise<number> {
     const { lastIndex, logStartBefore, logStartAfter } = link;
     if (index === lastIndex || logStartBefore === logStartAfter) return logStartAfter;
@@ -88,22 +91,26 @@ export class Chain {
     return starts.findLast((each) => each.index <= index)?.start ?? logStartBefore;
   }
 
-  /** Whether a restore to an entry of the link is exact, given the log start after that entry. */
+  /**
+   * Whether a restore to entry `index` in `link` would contain every record that was live at that entry. `logStart` is
+   * the log start index after that entry.
+   */
   isExact(link: Link, index: number, logStart: number): boolean {
     return index >= exactFrom(link, logStart);
   }
 
   /**
-   * The last link with an entry that can be restored exactly. It is enough to test each link's last entry: the index
-   * and the log start only grow, so if one entry of a link is exact, its later entries are too.
+   * The last link that contains an exact restore target. Testing each link's last entry is enough. The log start never
+   * decreases, so if one entry of a link is an exact target, all later entries of that link are too.
    */
   get lastExact(): Link | undefined {
     return this.links.findLast((link) => this.isExact(link, link.lastIndex, link.logStartAfter));
   }
 
   /**
-   * Returns the index ranges that can be restored exactly. The objects' metadata is usually enough. An object is
-   * downloaded only if a range's beginning depends on which of its entries advanced the log start.
+   * Returns the ranges of indexes at which a restore reproduces the log exactly. The objects' footers are usually
+   * enough to determine them. If a range may begin at an entry that advanced the log start, the object is downloaded to
+   * find that entry.
    */
   async exactRanges(): Promise<IndexRange[]> {
     const ranges: IndexRange[] = [];
@@ -154,8 +161,8 @@ export class Chain {
   }
 
   /**
-   * The last entry that was appended at or before a time; 0 if there is none. `isCertain` is false if
-   * later entries up to that time may be missing, in a gap, in a sparse pack or after the end.
+   * Finds the index of the last entry appended at or before `timeMs`, or 0 if there is none. `isCertain` is false if
+   * the true answer may be a later entry: one in a gap, inside a sparse pack, or beyond the end of the archive.
    */
   async indexAt(timeMs: number): Promise<{ readonly index: number; readonly isCertain: boolean }> {
     // A binary search would be wrong: timestamps go backwards when a clock that was years ahead is corrected.
@@ -208,9 +215,9 @@ function linkAfter(previousLink: Link | undefined, row: Row): Link {
 }
 
 /**
- * Returns the lowest index to which a restore is exact, given the log start at the target. Returns `Infinity` if the
- * archive has a gap at or after that log start. Objects that end before the log start are ignored, because the restored
- * log does not contain their records.
+ * Returns the lowest target index at which a restore has all live records, given the log start at the target. Returns
+ * `Infinity` if the archive has a gap between that log start and this link. Objects that end before the log start are
+ * ignored, because the restored log does not contain their records.
  */
 function exactFrom({ runStart, waiting }: Link, logStart: number): number {
   if (logStart < runStart) return Number.POSITIVE_INFINITY;

@@ -33,8 +33,8 @@ export function pointText({ index, appendedAt }: ArchivePoint): string {
 }
 
 /**
- * The last exact target before the object that an error names. Undefined if there is none, or if the
- * error is not about a damaged or missing object. The objects before that one are not checked.
+ * Returns the last restorable point before the damaged or missing object that `error` reports. Returns undefined if
+ * there is no such point, or for any other kind of error. Assumes that the earlier objects are intact.
  */
 export function lastPointBefore(reading: Reading, error: unknown): ArchivePoint | undefined {
   if (!hasCode(error, "DATA_LOSS")) return undefined;
@@ -54,8 +54,8 @@ export function lastPointBefore(reading: Reading, error: unknown): ArchivePoint 
 /** Advice with the restore command that skips unreadable packs; empty if this archive does not allow that. */
 export function skipPacksAdvice({ view, store }: Reading): string {
   const { kind, owner, isOnlyCopy } = view.head;
-  // Skipping packs requires a continuous archive, not a backup. A rebuilt `head` (which has no owner) still gets the
-  // advice, because the rebuild could only guess its `kind`.
+  // Only a continuous archive can be restored without some of its packs, so give no advice for a backup. The exception
+  // is a rebuilt `head`, which has no owner. The rebuild had to guess `kind`, so that archive may be continuous.
   if (kind === "backup" && owner !== NO_OWNER) return "";
   if (view.damage !== undefined && !lacksLastPack(view)) return "";
   const risk = view.damage === undefined ? "" : ` ${FLAG}`;
@@ -114,7 +114,10 @@ function isEndSpared({ view, chain }: Reading, key: string | undefined): boolean
   return next.before.index <= (chain.links.at(-1)?.logStartAfter ?? 0);
 }
 
-/** The error for a target that precedes a damaged part of the tail. `last` is the latest such target. */
+/**
+ * Builds the error for a restore whose target is intact, but is followed by a damaged tail object. That object may have
+ * held erasures, so the restore could bring back erased records. `last` is the last restorable point before the damage.
+ */
 export function erasuresUnknown(damage: ProglogError, last: ArchivePoint): ProglogError {
   const text = `${damage.message}. The last restorable point before the damage is ${pointText(last)}. ${RISK}. To accept that risk, add ${FLAG}`;
   return new ProglogError("DATA_LOSS", text, { details: damage.details });

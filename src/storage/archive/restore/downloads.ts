@@ -16,7 +16,7 @@ import { ForwardingStore } from "../stores/object-store.ts";
 
 interface Kept {
   readonly sizeBytes: number;
-  /** Undefined if the object is missing or has another size. */
+  /** The downloaded object. Resolves with undefined if the object is missing, or if its size is not `sizeBytes`. */
   readonly whole: Promise<{ readonly bytes: Uint8Array; readonly of: StoredObject } | undefined>;
 }
 
@@ -28,7 +28,10 @@ interface Kept {
  */
 export class Downloads extends ForwardingStore {
   readonly #kept = new Map<string, Kept>();
-  /** The sizes of the listed tail objects. The first request for a part of one fetches all of it. */
+  /**
+   * The size of each tail object seen in a store listing, by key. The first range read of such an object downloads and
+   * caches the whole object.
+   */
   readonly #tailBytes = new Map<string, number>();
   readonly #suspectKeys = new Set<string>();
   #keptBytes = 0;
@@ -69,8 +72,8 @@ export class Downloads extends ForwardingStore {
   }
 
   /**
-   * Calls `read`, which must be the final read of `rows[0]`. Meanwhile, prefetches the other rows, up to
-   * `restoreReadAheadBytes`.
+   * Calls `read` to process the object `rows[0]`, and then evicts that object from the cache. Meanwhile, the following
+   * objects in `rows` are prefetched, up to `restoreReadAheadBytes`.
    */
   async inOrder(
     rows: readonly Row[],
@@ -89,8 +92,8 @@ export class Downloads extends ForwardingStore {
   }
 
   /**
-   * Whether an error names a damaged object whose download may have been corrupted in transit. The next read of that
-   * object then asks the store again, once.
+   * If `error` reports damage in a cached object, evicts the object and returns true, so that the caller can retry with
+   * a fresh download. The cached copy may have been corrupted in transit. Each object gets only one such retry.
    */
   evictIfSuspect(error: unknown): boolean {
     if (!hasCode(error, "DATA_LOSS")) return false;

@@ -14,11 +14,11 @@ interface Known {
 }
 
 /**
- * Provides archived entries for repairing a log of the cluster `owner`. Another cluster's archive yields no entries. As
- * after any repair, the log reapplies erasures itself.
+ * Provides archived entries for repairing a damaged log of the cluster `owner`. Returns no entries if the archive
+ * belongs to another cluster. Erasures need not be applied here, because the log reapplies them after every repair.
  *
- * Repair polls twice a second and stores charge per request, so the source pauses after a request that returned
- * nothing.
+ * The log asks for missing entries twice a second, and object stores charge per request. So after a read that finds
+ * nothing, the store is not queried again for `repairPauseMs`.
  */
 export function archiveEntrySource(
   options: ReadOptions & { readonly owner: () => string },

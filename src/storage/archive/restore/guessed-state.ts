@@ -61,7 +61,10 @@ interface Traces {
   readonly producers: Map<number, ProducerIdentity>;
 }
 
-/** `state` is the state before the first lost entry, and is modified. `packs` begin at the log start. */
+/**
+ * Guesses the log state after the last pack. `state` is the log state before the first lost entry, and is modified in
+ * place. `packs` lists the packs from the log start on.
+ */
 export async function guessState(
   reading: Reading,
   state: ReplayedState,

@@ -1,4 +1,4 @@
-/** The entries that a restore appends after those of the archive. */
+/** After the archived entries are restored, appends entries that apply later erasures and abort open transactions. */
 import { DEFAULT_TOPIC_ID, ENTRY_TYPE, hasCode, ProglogError, putU32, TOPICS_LEVEL } from "#base";
 import type { EntryType, Observer } from "#base";
 import {
@@ -53,7 +53,8 @@ export async function appendLaterErasures(options: LaterErasuresOptions): Promis
       ? log.control.logStart.offset
       : (log.topics.partition(erasure)?.lowestOffset ?? 0));
   const capacity = erasedRangesMax - log.topics.erasures.count;
-  // If there are too many ranges, drop those of removed records first, because no consumer can read them.
+  // The log can track only `erasedRangesMax` erasure ranges. If there are more, first drop the ranges below their
+  // partition's lowest offset, because no consumer can read those records anyway.
   if (erasures.length > capacity) {
     erasures.sort((a, b) => Number(isReadable(b)) - Number(isReadable(a)));
   }
@@ -117,8 +118,8 @@ async function lacksErasures(reading: Reading, { row }: Link, fromIndex: number)
 }
 
 /**
- * Returns the erasures that a pack's entries contain. If the archive has a gap between `fromIndex` and the pack, it
- * adds the erasures from the pack's stored log state, to cover those that were appended in the gap.
+ * Returns the erasures that were appended from `fromIndex` to the end of a pack, and possibly earlier ones. If the
+ * archive has a gap before the pack, the erasures appended in that gap are taken from the log state stored in the pack.
  */
 async function erasuresUpTo(
   reading: Reading,

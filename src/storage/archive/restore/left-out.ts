@@ -13,8 +13,8 @@ import { checkConditions } from "../stores/conditions.ts";
 import type { ReadOptions } from "./reading.ts";
 
 /**
- * Whether `head` was rebuilt without the last pack, leaving a gap before the tail objects. Always false if a cluster
- * owns the archive, because that cluster uploads the missing entries from its log.
+ * Whether `head` was rebuilt without the last pack, leaving a gap before the tail objects. Always false if the archive
+ * has an owner, because the owning cluster fills such a gap from its own log.
  */
 export function lacksLastPack({ head, tail, damage }: ArchiveView): boolean {
   const isGap = damage !== undefined && damage.details["key"] === undefined;

@@ -19,11 +19,13 @@ export interface LostRange {
   readonly isInternal: boolean;
 }
 
-/** The entries between two readable packs. */
+/** A range of entries that cannot be read, because their packs are lost or in an offline storage class (`frozen`). */
 export interface Unread {
   readonly kind: "lost" | "frozen";
   readonly start: Cursor;
-  /** The states before and after the entries. `side` is undefined if it is lost too. */
+  /**
+   * `side` is the log state before the entries, or undefined if that state is lost too. `next` is the state after them.
+   */
   readonly side: PrefixMarker | undefined;
   readonly next: PrefixMarker;
 }

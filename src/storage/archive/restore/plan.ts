@@ -40,9 +40,9 @@ export interface RestorePlan extends ArchivePoint {
   readonly view: ArchiveView;
   /** Whether the archive lacks entries that were already committed when the latest backup or upload session began. */
   readonly isUnfinished: boolean;
-  /** The index of the log start after the entry. */
+  /** The log start index that was in effect after the target entry. */
   readonly logStart: number;
-  /** The first index of the last pack that begins at or before the log start. */
+  /** The index at which the restore begins reading: the start of the last pack that begins at or before `logStart`. */
   readonly firstIndex: number;
   /** The size of the objects to read. */
   readonly totalBytes: number;
@@ -171,7 +171,7 @@ export async function givenUpIn(options: ReadOptions, plan: RestorePlan): Promis
   return joined;
 }
 
-/** The reason for `isIncomplete`, and what to do. */
+/** Returns message text that explains why the archive has not reached `goalIndex`, and what the operator should do. */
 export function whyIncomplete({ kind, goalIndex }: ArchiveView["head"]): string {
   return kind === "backup"
     ? `its last run ended before index ${goalIndex}; run the backup again`
@@ -196,7 +196,7 @@ function textOf(target: RestoreTarget): string {
   return target.kind === "time" ? timeText(target.timeMs) : `index ${target.index}`;
 }
 
-/** A sentence that names the nearest exact targets before and after an inexact position. */
+/** Returns a sentence for an error message that suggests the nearest restorable points before and after `position`. */
 async function nearestExact({ view, chain }: Reading, position: number): Promise<string> {
   const ranges = await chain.exactRanges();
   const earlier = ranges.findLast(({ firstIndex }) => firstIndex < position)?.lastIndex;
@@ -217,7 +217,10 @@ export interface ArchiveDescription {
   readonly packs: number;
   readonly tailObjects: number;
   readonly sizeBytes: number;
-  /** Ranges of erased records whose content may still be in objects. A restore never includes that content. */
+  /**
+   * The number of erasure ranges whose records may still be stored in the archive. A restore never includes the erased
+   * content.
+   */
   readonly pendingErasures: number;
   /** The last entry; undefined if there is none. */
   readonly end: ArchivePoint | undefined;

@@ -22,7 +22,7 @@ export interface ReadOptions extends CommandOptions {
 export interface Progress {
   readonly doneBytes: number;
   readonly totalBytes: number;
-  /** The last entry that was read. */
+  /** The index of the last entry that was read. */
   readonly index: number;
 }
 
@@ -62,7 +62,7 @@ export class Reading {
   stateAfter(index: number): Promise<ReplayedState> {
     const rows = this.#chain.links.filter((link) => link.firstIndex <= index).map(({ row }) => row);
     const link = this.#chain.with(index);
-    // The writer may have deleted or merged its pack since the entry was chosen.
+    // Since the restore target was chosen, the archive writer may have deleted or merged the pack that contains it.
     if (link === undefined || hidesStateAfter(link.row, index)) throw overtaken(this.store);
     this.store.keep(rows.findLast(({ kind }) => kind === "pack") as Row, this.signal);
     return stateAfter(this, rows, index);
@@ -101,8 +101,9 @@ export class Reading {
   }
 
   /**
-   * Runs work on `chain`. If the writer has replaced an object meanwhile, reads the archive again and
-   * repeats the work. An object that is missing and still listed is lost.
+   * Runs `work`. If it fails on a missing object, the writer may have replaced that object, so this reloads the
+   * catalog, updates `chain` and retries. If the reloaded catalog still includes the object, the object is lost and the
+   * error is rethrown.
    */
   async run<T>(work: () => Promise<T>): Promise<T> {
     for (let rereads = 0; ;) {

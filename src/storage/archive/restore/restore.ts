@@ -46,12 +46,15 @@ export interface RestoreOptions extends ReadOptions {
   /**
    * Whether the restored server may continue writing to this archive. Default: true.
    *
-   * If so, entries from tail objects are restored with their removed records, as the original server kept them. The
-   * restored server's next pack will replace those tail objects. If that pack lacked the records, the archive could no
-   * longer be restored to a point before their removal.
+   * If true, the restore copies all records from the tail objects, even records that had been removed by the target.
+   * The restored server will later replace those tail objects with a pack built from its own log. If that pack lacked
+   * the removed records, the archive could no longer be restored to a point before their removal.
    */
   readonly continuesArchive?: boolean | undefined;
-  /** Makes cold segments of all packs but the last. Only for the owner of a tiered archive (`isOnlyCopy`). */
+  /**
+   * If set, every pack except the last becomes a cold segment, whose entries are not downloaded. This is allowed only
+   * if the archive is tiered (`isOnlyCopy`) and the restored cluster owns it.
+   */
   readonly leavesCold?: ColdRestore | undefined;
   /** Called before the first entry is written. */
   readonly onStart?: ((sizes: RestoreSizes) => void) | undefined;
@@ -165,7 +168,8 @@ function endsBefore({ snapshot, fromMs, sizeBytes, end }: OpenSparseSnapshot, ro
   // A snapshot can only end at a pack boundary. When a failed download is retried, the snapshot may already contain
   // part of this pack, so it must stay open.
   if (end?.firstIndex !== snapshot.cursor.index) return false;
-  // Limit the time span, because retention treats a longer span within one segment as a clock error and ignores it.
+  // The snapshot becomes one segment, so it must not span more than `clockErrorMsMin`. Retention would mistake a longer
+  // time span within one segment for a clock error, and ignore that span.
   const isLong = row.after.appendedAt - fromMs > logLimits.clockErrorMsMin;
   return isLong || sizeBytes + row.sectionBytes.log > limits.packBytesMax;
 }
@@ -241,8 +245,9 @@ class Restore {
   }
 
   /**
-   * Writes entries to the open sparse snapshot. The pack may begin before the snapshot if the writer has merged packs
-   * meanwhile.
+   * Writes entries of the pack `row` to the current sparse snapshot, starting a snapshot if necessary. Entries that are
+   * already restored are ignored. The pack can contain such entries if the archive writer merged packs during the
+   * restore.
    */
   async #write(row: Row, { entries }: Frames): Promise<void> {
     const { log } = this.#options;
@@ -267,8 +272,8 @@ class Restore {
     if (this.#open === undefined) return;
     const { log, store } = this.#options;
     const { snapshot, end } = this.#open;
-    // If a repair replaced a sparse pack while it was being read, the snapshot may contain only part of that pack. The
-    // log state at that position is unknown, so the snapshot cannot be installed.
+    // If the archive writer replaced a sparse pack in a repair while the restore was reading it, the snapshot may end
+    // in the middle of that pack. The log state at that position is unknown, so the snapshot cannot be installed.
     if (end?.firstIndex !== snapshot.cursor.index) throw overtaken(store);
     await snapshot.finish(end);
     await log.truncation.installSparseSnapshot(snapshot);
@@ -349,17 +354,20 @@ class Restore {
     if (this.#unsyncedBytes >= limits.restoreSyncBytes) await this.#startSync();
   }
 
-  /** The entries from an index up to the target, without removed and erased records. */
+  /**
+   * Selects the entries from `fromIndex` to the restore target, and strips the removed and erased records from them.
+   */
   #wantedOf(entries: readonly Entry[], fromIndex: number): Promise<Proven<Entry[]>> {
     const { index } = this.#options.plan;
     const wanted = entries.filter((entry) => indexAfter(entry) > fromIndex && entry.index <= index);
-    // Erasures after the target must be applied to the batches here, or the restore fails. For earlier erasures that is
-    // optional: their entries are restored too, so the log filters those records out of reads.
+    // If a record was erased after the target and cannot be stripped from its batch here, the restore fails. For
+    // records erased before the target, stripping is best effort: their erasure entries are restored too, so the log
+    // filters those records out of reads.
     const erasing = { erasures: this.#erasures, requiredErasures: this.#laterErasures };
     return copyEntries(wanted, { ...erasing, ...this.#leftOut });
   }
 
-  /** Whether the log has dropped entries that did not fit on the disk. */
+  /** Whether the log has truncated some of the restored entries, or is doing so, because the disk was full. */
   get #isTruncated(): boolean {
     const { log } = this.#options;
     return log.truncation.isRunning || log.lastIndex + 1 !== this.#next;
@@ -384,7 +392,7 @@ class Restore {
   }
 }
 
-/** Estimates the peak disk usage of a restore of these objects that leaves out the removed records. */
+/** Estimates the peak disk usage of restoring the objects in `rows`, assuming that removed records are not restored. */
 function bytesWithout({ topics, lowestOffset }: Removed, rows: readonly Row[]): number {
   const sum = (of: (row: Row) => number): number => rows.reduce((all, row) => all + of(row), 0);
   let keptBytes = sum(

@@ -32,7 +32,10 @@ export interface Losses {
 /** Reads every pack in full, once. Only a full read finds all damage, and therefore all lost records. */
 export class Survey {
   readonly #options: ReadOptions;
-  /** By key; undefined for an intact pack. Packs never change. */
+  /**
+   * The result of checking each pack, by object key; undefined means intact. Packs are immutable, so each needs to be
+   * checked only once.
+   */
   readonly #faults = new Map<string, Fault | undefined>();
 
   constructor(options: ReadOptions) {
@@ -49,7 +52,8 @@ export class Survey {
   ): Promise<Losses | undefined> {
     const packs = plan.view.packs.filter(({ before }) => before.index >= plan.firstIndex);
     await this.#read(packs, onProgress);
-    // The archive can keep packs before the log start, from which the state can be replayed.
+    // Replaying the log needs a stored log state to start from. If that state is unreadable in all of these packs, add
+    // older packs from before the log start until one has a readable state.
     for (const row of plan.view.packs.slice(0, -packs.length).reverse()) {
       if (packs.some((each) => this.#faults.get(keyOf(each))?.hasSide !== false)) break;
       packs.unshift(row);
@@ -123,7 +127,7 @@ async function readEach(access: ReadAccess, row: Row): Promise<unknown> {
   return count;
 }
 
-/** The entries of an object from an index on, even if its other sections are damaged. */
+/** Yields an object's entries from `fromIndex` on. This works even if sections other than `log` are damaged. */
 export function entriesOf(
   access: ReadAccess,
   row: Row,

@@ -46,7 +46,7 @@ export function isCopyNewer(copied: Uint8Array, own: Uint8Array): boolean {
 
 /**
  * Wraps a bucket or tar file that may have been copied from a directory store, and so may contain `head.<n>` files. A
- * successful `swap` of `head` writes the plain key and deletes those files.
+ * successful `swap` writes an object named just `head`, and then deletes the `head.<n>` files.
  */
 export class CopiedHeadStore extends ForwardingStore {
   /** Jobs never access `head`, so they can use the inner store directly. */

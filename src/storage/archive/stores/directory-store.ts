@@ -42,12 +42,13 @@ const RENAME_ATTEMPTS_MAX = 3;
 const STATS_PER_TURN = 64;
 
 /**
- * Stores objects as files. The directory is created at the first write; its parent must exist, as a bucket must. Files
- * that root creates are given to the directory's owner: a take-over runs as root, and the server that continues the
- * archive has a user of its own.
+ * Stores objects as files. The first write creates the directory, but its parent must already exist.
  *
- * A file system has no conditional rename, but `link` fails if the name exists. So `swap` writes `head.<n+1>`, and the
- * highest number is current. Only keys without a folder can be swapped.
+ * When running as root, the store changes the owner of new files to the directory's owner. An operator may take over
+ * the archive as root, while the server that then writes to it runs as another user.
+ *
+ * File systems have no compare-and-swap, but `link` fails if the target name exists. So `swap` links the new version as
+ * `head.<n+1>`, and the file with the highest number is current. Only keys without a slash can be swapped.
  */
 export class DirectoryStore implements ObjectStore {
   readonly location: string;
@@ -110,10 +111,9 @@ export class DirectoryStore implements ObjectStore {
         }
         await inPool(() => syncDirectory(this.#root));
         const files = await this.#filesOf(key);
-        // There is a higher number. Either another writer has already built on this version, or the
-        // number was free only because its file had been replaced and deleted since the comparison.
-        // The swap has succeeded in the first case and failed in the second, so its outcome is
-        // reported as unknown.
+        // A file with a higher version number has two possible causes. Either this swap succeeded, and another writer
+        // has already replaced the result. Or this swap lost a race, and `link` worked only because the winner's file
+        // had already been superseded and deleted. The two cases look the same, so report the outcome as unknown.
         if (files[0]?.number !== number) {
           const message = `another process replaced ${key} in ${this.location} at the same time`;
           throw new ProglogError("UNAVAILABLE", message);
@@ -157,7 +157,10 @@ export class DirectoryStore implements ObjectStore {
     });
   }
 
-  /** `delete` removes empty folders, so the folder can disappear between its creation and the rename. */
+  /**
+   * Renames the temporary file `partial` to the object's path. Retries if the target folder disappears before the
+   * rename, which can happen because a concurrent `delete` removes empty folders.
+   */
   async #moveInto(key: string, partial: string): Promise<void> {
     const path = this.#pathOf(key);
     for (let attempt = 0; attempt < RENAME_ATTEMPTS_MAX; attempt++) {
@@ -283,7 +286,10 @@ export class DirectoryStore implements ObjectStore {
     }
   }
 
-  /** Writes and fsyncs the body under a temporary name, which is removed afterwards. */
+  /**
+   * Writes the body to a temporary file, fsyncs it, and passes its path to `publish`. Finally unlinks the temporary
+   * path.
+   */
   async #withPartialFile<T>(
     key: string,
     body: ObjectBody,

@@ -110,7 +110,8 @@ export async function writeChunks(
   let gatheredBytes = 0;
   const write = async (): Promise<void> => {
     const { bytesWritten } = await inPool(() => file.writev(gathered));
-    // A full disk cuts a write short, and only the next write reports it.
+    // On a full disk, `writev` can write only some of the bytes without failing. Write the rest, so that the error is
+    // reported.
     if (bytesWritten < gatheredBytes) {
       await inPool(() => file.writeFile(Buffer.concat(gathered).subarray(bytesWritten)));
     }

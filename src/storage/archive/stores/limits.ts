@@ -13,7 +13,7 @@ export const fileWriteBytes: number = MiB;
 export const hashStepBytes: number = 256 * KiB;
 /** A partial file that has not changed for this long belongs to a process that has exited. */
 export const partialFileAgeMsMax: number = 60 * 60 * 1000;
-/** Attempts to read an object whose file is replaced between the lookup and the open. */
+/** The maximum number of attempts to read an object whose file keeps being replaced before it can be opened. */
 export const replacedReadsMax = 16;
 
 /** A request times out if no byte is sent or received for this long. */
@@ -35,9 +35,9 @@ export const emptyPagesMax = 10_000;
 /** An upload larger than this waits for `100 Continue` before sending its body, for at most `continueWaitMs`. */
 export const unaskedUploadBytesMax: number = MiB;
 export const continueWaitMs = 1000;
-/** Cached signing keys. Each combination of day, region and secret has its own key. */
+/** The maximum number of cached signing keys. Each combination of day, region and secret has its own key. */
 export const signingKeysMax = 8;
-/** Objects in a tar file. With packs of 128 MiB, that is 128 TiB. */
+/** The maximum number of objects in a tar file. With packs of 128 MiB, this allows 128 TiB. */
 export const tarObjectsMax: number = 2 ** 20;
 /** Downloads let other work run after this many bytes. */
 export const downloadTurnBytes: number = 128 * 1024;

@@ -39,7 +39,10 @@ export interface ObjectStore {
     expected: string | undefined,
     options?: SwapOptions,
   ): Promise<string | undefined>;
-  /** Sets the default for `swap`, once `checkConditions` has shown that the store enforces this form. */
+  /**
+   * Sets whether `swap` quotes ETags by default. Called after `checkConditions` has found a format with which the store
+   * enforces `If-Match`.
+   */
   setEtagForm?(form: EtagForm): void;
   /** All objects whose keys begin with the prefix, in any order. */
   list(prefix: string, options?: ListOptions): AsyncIterable<ListedObject>;
@@ -52,7 +55,10 @@ export type ReadableStore = Pick<ObjectStore, "get" | "location" | "commandWords
 export interface StoreThreads {
   readonly jobs: JobRunner;
   address(): Promise<StoreAddress>;
-  /** In the simulator, jobs run in the calling thread, read the simulated disk, and handle small objects too. */
+  /**
+   * Set only in the simulator, where jobs run in the calling thread. They read from `disk`, and `bytesMin` overrides
+   * `jobBytesMin`, so that small objects use jobs too.
+   */
   readonly simulated?: { readonly disk: Disk; readonly bytesMin: number };
 }
 
@@ -126,8 +132,8 @@ export interface ObjectBody {
   /** Used by stores with `needsMd5`, which reject the upload if the digest does not match. */
   readonly md5?: Uint8Array | undefined;
   /**
-   * Each call yields the bytes from the beginning, so that an upload can be repeated. If they have
-   * changed, it throws, at the latest after the last chunk; no object is stored then.
+   * Each call yields the body from the beginning, so that an upload can be retried. If the underlying data has changed,
+   * the iterator throws, at the latest after the last chunk. The upload then stores no object.
    */
   chunks(): AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 }

@@ -14,7 +14,10 @@ export interface StoreOptions extends EncryptionOptions {
   readonly endpoint?: string | undefined;
   /** Default: `AWS_REGION`, `AWS_DEFAULT_REGION`, or `us-east-1`. */
   readonly region?: string | undefined;
-  /** `env`, the default, takes the keys from `env`. `aws` asks the providers of Amazon's SDK. */
+  /**
+   * The source of the S3 credentials: environment variables (`"env"`, the default), the AWS SDK's provider chain
+   * (`"aws"`), or a custom provider.
+   */
   readonly credentials?: "env" | "aws" | CredentialProvider | undefined;
   /** The `AWS_*` variables. */
   readonly env: Readonly<Record<string, string | undefined>>;
@@ -47,7 +50,8 @@ export function openStore(location: string, options: StoreOptions): ObjectStore 
     };
     const encryption = encryptionHeaders(options);
     const store = new S3Store(address, { credentials, encryption, clock, warn }, options.jobs);
-    // Include the values from environment variables, because an operator's shell lacks the server's environment.
+    // Build the flags for the commands that error messages suggest. Include settings that came from environment
+    // variables, because those variables may not be set in the operator's shell.
     const words = s3Words(store.location, {
       endpoint: address.endpoint,
       region: address.region === DEFAULT_REGION ? options.region : address.region,

@@ -17,7 +17,9 @@ export interface RetryOptions {
   readonly signal?: AbortSignal | undefined;
   /** How long to keep retrying after the first failure. With `Infinity`, pass a `signal` to end the retries. */
   readonly giveUpAfterMs: number;
-  /** The monotonic time of the job's last progress, which restarts `giveUpAfterMs`. */
+  /**
+   * Returns the monotonic time at which the caller last made progress. Progress restarts the `giveUpAfterMs` timeout.
+   */
   readonly progressAtMs?: (() => number) | undefined;
   /** Called before each wait. */
   readonly onRetry?: ((error: ProglogError, waitMs: number) => void) | undefined;
@@ -65,11 +67,11 @@ export interface RetryingStoreOptions extends RetryOptions {
 }
 
 /**
- * A store whose reads retry the failed request, so that a job keeps its progress: an interrupted download continues at
- * its next byte, and a listing at its page. A read gives up when no read of this store has received data for
- * `giveUpAfterMs`. Its error is then not retryable, so that the job does not wait again.
+ * Wraps a store so that reads retry only the failed request. An interrupted download resumes at the next byte, and a
+ * listing resumes at the failed page. A read gives up when no read of this store has received data for `giveUpAfterMs`.
+ * Its error is then marked as not retryable, so that an outer retry loop does not repeat the wait.
  *
- * Writes are passed on, because only their caller knows whether they may be repeated.
+ * Writes are not retried, because only the caller can tell whether a write is safe to repeat.
  */
 export function retryingStore(store: ObjectStore, options: RetryingStoreOptions): ObjectStore {
   let lastProgressMs = Number.NEGATIVE_INFINITY;
@@ -121,7 +123,10 @@ interface Download {
   readonly onProgress: () => void;
 }
 
-/** Throws a retryable `UNAVAILABLE` if the object is replaced or deleted between two requests. */
+/**
+ * Yields the chunks of a download, resuming with a range request after each interruption. Throws a retryable
+ * `UNAVAILABLE` if the object was replaced or deleted in between.
+ */
 async function* continued(download: Download): AsyncGenerator<Uint8Array> {
   const { store, key, call, first, repeat, onProgress } = download;
   const to = Math.min(call.range?.to ?? Infinity, first.sizeBytes);

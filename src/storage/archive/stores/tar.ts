@@ -185,7 +185,7 @@ export interface TarOutput {
   write(bytes: Uint8Array): Promise<void>;
   /** Makes the complete file durable, and gives it its name. */
   commit(): Promise<void>;
-  /** Removes what was not committed, if it can. */
+  /** Closes the output. If `commit` has not succeeded, this deletes the partial file where possible. */
   close(): Promise<void>;
 }
 
@@ -230,7 +230,7 @@ export class TarWriter implements AsyncDisposable {
         await write();
       } catch (cause) {
         const error = fileError(this.location, cause) as Error;
-        // A part of the object is written, so a retry cannot succeed.
+        // Part of the object may already be in the tar file, so a retry cannot succeed. Make the error non-retryable.
         const isRetryable = hasCode(error, "UNAVAILABLE");
         this.#failure = isRetryable ? new ProglogError("STORAGE_FAILED", error.message) : error;
         throw this.#failure;

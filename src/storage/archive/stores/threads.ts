@@ -17,7 +17,9 @@ export interface StoreInput {
   readonly store: StoreAddress;
 }
 
-/** Whether a store has threads, and an object or a range of this size is worth a job. */
+/**
+ * Whether to process `bytes` of data in a worker thread: the store must support threads, and the size must justify one.
+ */
 export function isForThread(
   threads: StoreThreads | undefined,
   bytes: number,
@@ -41,7 +43,10 @@ export async function tryInThread<Input, Output>(
   }
 }
 
-/** For a job: a rate limiter that sleeps in proportion to the given bytes. Undefined without a limit. */
+/**
+ * Returns a throttle for use in a worker thread, which sleeps in proportion to the number of bytes passed to it.
+ * Returns undefined if the rate is unlimited.
+ */
 export function pauseAt(
   address: StoreAddress,
   bytesPerSecond: number,
@@ -59,7 +64,9 @@ export function clockAt(address: StoreAddress): Clock {
 /** The last opened store, cached to reuse its connections. One is enough, because a server has one archive. */
 let last: { readonly text: string; readonly store: ObjectStore } | undefined;
 
-/** For a job: the store with this address. */
+/**
+ * Opens the store at `address` from within a worker thread, reusing the previous instance if the address is the same.
+ */
 export function storeAt(address: StoreAddress): ObjectStore {
   if (address.kind === "simulated") return address.store;
   const text = JSON.stringify(address);

@@ -15,7 +15,9 @@ export interface MockS3 {
   replyWith(...replies: Reply[]): void;
 }
 
-/** An HTTP server with given replies, for the faults that a real S3 server does not show on demand. */
+/**
+ * Starts an HTTP server that sends scripted replies, to simulate faults that a real S3 server cannot produce on demand.
+ */
 export async function startMockS3(
   t: TestContext,
   tls?: { cert: string; key: string },

@@ -18,7 +18,7 @@ export interface S3Server extends AsyncDisposable {
   readonly bucket: string;
   /** The `AWS_*` variables for this server. */
   readonly env: Readonly<Record<string, string>>;
-  /** For signals, such as SIGSTOP for a store that hangs. */
+  /** The server's process id. A test can send it SIGSTOP to simulate a store that hangs. */
   readonly pid: number;
   /** Kills the server, and deletes its files. */
   stop(): Promise<void>;
@@ -33,7 +33,7 @@ export interface S3Program {
   readonly port: number;
 }
 
-/** Resolves once the server accepts writes without delay. */
+/** Starts an S3 server. Resolves once the server has finished warming up and accepts writes. */
 export async function launchS3Server(options: S3Program): Promise<S3Server> {
   const { program, args, files = {}, variables, port } = options;
   const folder = mkdtempSync(join(tmpdir(), `proglog-${program}-`));

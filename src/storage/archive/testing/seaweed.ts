@@ -1,4 +1,4 @@
-/** SeaweedFS, whose program is `weed`. */
+/** Starts SeaweedFS (the `weed` executable) as an S3 server for tests. */
 import { automaticPort, KEYS, launchS3Server, type S3Server } from "./s3-server.ts";
 
 const PORT_FLAGS = ["s3", "master", "volume", "filer"].flatMap((part) => [

@@ -42,7 +42,7 @@ export interface ArchiveWriterOptions extends SpoolOptions {
   readonly source: PackSource;
   /** The time between two uploads of the tail. */
   readonly intervalMs: number;
-  /** How far back a restore can go; 0 means unlimited. */
+  /** How far into the past a point-in-time restore must remain possible; 0 means forever. */
   readonly retentionMs: number;
   /** The rate at which a leader reads its objects back. Scrubbing is off by default. */
   readonly scrubBytesPerSecond?: number | undefined;
@@ -154,7 +154,10 @@ export class ArchiveWriter implements AsyncDisposable {
     };
   }
 
-  /** Returns a predicate for erasures whose content is gone from all listed packs. It is always false on a follower. */
+  /**
+   * Returns a predicate that tests whether an erasure's records are gone from all packs in the catalog. On a follower,
+   * the predicate always returns false.
+   */
   finishedErasures(): (erasure: KnownErasure) => boolean {
     return this.#session?.finishedErasures() ?? (() => false);
   }
@@ -164,7 +167,7 @@ export class ArchiveWriter implements AsyncDisposable {
     this.#session?.hurryErasures();
   }
 
-  /** The entries of the packs that this leader has found missing, damaged or frozen. */
+  /** The index ranges of the packs that this leader has found to be missing, damaged or in an offline storage class. */
   get lostEntries(): IndexRange[] {
     return (this.#session?.losses ?? []).flatMap(({ row }) =>
       row?.kind === "pack" ? { from: row.before.index, to: row.after.index } : [],
@@ -182,7 +185,7 @@ export class ArchiveWriter implements AsyncDisposable {
     this.#observer.gauge("archive_oldest_pending_erasure_seconds", Math.max(0, pendingMs) / 1_000);
   }
 
-  /** Whether the archive has entries of another log with this cluster's id. */
+  /** Whether the archive has diverged from the local log: it has the same cluster id, but different entries. */
   get hasDiverged(): boolean {
     return this.#hasDiverged;
   }
@@ -284,8 +287,9 @@ export class ArchiveWriter implements AsyncDisposable {
       // During a session, the session's own `head` task reports the outcome instead.
       if (name !== "head" || this.#session === undefined) this.#note(name, error);
     };
-    // Limit the backoff between claims, because a claim is how this server detects that another cluster has taken over
-    // the archive. Until then, it keeps acknowledging appends that will never be archived.
+    // Cap the backoff between attempts to claim the archive. A rejected claim is how this server learns that another
+    // cluster has taken the archive over. Until then, the server keeps acknowledging appends that will never be
+    // archived.
     const isUrgent = name === "claim" && this.#options.onLost !== undefined;
     const backoffMsMax = isUrgent ? this.#limits.headPollMs : undefined;
     const ports = { clock: this.#clock, random: this.#random, signal };
@@ -324,7 +328,10 @@ export class ArchiveWriter implements AsyncDisposable {
     if (this.#session === undefined) this.#options.source.hold(index);
   }
 
-  /** Claims the archive, and runs a session until it ends. Returns the time until the next claim. */
+  /**
+   * Claims the archive for this leader, and runs an upload session until the session ends. Returns the delay in ms
+   * before the next attempt to claim the archive.
+   */
   async #serve(leading: AbortSignal): Promise<number> {
     const { source, intervalMs, retentionMs } = this.#options;
     const stop = new AbortController();

@@ -42,11 +42,11 @@ export interface BackupSummary {
   /** The backup has everything up to this index, whose entry was appended at this time. */
   readonly lastIndex: number;
   readonly lastAppendedAt: number;
-  /** What this run has copied. */
+  /** The number of entries, packs and bytes that this backup run has uploaded. */
   readonly entries: number;
   readonly packs: number;
   readonly uploadedBytes: number;
-  /** The size of all packs, with those of earlier runs. */
+  /** The total size of all packs in the backup, including those from earlier backup runs. */
   readonly totalBytes: number;
   /**
    * Ranges of entries that are missing from the backup. A restore cannot target these entries, nor any later point at

@@ -52,7 +52,7 @@ export interface CleanerOptions extends PackMergerOptions {
    * slice ends. By default, it runs to completion.
    */
   readonly isAwaited?: () => boolean;
-  /** Called when a new pack is listed, with the number of packs that it replaces. */
+  /** Called when a rewritten or merged pack is added to the catalog, with the number of packs that it replaces. */
   readonly onRewritten: (row: Row, replacedCount: number) => void;
   /** Called when verification finds that a replacement pack lacks live records. The input packs are then kept. */
   readonly onUnproven: (inputs: readonly Row[], failure: ProofFailed) => void;
@@ -78,12 +78,12 @@ export class Cleaner {
   readonly #options: CleanerOptions;
   readonly #merger: PackMerger;
   /**
-   * The progress of `#reclaim`, which rewrites packs below feature level 6. The pass drops the records that had been
-   * removed as of entry `stateIndex`. `nextIndex` is the first index of the next pack to examine, or `Infinity` when
-   * the pass is complete.
+   * The progress of the current `#reclaim` pass. (Below feature level 6, `#reclaim` is used instead of merging.) The
+   * pass drops the records that had been removed as of entry `stateIndex`. `nextIndex` is the first index of the next
+   * pack to examine, or `Infinity` when the pass is complete.
    */
   #pass: { stateIndex: number; nextIndex: number } | undefined;
-  /** The end of retention's time slice, in monotonic time. Until then, it does not yield to erasures or repairs. */
+  /** The monotonic time until which the retention pass may keep running, even if erasures or repairs are waiting. */
   #turnEndMs = 0;
 
   constructor(options: CleanerOptions) {
@@ -327,7 +327,8 @@ export class Cleaner {
   }
 
   /**
-   * Returns the number of new packs. `failures` collects the errors of single replacements, keyed by their first pack.
+   * Builds and uploads the replacement packs, adds them to the catalog, and returns their number. If an error affects
+   * only one replacement, the others continue. That error is stored in `failures`, keyed by the first original pack.
    */
   async #replaceAll(all: Iterable<Replacing>, failures: Map<Row, ProglogError>): Promise<number> {
     /** Maps each uploaded pack that `head` does not list yet to the packs that it replaces. */
@@ -364,7 +365,8 @@ export class Cleaner {
         await this.#list(uploaded);
       }
     } finally {
-      // List even after a failure, so that a store that fails often does not undo all progress.
+      // Add the uploaded packs to the catalog even after an error. Otherwise every store failure would waste these
+      // uploads.
       await this.#list(uploaded);
     }
     return count;

@@ -4,14 +4,20 @@ const DAY_MS = 24 * 60 * MINUTE_MS;
 
 /** The limits of a writer. Tests and the simulator lower them. */
 export interface WriterLimits {
-  /** Tail uploads pause while more closed segments than this wait to be packed: their packs hold the same entries. */
+  /**
+   * If more than this many closed segments are waiting to be packed, the writer stops uploading tail objects. They
+   * would only slow down the pack uploads, which contain the same entries.
+   */
   readonly waitingSegmentsMax: number;
   /**
    * If at least this many bytes of entries await upload, they are uploaded as an *early pack* (one made before its
    * segment closes) instead of as tail objects. Lower values produce more packs, and so a larger catalog.
    */
   readonly earlyPackBytesMin: number;
-  /** The entries of an early pack must also be this many times as large as the state that each pack begins with. */
+  /**
+   * Every pack stores a copy of the log state. To limit that overhead, a pack is made before its segment closes only if
+   * its entries are at least this many times as large as that state.
+   */
   readonly earlyPackSidesMin: number;
   /**
    * With tiering, no more early packs are made once the archive has this many packs. A joining server creates one cold
@@ -48,9 +54,15 @@ export interface WriterLimits {
    * nothing else finds an object that a previous writer finished uploading after losing leadership.
    */
   readonly sweepIntervalMs: number;
-  /** How often the store's listings are compared with `head`, and how often the scrub checks for new objects. */
+  /**
+   * The interval at which the leader lists the store to check that the objects in the catalog still exist. An idle
+   * scrub looks for new objects to verify at the same interval.
+   */
   readonly checkIntervalMs: number;
-  /** The scrub begins again with the oldest pack after this time, or when it has read them all if that takes longer. */
+  /**
+   * The minimum time between the starts of two full scrubs of the archive. A scrub that takes longer finishes before
+   * the next one starts.
+   */
   readonly scrubRoundMs: number;
   /**
    * The interval at which the leader reads `head`. A follower polls only while it has a closed segment that is not yet
@@ -94,7 +106,7 @@ export const scrubStoreIntervalMs = 2_000;
  * beyond this limit only in its next full scrub of the archive.
  */
 export const scrubUnprovenMax = 10_000;
-/** The size of the stored scrub progress. It fits the keys of `scrubUnprovenMax` objects. */
+/** The maximum size of the object that stores the scrub's progress. It has room for `scrubUnprovenMax` object keys. */
 export const scrubProgressBytesMax: number = MiB;
 /** The bytes that a request is charged against the scrub's rate limit, so that small objects are throttled too. */
 export const scrubRequestBytes: number = MiB / 4;

@@ -13,12 +13,15 @@ export class PackAges {
   readonly #clock: Clock;
   readonly #ages: SegmentAges;
   /**
-   * Stable end cursors, because `SegmentAges` tracks packs by object identity. Keyed by end index, which rewrites and
-   * merges preserve.
+   * The end cursor of each pack, keyed by its index. `SegmentAges` identifies a pack by the identity of this cursor
+   * object. A rewrite or merge keeps the end index, so reusing the cursor preserves the pack's age.
    */
   #ends = new Map<number, Cursor>();
 
-  /** A wall clock that is far ahead of `lastAppendedAt`, the time of the newest entry, is not trusted immediately. */
+  /**
+   * `lastAppendedAt` is the timestamp of the newest entry. If the wall clock is far ahead of it, the clock is initially
+   * suspected of having jumped.
+   */
   constructor(clock: Clock, lastAppendedAt: number) {
     this.#clock = clock;
     // Use a silent observer, because the log already reports clock jumps.

@@ -64,8 +64,9 @@ interface Estimate {
 export class PackMerger {
   readonly #options: PackMergerOptions;
   /**
-   * The estimate for each pack. The key is the pack's SHA-256 array, compared by identity: a merged pack is estimated
-   * before its upload creates its `Row`, and that `Row` refers to the same array.
+   * The estimated live size of each pack. The `Row` cannot be the key, because a merged pack is estimated before its
+   * upload creates the `Row`. The key is instead the pack's SHA-256 array, compared by identity, which that `Row`
+   * reuses.
    */
   readonly #estimates = new WeakMap<RowFacts["sha256"], Estimate>();
   /** The `keptBytes` of a pack at the time of its merge, keyed like `#estimates`. */
@@ -134,8 +135,9 @@ export class PackMerger {
     const candidates = this.#mergeable(index).flatMap((pack) => this.#candidateOf(pack) ?? []);
     return planMerges(candidates, {
       segmentBytesMax: limits.mergedPackBytesMax,
-      // Let the planner consider the age of packs only if tiered storage is possible. Age matters only for merge
-      // results that can become cold segments, and a new server creates one cold segment per pack.
+      // `newestMs` makes the planner take the age of packs into account. Pass it only if tiered storage is possible.
+      // Age matters only for data that can become a cold segment, and with tiering a joining server turns each pack
+      // into one.
       newestMs: catalog.verifies ? catalog.packs.at(-1)?.after.appendedAt : undefined,
     });
   }
@@ -215,8 +217,9 @@ export class PackMerger {
     if (previous?.index === cursor.index - 1) return;
     const removed = (previous?.live ?? []).flatMap((range): KnownErasure | [] => {
       const lowest = firstLiveOffset(removedIn(state), range);
-      // `originalsIn` searches for erasures, so describe the removed offsets as one. An erasure's index must be after
-      // the entries of its records. These records already existed at `previous.index`, so use the next index.
+      // To find the affected packs with `originalsIn`, express the newly removed offsets as an erasure. An erasure's
+      // index must be higher than the entry indexes of its records. These records already existed at `previous.index`,
+      // so use the next index.
       const index = (previous?.index ?? 0) + 1;
       return lowest > range.from ? { ...range, to: Math.min(range.to, lowest), index } : [];
     });
@@ -230,8 +233,8 @@ export class PackMerger {
   }
 
   /**
-   * The next packs to examine. The first call begins at a random pack. If each leader began with the first one, and
-   * none led for a whole pass, the later packs would never be examined.
+   * Returns the next `examinedPacksMax` packs to examine. The first call starts at a random pack. If every new leader
+   * started at the oldest pack, frequent leader changes could keep the later packs from ever being examined.
    */
   #nextOf(due: readonly Neighbours[]): Neighbours[] {
     const { catalog, examinedPacksMax } = this.#options;

@@ -195,7 +195,7 @@ export class PackRun {
     }
   }
 
-  /** Where the log begins, now that retention has deleted the entry `index`. */
+  /** Called when retention has deleted entry `index` before it was archived. Returns the log's new first index. */
   async #firstIndexAfter(index: number): Promise<number> {
     const { catalog, source } = this.#options;
     const { retry, signal } = catalog.ports;
@@ -212,9 +212,9 @@ export class PackRun {
     const { catalog, onUploaded } = this.#options;
     const first = pack.facts.before.index;
     const isGap = previousEnd > 0 && first > previousEnd;
-    // An erasure is normally added to `head` together with the pack that contains its entry. Entries in a gap have no
-    // pack, so their erasures would never be applied to older packs. Add them with this pack instead, as far as they
-    // can still be found in the log state or in tail objects.
+    // An erasure is normally added to `head` together with the pack that contains its entry. An erasure whose entry
+    // falls in a gap has no such pack, and would never be applied to the older packs. So look for these erasures in the
+    // log state and in the tail objects, and add them to `head` together with this pack.
     const giveUp = async (error: unknown): Promise<never> => {
       await pack.release?.();
       throw error;
@@ -263,7 +263,10 @@ export class PackRun {
   }
 }
 
-/** The state before an entry, from a pack that begins or ends there. Undefined if no readable one does. */
+/**
+ * Returns the log state before entry `index`, using a pack that begins or ends at that position. Returns undefined if
+ * there is no such pack that can be read.
+ */
 export async function stateInPacks(
   access: ReadAccess,
   packs: readonly Row[],
@@ -289,7 +292,7 @@ export interface TailErasures {
   readonly rows: readonly Row[];
 }
 
-/** The erasures in the intact objects of the stored tail. */
+/** Reads the erasures from the archive's tail objects, skipping damaged objects. */
 export async function tailErasures(catalog: Catalog): Promise<TailErasures> {
   const { store, signal, retry } = catalog.ports;
   if (catalog.head.tails.length === 0) return { found: [], isWhole: true, rows: [] };

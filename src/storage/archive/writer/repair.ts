@@ -27,10 +27,11 @@ import type { Gap } from "./pack-run.ts";
 /** Entries that the archive lacks and the log has. */
 export interface Repair {
   readonly fromIndex: number;
-  /** The position after them. */
+  /** The position after the last entry to re-upload. */
   readonly end: Cursor;
   /**
-   * The pack to replace; absent when filling a gap. It starts before `fromIndex` if the log lacks its first entries.
+   * The lost pack to replace; absent when filling a gap. The pack starts before `fromIndex` if the local log no longer
+   * has the pack's first entries.
    */
   readonly lost?: Row;
   /** The object key of the lost pack or, for a gap, of the pack that follows the gap. */
@@ -40,11 +41,11 @@ export interface Repair {
 /**
  * Returns the lost packs and the gaps between packs that can be re-uploaded from the local log.
  *
- * A repair removes the lost pack from `head`, after which an operator can no longer restore that pack from a copy. So
- * if the log has only some of the pack's entries, it is repaired only if a restore of the latest state needs them.
- * (`rangeOf` makes an exception if the next pack cannot be repaired without these entries.)
+ * A repair removes the lost pack from `head`, after which an operator can no longer put back a copy of that pack. So if
+ * the log has only part of the pack, the pack is repaired only if that part is needed to restore the latest state.
+ * (`rangeOf` makes an exception if the next pack cannot be repaired without that part.)
  *
- * Likewise, a gap is filled only if a restore of the latest state needs its entries. A gap can be a lost pack that a
+ * Likewise, a gap is filled only if its entries are needed to restore the latest state. A gap can be a lost pack that a
  * rebuild of `head` omitted, but it can also be a normal result of retention.
  */
 export function repairsOf(

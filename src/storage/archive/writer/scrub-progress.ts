@@ -12,7 +12,10 @@ import { PROBE_PREFIX } from "../stores/conditions.ts";
 import { isFrozen } from "../stores/object-store.ts";
 import * as limits from "./limits.ts";
 
-/** The key has the probe prefix, because no proglog version treats such objects as part of the archive. */
+/**
+ * The key of the progress object. It uses the prefix for test objects, so that no proglog version treats it as part of
+ * the archive.
+ */
 export const PROGRESS_KEY: string = `${PROBE_PREFIX}scrub`;
 
 const MAGIC = 0x53414c50; // "PLAS"

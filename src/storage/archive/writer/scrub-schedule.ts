@@ -22,12 +22,15 @@ export interface ScheduleOptions {
 export class ScrubSchedule {
   readonly #options: ScheduleOptions;
   readonly #progress: ScrubProgress;
-  /** The keys at the last call of `due`. */
+  /** The keys of the objects passed to the previous call of `due`. Used to detect newly added objects. */
   #known: ReadonlySet<string>;
   #stored: Uint8Array;
   #storedAtMs = -Infinity;
 
-  /** `inherited` has the objects of previous leaders. */
+  /**
+   * Resumes from the scrub progress stored in the archive, or starts a new scrub if there is none. `inherited` lists
+   * the objects that previous leaders uploaded.
+   */
   static async load(
     options: ScheduleOptions,
     inherited: readonly Scheduled[],
@@ -48,7 +51,7 @@ export class ScrubSchedule {
     this.#stored = encodeProgress(options.catalog.head.archiveId, progress);
   }
 
-  /** The objects to read now, in that order. */
+  /** Returns the objects in `needed` that the scrub should verify now, in the order in which to read them. */
   due<T extends Scheduled>(needed: readonly T[]): T[] {
     const { catalog, clock, roundMs } = this.#options;
     const progress = this.#progress;

@@ -14,7 +14,9 @@ export interface S3Address {
 
 export const DEFAULT_REGION = "us-east-1";
 export const REGION: RegExp = /^[\w-]{1,64}$/;
-/** In the host of an endpoint, this selects virtual-hosted requests. */
+/**
+ * A placeholder for the bucket name. If an endpoint's host name contains it, requests use virtual-hosted-style URLs.
+ */
 const BUCKET_MARK = "{bucket}";
 
 /** Messages do not quote the URLs, which may contain a password. */

@@ -64,8 +64,9 @@ export interface AwsProviders {
 }
 
 /**
- * A credentials file does not say when its keys expire, so Amazon's provider caches them forever, and its loader caches
- * the text of the file. A new provider without that cache reads the file again.
+ * Wraps the AWS SDK's credential provider, and recreates it when S3 rejects the credentials. Keys from a credentials
+ * file have no expiry time, so the SDK's provider would otherwise cache them forever. The SDK also caches the file's
+ * content, so `ignoreCache` is needed to read the file again.
  */
 export function renewingProvider(providers: AwsProviders): CredentialProvider {
   const create = (): (() => Promise<Credentials>) =>

@@ -201,7 +201,10 @@ class S3Exchange {
     this.#end();
   }
 
-  /** The connection is reused only if both the request and the response are complete. */
+  /**
+   * Ends the exchange. Unless both the request and the response are complete, this closes the connection to prevent its
+   * reuse.
+   */
   #end(): void {
     this.#stopTimer();
     this.#unsubscribe();

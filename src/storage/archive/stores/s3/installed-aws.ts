@@ -1,8 +1,8 @@
 import { createRequire } from "node:module";
 
 /**
- * Amazon's chain of credential providers, if the application has installed it.
- * `scripts/bundle.mjs` leaves the import of this file as it is.
+ * Loads the AWS SDK's credential provider package, or returns undefined if the application has not installed it.
+ * `scripts/bundle.mjs` keeps this file out of the bundle.
  */
 export function installedAwsProviders(): unknown {
   try {

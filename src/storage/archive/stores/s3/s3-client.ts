@@ -23,7 +23,7 @@ export interface EncryptionOptions {
   readonly kmsKey?: string | undefined;
 }
 
-/** The headers of each upload. Throws `CONFIGURATION`. */
+/** Returns the server-side encryption headers to send with each upload. Throws `CONFIGURATION` for invalid options. */
 export function encryptionHeaders(options: EncryptionOptions): Readonly<Record<string, string>> {
   const { encryption = "default", kmsKey = "" } = options;
   if (kmsKey === "") return encryption === "default" ? {} : { [ENCRYPTION_HEADER]: encryption };
@@ -56,11 +56,11 @@ export interface S3Request {
 
 export interface S3ClientOptions {
   readonly credentials: CredentialProvider;
-  /** The headers of each upload. */
+  /** The server-side encryption headers to send with each upload. */
   readonly encryption: Readonly<Record<string, string>>;
   readonly clock: Clock;
   readonly warn: (message: string) => void;
-  /** How far the server's clock is known to be ahead. */
+  /** How far the S3 server's clock is ahead of the local clock, if already known. */
   readonly skewMs?: number;
   /**
    * Whether this client runs in a worker thread. Its downloads cannot delay appends there, so they need not yield to
@@ -73,8 +73,9 @@ export interface S3ClientOptions {
 const CORRECTIONS_MAX = 3;
 
 /**
- * Signs and sends requests to one bucket. If S3 rejects the region, the time or the credentials of a signature, the
- * request has had no effect, and is sent again with corrected values. A `Location` is never followed.
+ * Signs and sends requests to one bucket. If S3 rejects a signature because of its region, timestamp or credentials,
+ * the client corrects that value and resends the request. That is safe because the rejected request had no effect. The
+ * client never follows the `Location` header of a redirect.
  */
 export class S3Client {
   readonly #options: S3ClientOptions;
@@ -93,7 +94,7 @@ export class S3Client {
   }
 
   async addressForJob(): Promise<StoreAddress> {
-    // A provider may return further fields, which need not be plain data.
+    // Copy only these fields. The provider may return others that cannot be sent to a worker thread.
     const { accessKeyId, secretAccessKey, sessionToken } = await this.#options.credentials();
     const credentials = { accessKeyId, secretAccessKey, sessionToken };
     const { encryption } = this.#options;
@@ -126,8 +127,8 @@ export class S3Client {
   }
 
   /**
-   * Checks that the response confirms the encryption, because a store may ignore unknown headers. The first upload is a
-   * probe, so this fails before any records are stored.
+   * Checks that the response confirms the requested encryption, because a store may silently ignore the header. The
+   * first upload is a test object, so such a store is detected before any records are stored unencrypted.
    */
   async #confirmed(
     response: S3Response,

@@ -59,7 +59,8 @@ export class S3Store implements ObjectStore {
     // The range begins after the end of the object. Request the whole object, and read only the response headers.
     if (response.status === 416) response = await this.#client.send(request);
     if (isRejection(response)) {
-      // Any other 404, such as that of a wrong endpoint, must not look like an empty archive.
+      // Only `NoSuchKey` means that the object does not exist. Other 404 responses are errors. Otherwise a wrong
+      // endpoint would look like an empty archive.
       if (response.code === "NoSuchKey") return undefined;
       throw rejectionError(action, response, key);
     }
@@ -93,7 +94,8 @@ export class S3Store implements ObjectStore {
     expected: string | undefined,
     options: SwapOptions = {},
   ): Promise<string | undefined> {
-    // MinIO 2025-01 ignores `If-Match` for a missing object, so a deleted `head` would come back.
+    // Check first that the object exists. MinIO 2025-01 ignores `If-Match` for a missing object, so the write would
+    // recreate a deleted `head`.
     if (expected !== undefined && !(await this.#exists(key, options))) return undefined;
     const { etagForm = this.#etagForm } = options;
     const etag = etagForm === "unquoted" ? expected?.replace(/^"(.+)"$/, "$1") : expected;
@@ -220,7 +222,7 @@ export class S3Store implements ObjectStore {
     return root;
   }
 
-  /** S3 can fail after it has sent the status 200. */
+  /** Throws if the response body is an `Error` document. S3 can report a failure this way even with status 200. */
   #throwIfError(action: string, root: XmlElement | undefined): void {
     if (root?.name === "Error") throw rejectionError(action, this.#client.rejectionOf(200, root));
   }
