@@ -1,8 +1,8 @@
 /**
  * # threads: starts worker threads, and schedules libuv's thread pool
  *
- * Every thread of proglog starts here, so that none reruns the application's loaders and preloads. This is a
- * layer of its own because it needs Node, while `base` also runs in browsers.
+ * All worker threads are started through this module, which prevents them from running the host application's loaders
+ * and preload scripts again. It is separate from `base` because it needs Node, and `base` must also run in browsers.
  */
 export { grantLeases, requestLeases } from "./io-leases.ts";
 export {

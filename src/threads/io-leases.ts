@@ -16,7 +16,10 @@ interface LeaseMessage {
   readonly flow?: IoFlow;
 }
 
-/** The main thread's side. The port closes when the worker exits, which returns all its leases. */
+/**
+ * Runs on the main thread, and grants a worker's requests to use pool threads. When the worker exits, `port` closes,
+ * and all of the worker's leases are released.
+ */
 export function grantLeases(port: MessagePort, acquire: AcquireThread): void {
   const granted = new Map<number, () => void>();
   let isClosed = false;
@@ -49,7 +52,7 @@ interface Lease {
   readonly expiresAtMs: number;
 }
 
-/** The worker's side. */
+/** Runs on a worker thread. Returns a function that acquires a pool thread by leasing it from the main thread. */
 export function requestLeases(port: MessagePort): AcquireThread {
   const waiting = new Map<number, () => void>();
   const idle = new Map<Lease, NodeJS.Timeout>();

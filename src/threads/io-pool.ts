@@ -1,4 +1,4 @@
-/** The one `IoScheduler` of this process. */
+/** Provides the process-wide `IoScheduler`, which controls access to libuv's thread pool. */
 import dns from "node:dns";
 import type { LookupFunction } from "node:net";
 import { systemClock } from "#base";
@@ -25,12 +25,18 @@ let { acquire } = scheduler;
 export const lendWriteThread = (): (() => void) => scheduler.lendWriteThread();
 export const acquireThread: AcquireThread = (flow, start) => acquire(flow, start);
 
-/** For a worker thread, which shares the pool of its process. See `io-leases.ts`. */
+/**
+ * Makes `scheduled` acquire pool threads through `to`. A worker thread calls this to use the main thread's scheduler,
+ * because all threads of a process share one libuv pool. See `io-leases.ts`.
+ */
 export function delegateScheduling(to: AcquireThread): void {
   acquire = to;
 }
 
-/** Runs work that uses one thread of the pool at a time. The work must not wait for another scheduled call. */
+/**
+ * Waits for a free libuv pool thread, and then runs `work`, which must use at most one pool thread at a time. `work`
+ * must not wait for another `scheduled` call, because that could deadlock when all threads are taken.
+ */
 export async function scheduled<T>(flow: IoFlow, work: () => Promise<T>): Promise<T> {
   const release = await new Promise<() => void>((start) => acquire(flow, start));
   try {

@@ -28,7 +28,10 @@ export interface IoFlow {
   readonly name?: string;
 }
 
-/** Calls `start` when a thread is free. The caller must call `release` once, after its last call has ended. */
+/**
+ * Reserves a pool thread, and calls `start` as soon as one is available. The caller must call `release` exactly once,
+ * when its work on that thread has finished.
+ */
 export type AcquireThread = (flow: IoFlow, start: (release: () => void) => void) => void;
 
 type Resource = "disk" | "cpu" | "dns" | "archive";
@@ -51,7 +54,10 @@ const LANES: Readonly<Record<LaneName, { readonly resource: Resource; readonly w
     background: { resource: "disk", weight: 1 },
   };
 
-/** The lanes used for the reads of a log edit, such as a truncation. */
+/**
+ * The queues whose calls may borrow the write thread while an operation such as a log truncation blocks appends. That
+ * operation's reads use these queues. See `lendWriteThread`.
+ */
 const EDIT_LANES: readonly string[] = ["catch-up", "metadata", "background"];
 
 interface Lane {
@@ -160,8 +166,8 @@ export class IoScheduler {
   #mayStart(resource: Resource, nowMs: number): boolean {
     const running = this.#running;
     const isLocal = resource === "disk" || resource === "cpu";
-    // A DNS server or a network file system can hang. If they hold all shared threads, local calls use the thread that
-    // is reserved for writes.
+    // Calls to a DNS server or a network file system can hang and occupy all shared threads. So always allow one disk
+    // or CPU call to run, even if it has to use the thread that is reserved for writes.
     if (isLocal && running.disk + running.cpu === 0) return true;
     // A resource with no running call may take any free thread, even one of those reserved below. DNS and archive calls
     // may not do so while disk calls occupy several threads: they wait for a disk call to finish instead.

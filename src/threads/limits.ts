@@ -12,13 +12,13 @@ export const twoWriteThreadsFrom = 6;
  */
 export const shortFlowCallsMax = 32;
 /**
- * The counts for `shortFlowCallsMax` are halved each time this many calls, across all clients, have had to wait. Counts
- * that reach zero are deleted, which bounds their memory.
+ * The scheduler counts how many calls of each client had to wait (see `shortFlowCallsMax`). After this many waiting
+ * calls in total, it halves every client's count. Counts that reach zero are deleted, which bounds memory use.
  */
 export const flowHalfLifeCalls = 1_024;
 /** One shared thread stays free for zlib and password hashes for this long after their last call. */
 export const computeReserveMs = 60_000;
-/** A worker thread returns an unused lease after this time. */
+/** A worker thread gives up its lease on a libuv pool thread after not using it for this long. See `io-leases.ts`. */
 export const threadLeaseIdleMs = 2;
 /** A worker thread returns a lease that is older than this as soon as its running call ends. */
 export const threadLeaseMsMax = 20;

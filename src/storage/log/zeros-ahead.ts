@@ -35,7 +35,10 @@ export class ZerosAhead {
     this.#deps = deps;
   }
 
-  /** Counts a group commit. Returns the durable writer if the group fits into the preallocated zeros. */
+  /**
+   * Call this for each group commit, to track how many consecutive ones were small. If the write fits into the
+   * preallocated zeros, returns a writer that needs no separate fsync.
+   */
   writerFor(position: number, bytes: number): DurableWriter | undefined {
     if (bytes > limits.zerosGroupBytesMax) {
       this.rest();
@@ -58,7 +61,7 @@ export class ZerosAhead {
     if (bytes <= 0) return;
     this.#writer ??= await file.openDurable?.().catch(() => undefined);
     if (this.#writer === undefined) {
-      // Do not retry `openDurable` for each group.
+      // Durable writes are unavailable. Suspend preallocation, so that not every group commit retries `openDurable`.
       this.#groups = Number.NEGATIVE_INFINITY;
       return;
     }
@@ -68,7 +71,7 @@ export class ZerosAhead {
       await file.write(zeros.subarray(0, bytes), position);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
-      // Only the zeros did not fit on the disk. The group itself was written.
+      // The disk is too full to preallocate. The entries themselves were already written, so the append need not fail.
       this.rest();
       await this.cut(file, position);
     }
@@ -82,13 +85,18 @@ export class ZerosAhead {
     return hasZeros;
   }
 
-  /** Starts counting groups again. */
+  /**
+   * Resets the count of consecutive small group commits. No more zeros are preallocated until a new series builds up.
+   */
   rest(): void {
     this.#groups = 0;
     this.#groupBytes = 0;
   }
 
-  /** Call this if the file is truncated or closed by other means. */
+  /**
+   * Stops using the preallocated zeros, and closes the durable writer. Call this when code outside this class truncates
+   * or closes the segment file.
+   */
   async forget(): Promise<void> {
     const writer = this.#writer;
     this.#end = 0;
@@ -100,9 +108,9 @@ export class ZerosAhead {
   /**
    * Whether zeros can be preallocated without using the reserved disk space.
    *
-   * If not, even existing zeros are overwritten with a separate write and fsync, so that a full disk can be
-   * distinguished from a failed fsync. An overwrite can run out of space if a copy-on-write clone shares the file's
-   * blocks.
+   * If not, appends use a separate write and fsync even where zeros already exist. Overwriting zeros can still run out
+   * of space if a copy-on-write clone shares the file's blocks. With a single synchronous write, that error could not
+   * be distinguished from a failed fsync.
    */
   get #hasSpace(): boolean {
     const { freeBytes, reserveBytes } = this.#deps.space;

@@ -24,13 +24,12 @@ export interface TimeRange {
 type Timed = Pick<Segment, "end">;
 
 /**
- * The minimum ages of a log's segments. Wall clocks can be changed, and leaders have different
- * ones, so there are two measurements, and the larger age counts:
+ * Computes a lower bound for the age of each segment. The wall clock alone is unreliable, because it can be changed and
+ * differs between leaders. So the age is measured in two ways, and the larger result is used:
  *
- * - The monotonic clock, from the moment this process first saw the segment closed. It is always
- *   correct, but restarts with the process.
- * - The timestamps of the entries. They survive restarts, but count only while the wall clock is
- *   trusted.
+ * - By the monotonic clock, since this process first saw the segment sealed. This never overestimates the age, but
+ *   starts from 0 after a restart.
+ * - By the timestamps of the entries. They survive restarts, but are used only while the wall clock is trusted.
  */
 export class SegmentAges {
   readonly #clock: Clock;
@@ -94,9 +93,9 @@ export class SegmentAges {
 }
 
 /**
- * The ages of segments by the timestamps of their last entries. The difference between two
- * neighbours counts only if it is plausible. If a clock was corrected, from 1970 or from years
- * ahead, segments before the correction count as no older than those after it.
+ * Computes segment ages from `times`, the timestamp of each segment's last entry, by adding up the intervals between
+ * them. An interval that is negative or longer than `clockErrorMsMin` is attributed to a clock correction and ignored.
+ * So correcting a clock that showed 1970, or was years ahead, does not make earlier segments look older.
  */
 function agesByTimes(times: readonly number[], nowMs: number): number[] {
   const ages: number[] = [];
@@ -153,7 +152,7 @@ class ClockJumps {
       this.#settledSinceMs = monotonicMs;
       this.#observer.log("warn", "clock.jumped", { by_ms: jumpMs });
     }
-    // Updated at every call, so that many small corrections do not add up to a jump.
+    // Update the baseline on every call. Otherwise many small clock adjustments would add up and be reported as a jump.
     this.#differenceMs = nowMs - monotonicMs;
     this.#compare(latestMs - nowMs);
     return monotonicMs - this.#settledSinceMs;

@@ -120,9 +120,9 @@ export class TopicRetention {
   }
 
   /**
-   * Plans the removal of records that exceed their topic's time or size limit: records in whole segments, and all
-   * records of a partition whose last one is too old. Retention never passes the stable offset. The result can have
-   * more than `REMOVALS_MAX` removals.
+   * Plans the removal of records that exceed their topic's retention time or size. A removal normally ends at a segment
+   * boundary. If even a partition's newest record has expired, all its records are removed. No removal goes past the
+   * last stable offset. The result can contain more removals than fit into one entry (`REMOVALS_MAX`).
    */
   async planRemovals(
     { agesMs, olderThan, term }: TopicAges,
@@ -281,9 +281,9 @@ function readBytesOf(state: TopicRows | undefined): number {
 export interface TopicAges {
   /** The current leader's term. A topic's `Expiry` takes effect only if it was confirmed in this term. */
   readonly term: number;
-  /** The ages of all closed segments, oldest first. */
+  /** Returns the age of each sealed segment, oldest first. `limitMs` is the retention period. */
   readonly agesMs: (segments: readonly Segment[], limitMs: number) => readonly number[];
-  /** The times of entries that are older than the limit. */
+  /** Returns the range of append timestamps for which an entry is certainly older than `limitMs`. */
   readonly olderThan: (limitMs: number) => TimeRange;
 }
 

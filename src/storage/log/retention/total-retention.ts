@@ -18,7 +18,10 @@ export interface TotalRule {
   readonly finished?: FinishedOffsets;
 }
 
-/** The removal of all records before a segment, except those of consumer groups and compacted topics. */
+/**
+ * A plan to meet the total size limit by removing all records before a segment boundary. Records of internal topics and
+ * compact-only topics are exempt, as are the partitions in `held`.
+ */
 export interface TotalCut {
   /** The start of the first segment to keep, as an entry index and as an offset of the `default` topic. */
   readonly index: number;
@@ -99,8 +102,8 @@ export async function planTotalCut(
     } else if (nextOffset > deletableEnd(origin, rule.finished ?? NOTHING_FINISHED)) {
       held.add(origin);
     }
-    // A partition's row comes before the row of its compacted copy. If the partition already has a removal, that
-    // removal covers the whole copy, so do not overwrite it.
+    // The loop visits a partition before its compacted copy. A removal that was planned for the partition already
+    // covers the whole copy, so do not replace it with the smaller removal for the copy.
     else if (!removals.has(origin) && !held.has(origin)) {
       removals.set(origin, { topicId, partition, offset: nextOffset, removedBytes });
     }

@@ -28,7 +28,10 @@ const SPANS_MAX = 32;
  * that it compares only about this many rows in total.
  */
 const STEP_ROWS_MAX = 100_000;
-/** The highest ratio of file size to batch size: the smallest batch, with its entry header and fences. */
+/**
+ * The worst-case ratio of file size to batch size. It occurs when each batch has the minimum size, and is stored with
+ * its own entry header and fences.
+ */
 const FRAMED_RATIO_MAX = 1 + (ENTRY_HEADER_BYTES + FENCES_BYTES_MAX) / BATCH_OVERHEAD_BYTES;
 
 const NO_ROWS = new TopicRows(new Uint8Array(0));
@@ -124,7 +127,10 @@ export class TotalSize {
     return starts;
   }
 
-  /** Reads the border at `at`. If that segment's `.side` file is damaged, tries the next segment instead. */
+  /**
+   * Reads the topic table at the start of the segment with array index `at`. If that segment's `.side` file is damaged,
+   * tries the next segment instead.
+   */
   async #innerBorder(at: number, endAt: number): Promise<Border | undefined> {
     return (await this.#borderAt(at)) ?? (at + 1 < endAt ? this.#borderAt(at + 1) : undefined);
   }
@@ -148,9 +154,9 @@ export class TotalSize {
       keptBytes + sums.keptDefaultBytes,
       sums.originalBytes - removedBytes * FRAMED_RATIO_MAX,
     );
-    // `Reclaim` rewrites a segment only if that frees this fraction of the file. Using the same threshold here means
-    // that, once `Reclaim` has finished, local spans count with their full file size, so the files really fit the
-    // limit.
+    // `Reclaim` rewrites a segment only if that frees at least `reclaimFractionMin` of the file. Use the same threshold
+    // here: local segments that will not be rewritten must count with their full file size, or the files would still
+    // exceed the size limit after `Reclaim` has finished.
     const dueBytes = sums.fileBytes * limits.reclaimFractionMin;
     // For a sparse segment, `savedBytes` does not show whether records were removed after it was merged. So estimate
     // the file size after another merge from the live bytes, as `Merger` does.

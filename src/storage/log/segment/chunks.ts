@@ -1,7 +1,7 @@
 /**
- * Background work reads a segment in *chunks*: the event loop loads the bytes, and a job looks at their entries, on a
- * worker thread if one is available. A job handles only intact frames. The caller gives any other chunk to
- * `scanSegment`, which alone decides what is damaged.
+ * Background tasks read a segment in *chunks* of consecutive bytes. The main thread loads each chunk and passes it to a
+ * *job*: a function that runs on a worker thread if one is available. Jobs process only intact frames. If a chunk fails
+ * verification, the caller falls back to `scanSegment`, so that damage is classified in only one place.
  */
 import { ENTRY_TYPE, sameThread } from "#base";
 import type { Entry, Job, JobRunner } from "#base";
@@ -14,10 +14,13 @@ import * as limits from "../limits.ts";
 import { scanSegment } from "./scan.ts";
 import type { ScanOptions, ScanResult } from "./scan.ts";
 
-/** The position of a chunk in its segment, and the expected state there. */
+/** The file position at which a chunk begins, and what is needed to verify its frames from there. */
 export type ChunkStart = Pick<ScanOptions, "sizeBytes" | "salt" | "position" | "cursor">;
 
-/** The chunk's memory is transferred to a job and back. The bytes that the job returns replace the chunk. */
+/**
+ * The input and output of a worker-thread task (`Job`). The buffer is transferred to the worker without copying, so the
+ * caller must continue with the `bytes` that the task returns.
+ */
 export interface Chunk {
   readonly bytes: Uint8Array;
 }
@@ -64,7 +67,8 @@ export class Chunks {
   ): Promise<Output> {
     const output = await runner.run(job, inputOf(this.#bytes), { transfer: [this.#memory] });
     this.#bytes = output.bytes;
-    // A transferred buffer is detached and has length 0, so adopt the buffer that the job returned.
+    // Transferring a buffer to a worker thread detaches it, which sets its length to 0. In that case, reuse the buffer
+    // that the worker sent back.
     if (this.#memory.byteLength === 0) this.#memory = output.bytes.buffer as ArrayBuffer;
     return output;
   }
@@ -83,7 +87,8 @@ export interface ScannedChunk extends Chunk {
 }
 
 /**
- * For jobs: verifies the whole frames of a chunk. The entries passed to `onEntry` are valid only if there is a result.
+ * Verifies the complete frames in a chunk. It does no I/O, so it can run on a worker thread. If the returned `result`
+ * is undefined, verification failed, and the caller must discard the entries that `onEntry` received.
  */
 export async function scanChunk(
   { bytes, start }: ChunkToScan,
@@ -97,7 +102,8 @@ export async function scanChunk(
     allocate: () => frames,
     chunkBytes: frames.length,
     sizeBytes: position + frames.length,
-    // Packed emptied entries count against this limit with their unpacked size, so the scan can stop early.
+    // Entries whose records were removed can be packed into one small frame. They count against `bytesMax` with their
+    // unpacked size, so the scan may stop before the end of the chunk.
     bytesMax: Math.max(frames.length, limits.replacementStepBytes),
     salt,
     position,

@@ -5,7 +5,10 @@ import type { ResolvedLogOptions } from "../options.ts";
 import { segmentPath, writeSide } from "./segment-files.ts";
 import type { Segment } from "./segment.ts";
 
-/** The state after the last entry of the active segment, as if another segment started there. */
+/**
+ * Builds a snapshot of the log's current state, in the form of the `.side` file for a segment that would begin after
+ * the last entry.
+ */
 export function closingSide(
   { state }: ResolvedLogOptions,
   active: Segment,
@@ -21,8 +24,8 @@ export function closingSide(
 }
 
 /**
- * Writes the result of `closingSide`, so that the next start needs no scan. An empty segment already has it in its own
- * `.side` file.
+ * Writes the snapshot from `closingSide`, so that the next startup need not scan the active segment. Does nothing if
+ * the active segment is empty, because its own `.side` file already contains the same state.
  */
 export async function writeClosingSide(
   options: ResolvedLogOptions,

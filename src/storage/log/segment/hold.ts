@@ -3,9 +3,11 @@ import type { SpaceGuard } from "../free-space.ts";
 import type { SegmentList } from "./segment-list.ts";
 
 /**
- * Delays the deletion of segment files until their entries have been copied. Deleted records in them stay invisible to
- * readers, and erasures are still applied. So that appends do not run out of disk space, the hold is ignored while the
- * held segments are larger than the free space minus the reserve.
+ * Delays the deletion of segment files until their entries have been copied to the archive. Records that retention has
+ * removed stay invisible to readers, and erasures are still applied.
+ *
+ * This protection is suspended while the protected segments are larger than the free disk space minus the reserve, so
+ * that appends do not run out of space.
  */
 export class Hold {
   readonly #segments: SegmentList;
@@ -25,8 +27,8 @@ export class Hold {
   }
 
   /**
-   * The first entry index that must stay on the disk; `Infinity` if none is set, or if free space is too low to keep
-   * it.
+   * Returns the index of the first entry that is protected from deletion. Returns `Infinity` if no index was set, or if
+   * the protection is suspended because disk space is low.
    */
   firstHeld(): number {
     if (this.#index === Number.POSITIVE_INFINITY) return this.#index;

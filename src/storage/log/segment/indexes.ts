@@ -71,8 +71,8 @@ export class Indexes {
   }
 
   /**
-   * Decodes both files. Returns undefined if one is missing, damaged or belongs to another segment.
-   * The active segment also needs its `parts`.
+   * Decodes the `.index` and `.time` files. Returns undefined if either is missing, damaged or belongs to another
+   * segment. For the active segment, the caller must also supply the parts index in `parts`.
    */
   static decode(
     { index, time, parts }: StoredIndexes,
@@ -129,7 +129,7 @@ export class Indexes {
     if (entry.type === ENTRY_TYPE.records) this.times.add(entry.appendedAt, baseOffset);
   }
 
-  /** Call this with the damage that the scan for these indexes has skipped. */
+  /** Records the damaged ranges that were skipped while scanning the segment to build these indexes. */
   noteDamage(damage: readonly DamagedRange[]): void {
     this.#gaps = damage.filter(({ fromIndex, toIndex }) => fromIndex <= toIndex);
     this.parts?.aborted.noteDamage(damage);
@@ -559,7 +559,7 @@ function* chunksOf(
   }
 }
 
-/** Other work runs during each write, so a large index does not stall the event loop. */
+/** Writes the chunks one at a time. Each write yields to the event loop, so a large index does not block other work. */
 export async function writeChunks(
   file: Pick<DiskFile, "write">,
   chunks: Iterable<Uint8Array>,

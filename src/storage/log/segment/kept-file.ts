@@ -90,7 +90,10 @@ export class KeptFile {
     return partitions.some((each) => each.topicId === topicId && each.partition === partition);
   }
 
-  /** Whether the file is known to be intact, and to have no removed or erased records. */
+  /**
+   * Returns true if the file needs no rewrite: it has been verified, and none of its batches is removed or still
+   * contains erased data.
+   */
   isCurrent(table: TopicTable): boolean {
     if (!this.#isChecked || this.#content === undefined) return false;
     return this.#content.partitions.every((kept) => {

@@ -99,7 +99,8 @@ export class SegmentOwners {
     try {
       return await work(owner);
     } catch (error) {
-      // The entries of a cancelled task may be gone, which looks like damage, so report the cancellation instead.
+      // The edit that cancelled this task may have deleted the entries that the task was reading. The resulting
+      // `DATA_LOSS` would be misleading, so report the cancellation instead.
       if (hasCode(error, "DATA_LOSS")) stop.signal.throwIfAborted();
       throw error;
     } finally {
@@ -122,7 +123,7 @@ export class SegmentOwners {
     this.#recordOf(segment)[kind] = { ...more, dueAtMs: this.#clock.monotonic() + ms };
   }
 
-  /** A delay stays recorded after it is over, until it is cleared. */
+  /** Returns the segment's delay of this kind. An expired delay is still returned until it is explicitly cleared. */
   delayOf(segment: Segment, kind: DelayKind): Delay | undefined {
     return this.#records.get(segment)?.[kind];
   }
@@ -136,7 +137,9 @@ export class SegmentOwners {
     return dueAtMs <= this.#clock.monotonic() || until?.() === true;
   }
 
-  /** Starts the delay on the first call. Returns whether it is over. */
+  /**
+   * Returns whether the segment's delay of this kind has expired. If there is no such delay yet, starts one of `ms`.
+   */
   hasWaited(segment: Segment, kind: DelayKind, ms: number): boolean {
     if (this.delayOf(segment, kind) === undefined) this.delay(segment, kind, ms);
     return this.isDue(segment, kind);

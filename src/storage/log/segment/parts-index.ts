@@ -200,8 +200,9 @@ export class PartsIndex {
   }
 
   /**
-   * Writes the `.parts` file of a segment with `segmentBytes`, a few pages at a time. It consists of
-   * pages of 4 KiB, the aborted ranges, a directory with the first key of each page, and a trailer:
+   * Writes the `.parts` file, a few pages at a time. `segmentBytes` is the length of the segment. The file consists of
+   * 4 KiB pages of index rows, the offset ranges of aborted transactions, a directory with the first key of each page,
+   * and a trailer:
    *
    *     row      topic id u64 · offset u64 · partition u32 · position u32, sorted by topic id,
    *              partition and offset
@@ -427,7 +428,9 @@ export class PartsFile {
     return this.#aborted;
   }
 
-  /** Reads the aborted ranges, and keeps them; undefined if they are damaged. */
+  /**
+   * Reads and caches the offset ranges of aborted transactions. Returns undefined if that part of the file is damaged.
+   */
   async aborted(file: Readable): Promise<AbortedRanges | undefined> {
     const ranges = new AbortedRanges();
     let checksum = 0;
@@ -512,7 +515,7 @@ export class PartsFile {
   }
 }
 
-/** Whether the row at `at` is before, in or after a partition: below, equal to or above 0. */
+/** Compares the partition of the row at byte position `at` with the given partition, like a sort comparator. */
 function compareId(rows: Uint8Array, at: number, { topicId, partition }: PartitionId): number {
   return getU64(rows, at) - topicId || getU32(rows, at + 16) - partition;
 }

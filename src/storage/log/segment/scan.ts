@@ -39,12 +39,14 @@ export function cursorAfter(entry: Entry): Cursor {
   };
 }
 
-/** Whether an entry can be the next one at a position. */
+/**
+ * Whether `entry` can come next at the cursor: its index and base offset must match, and its term must not be lower.
+ */
 export function continues(entry: Entry, { index, offset, term }: Cursor): boolean {
   return entry.index === index && entry.baseOffset === offset && entry.term >= term;
 }
 
-/** The fence that confirms everything before a position as durable. */
+/** Builds a fence which states that all entries before the cursor are durable. */
 export function fenceAt({ index, term, offset, appendedAt }: Cursor, commitIndex: number): Fence {
   return { index: index - 1, term, nextOffset: offset, appendedAt, unsynced: 0, commitIndex };
 }
@@ -54,14 +56,14 @@ export interface ScanOptions {
   /** The size of the segment; the file may be longer. */
   readonly sizeBytes: number;
   readonly salt: Uint8Array;
-  /** The position where the scan starts, and the expected state there. */
+  /** The file position at which the scan starts. `cursor` gives the entry index and offset that are expected there. */
   readonly position: number;
   readonly cursor: Cursor;
   /** The last entry that is known to have been durable in this segment. The scan must reach it. */
   readonly durable?: { readonly index: number; readonly term: number; readonly nextOffset: number };
   /**
-   * Called for each valid entry in order; the payload is a view. Return `true` to end the scan.
-   * Emptied entries that are stored together have the same position.
+   * Called for each valid entry in order. Return `true` to end the scan. The payload points into the read buffer.
+   * Entries whose records were removed can be packed into one frame, and then share the same `position`.
    */
   readonly onEntry?: (entry: Entry, position: number) => unknown;
   readonly onDamage?: (range: DamagedRange) => void;
@@ -79,7 +81,7 @@ export interface ScanOptions {
 export interface ScanResult {
   /** Whether the scan has reached the end of the segment, or of its valid frames. */
   readonly isDone: boolean;
-  /** The position after the last valid frame, or after damage that reaches the end. */
+  /** The file position after the last valid frame. If the segment ends in a damaged range, the end of that range. */
   readonly endPosition: number;
   readonly cursor: Cursor;
   /** The size of an incomplete write after `endPosition`, which was never confirmed as durable. */
@@ -89,7 +91,7 @@ export interface ScanResult {
    * Set if the bytes after the last valid frame are unreadable, so that their content is unknown.
    */
   readonly unreadableTail: Hole | undefined;
-  /** The position of the last fence that confirms everything before it as durable. */
+  /** The file position of the last fence that was written when all earlier entries were already durable. */
   readonly lastFencePosition: number;
   readonly commitIndex: number;
 }
@@ -121,8 +123,8 @@ class Scan {
   #commitIndex = 0;
   #stopped = false;
   /**
-   * The unpacked size of the emptied entries scanned since the last yield to the event loop. `#unpackedBefore` is the
-   * total before that yield.
+   * Entries whose records were removed can be stored packed. `#unpackedBytes` is how many bytes of such entries the
+   * scan has unpacked since it last yielded to the event loop. `#unpackedBefore` is the total before that yield.
    */
   #unpackedBytes = 0;
   #unpackedBefore = 0;
@@ -237,10 +239,7 @@ class Scan {
     this.#position += FENCE_BYTES;
   }
 
-  /**
-   * Reports everything from the cursor to the fence as lost durable data, and continues at the
-   * fence.
-   */
+  /** Reports the entries between the cursor and `fence` as damaged, and resumes the scan at `endPosition`. */
   #lose(fence: Omit<Fence, "commitIndex">, endPosition: number): void {
     this.#report({
       fromIndex: this.#cursor.index,
@@ -265,8 +264,8 @@ class Scan {
   }
 
   /**
-   * Skips a damaged fence, which contains no entry. A frame counts as one if it has the segment's salt, or is a valid
-   * fence except for its salt.
+   * Skips the invalid frame at the current position if it is a damaged fence, in which case no entry is lost. The frame
+   * is taken to be a fence if it contains the segment's salt, or if only its salt is wrong.
    */
   async #skipDamagedFence(): Promise<boolean> {
     if (!(await this.#window.load(this.#position, FENCE_BYTES))) return false;
@@ -302,7 +301,8 @@ class Scan {
   }
 
   /**
-   * Finds the next fence that proves that the bytes before it were durable, and continues there.
+   * After an invalid frame, searches for a later fence which shows that the frame had been durable. If there is one,
+   * reports the damage, moves the scan past it and returns true.
    */
   async #resynchronise(): Promise<boolean> {
     let from = this.#position;

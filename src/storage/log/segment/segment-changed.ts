@@ -3,7 +3,10 @@ import * as limits from "../limits.ts";
 
 /** The progress of the swap that last changed a segment, shared with the segment's readers. See `segment-editor.ts`. */
 export interface SwapProgress {
-  /** During `steps` the files are unusable. During `publishing` only the log's state in memory is outdated. */
+  /**
+   * In the `steps` phase, the segment's files are being changed and must not be read. In the `publishing` phase, the
+   * files are final, but the log's in-memory state is still being updated.
+   */
   phase: "steps" | "publishing" | "ended";
   /** Set if the swap failed and stopped the log. `phase` then no longer changes. */
   failure?: ProglogError;
@@ -39,7 +42,8 @@ export async function retryAfterEdits<T>(read: () => Promise<T>): Promise<T> {
       return await read();
     } catch (error) {
       if (!(error instanceof SegmentChanged)) throw error;
-      // Retention can delete thousands of segments in a row, so each deletion allows one extra attempt.
+      // Retention can delete thousands of segments in a row, which would exhaust the retry limit. So the first retry
+      // after each segment deletion does not count towards that limit.
       const isNewDeletion = error.swap?.isDeletion === true && error.swap !== last;
       if (!isNewDeletion && ++attempts === limits.editRetriesMax) throw error;
       last = error.swap;

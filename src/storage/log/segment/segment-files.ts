@@ -108,8 +108,8 @@ export async function readHead(disk: Disk, path: string): Promise<SideHead | und
 }
 
 /**
- * Reads the head from the segment's first frame, a fence that repeats the start position of the
- * `.side` file.
+ * Reconstructs the header of a `.side` file from the segment's first frame. That frame is a fence, which also stores
+ * the index, term and offset at which the segment starts.
  */
 function headFromFence(bytes: Uint8Array, firstIndex: number): SideHead | undefined {
   if (!isIntactFence(bytes, 0)) return undefined;

@@ -2,7 +2,7 @@ import { assert, firstIndexWhere } from "#base";
 import { memoryPlan } from "#memory";
 import type { Segment } from "./segment.ts";
 
-/** An optimistic lock: holds while the segments that a task read before its edit are unchanged. */
+/** An optimistic lock on the segments that a task has read. `holds()` returns false once any of them has changed. */
 export interface Expectation {
   readonly holds: () => boolean;
 }

@@ -11,7 +11,7 @@ import type { Segment } from "./segment.ts";
 /** An entry accounts for at most two fences: one at the start of its write, and one written when the log goes idle. */
 export const FENCES_BYTES_MAX: number = 2 * FENCE_BYTES;
 
-/** What an entry adds to the size of `default`. */
+/** Returns how many bytes an entry adds to the size of the `default` topic. */
 export function defaultBytesOf({ type, payload }: Entry): number {
   return type === ENTRY_TYPE.records ? originalBatchBytes(payload) : 0;
 }
@@ -30,7 +30,10 @@ export interface SegmentSizes {
   readonly defaultBytesHigh: number;
 }
 
-/** `after` is the head of the next segment, or the control state at the end of the active one. Reads no file. */
+/**
+ * Computes a segment's original sizes without reading any file. `after` is the next segment's `.side` header. For the
+ * active segment, pass the log's current `Control` state instead.
+ */
 export function sizesOf(
   segment: Pick<Segment, "defaultBytes" | "end" | "head" | "sizeBytes">,
   after: Partial<Pick<SideHead, "previousBytes" | "previousFirstIndex" | "topicBytes">>,

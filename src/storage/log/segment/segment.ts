@@ -193,7 +193,7 @@ export class Segment {
     this.#end = end;
   }
 
-  /** Updates the end after a truncation. */
+  /** Updates the segment's size, end cursor and indexes after its file was truncated. */
   shrink(sizeBytes: number, end: Cursor): void {
     this.#sizeBytes = sizeBytes;
     this.#end = end;
@@ -207,8 +207,9 @@ export class Segment {
   }
 
   /**
-   * Runs a read of several steps, such as an index lookup and a scan. Throws `SegmentChanged` if a swap overlaps it.
-   * Each single use of the files has the same check.
+   * Runs `read`, and throws `SegmentChanged` if the segment's files are replaced or deleted in the meantime. Each
+   * individual file access already checks this. Use this method when several accesses must see the same files, such as
+   * an index lookup followed by a scan.
    */
   reading<T>(read: () => Promise<T>): Promise<T> {
     if (this.#swap?.phase === "publishing") return Promise.reject(this.#interruption());
@@ -264,7 +265,7 @@ export class Segment {
     }
   }
 
-  /** Called by `SegmentEditor` once a swap has finished changing the files. */
+  /** Called by `SegmentEditor` when it has finished replacing or deleting the segment's files (`Swap.steps`). */
   endSteps(swap: SwapProgress, isRemoved: boolean): void {
     this.#swap = swap;
     this.#isRemoved = isRemoved;
@@ -364,8 +365,8 @@ export class Segment {
   }
 
   /**
-   * Rebuilds the indexes from the segment. Entries written meanwhile are only in the old indexes,
-   * so the scan continues until it has reached them.
+   * Rebuilds the indexes by scanning the segment. Concurrent appends update only the old indexes, so the scan continues
+   * until it has also covered the newly appended entries.
    */
   async rebuildIndexes(): Promise<Indexes> {
     this.needsFile = this.isCold;
@@ -413,8 +414,9 @@ export class Segment {
   }
 
   /**
-   * The position of an entry's frame, and the state before it. Damaged ranges have a position only
-   * for their first entry; for the others, and for missing entries, throws `DATA_LOSS`.
+   * Returns the file position of the entry at `index`, and the cursor just before that entry. Throws `DATA_LOSS` if the
+   * entry is missing or lies inside a damaged range. The first entry of a damaged range is an exception, because its
+   * position is known.
    */
   async positionBefore(
     index: number,
@@ -453,8 +455,8 @@ export class Segment {
   }
 
   /**
-   * Gives access to the file as stored. Rejects for a cold segment, so that a scan cannot mistake it for a damaged
-   * segment.
+   * Runs `work` on the raw `.log` file, which may be sorted by partition. A cold segment has no such file, and fails
+   * with `notLocal`, so that a scan does not mistake the missing file for damage.
    */
   withStoredFile<T>(
     work: (file: DiskFile, sorted: SortedFile | undefined) => Promise<T>,
@@ -490,10 +492,7 @@ export class Segment {
     return side;
   }
 
-  /**
-   * At most `count` positions of a partition's batches in this segment, from the batch with `offset`
-   * on.
-   */
+  /** Returns up to `count` index rows that locate a partition's batches, starting with the row that covers `offset`. */
   async partRows(
     id: PartitionId,
     offset: number,
@@ -524,7 +523,7 @@ export class Segment {
     return known ?? (await this.#rebuildParts()).topicIds();
   }
 
-  /** The transactions that entries of this segment abort. */
+  /** Returns the offset ranges of the transactions whose abort entry is in this segment. */
   async abortedRanges(): Promise<AbortedRanges> {
     const known = this.#indexes?.parts?.aborted ?? this.#partsFile?.loadedAborted;
     if (known !== undefined) return known;
@@ -533,8 +532,8 @@ export class Segment {
   }
 
   /**
-   * The first index of the oldest transaction that was open before this segment. It is infinite if
-   * there was none, and 0 if the `.side` file is damaged.
+   * Finds the oldest transaction that was still open at the start of this segment, and returns the index of the entry
+   * that opened it. Returns `Infinity` if no transaction was open, and 0 if the `.side` file is damaged.
    */
   async oldestOpenIndex(): Promise<number> {
     if (this.#oldestOpenIndex === undefined) {
@@ -572,8 +571,8 @@ export class Segment {
   }
 
   /**
-   * Loads all indexes, so that entries can be added to the segment again. `featureLevel` is that of
-   * its last entry.
+   * Loads all indexes into memory, so that entries can be appended to the segment again. `featureLevel` is the log's
+   * feature level as of the segment's last entry.
    */
   async loadIndexes(featureLevel: number): Promise<Indexes> {
     const indexes = await this.indexes();
@@ -615,8 +614,8 @@ export class Segment {
   }
 
   /**
-   * Writes the index files of a segment that was sealed at this feature level. They are caches with a checksum, so they
-   * are not fsynced. A failure costs only the time to rebuild them.
+   * Writes the index files of a sealed segment. `featureLevel` is the log's feature level when the segment was sealed.
+   * The files are not fsynced: a torn file fails its checksum, and is then rebuilt from the segment.
    */
   async writeIndexes(featureLevel: number): Promise<void> {
     const indexes = await this.indexes();
@@ -666,8 +665,8 @@ export class Segment {
   }
 
   /**
-   * The second step of removing a segment. It comes last because recovery rejects entries without their `.side` file.
-   * After a crash, recovery deletes the remaining files.
+   * Deletes the indexes and the `.side` file. Call this only after `removeEntries`, because recovery rejects a `.log`
+   * file that has no `.side` file. After a crash between the two calls, recovery deletes the leftover files.
    */
   async removeOtherFiles(): Promise<void> {
     await this.removeIndexes();

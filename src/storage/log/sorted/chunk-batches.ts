@@ -7,7 +7,10 @@ import type { Entry } from "#base";
 /** Receives the byte range of a batch, including its trailer. `id` is valid only during the call. */
 export type BatchVisitor = (id: PartitionId, start: number, end: number, entry: Entry) => void;
 
-/** Visits the batches of topics in verified frames, except emptied ones, without allocating an object per batch. */
+/**
+ * Calls `onBatch` for each batch of a named topic in `frames`, which must already be verified. Batches whose records
+ * were removed are skipped. No object is allocated per batch.
+ */
 export function visitBatches(
   frames: Uint8Array,
   onBatch: BatchVisitor,

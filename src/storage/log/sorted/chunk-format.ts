@@ -1,12 +1,13 @@
 /**
- * A *sorted chunk* stores consecutive frames with the batches of each partition side by side, so that a reader of one
- * partition loads only its own bytes. The chunk is exactly as long as its frames. Positions in indexes and the length
- * of a file therefore mean the same in both layouts.
+ * A *sorted chunk* stores a sequence of frames with their batches grouped by partition, so that one partition can be
+ * read without loading the others. The chunk is padded to the exact length of the original frames. Sorting therefore
+ * changes neither the file's length nor the positions stored in indexes.
  *
  *     head · directory · pieces · literals · runs · zeros
  *
- * A *run* has consecutive batches of one partition, and a checksum. The directory lists the runs. Pieces and literals
- * are the *skeleton*, which restores the frames (`skeleton.ts`). `docs/internals/format.md` describes the bytes.
+ * A *run* contains consecutive batches of one partition, and a checksum. The directory lists the runs. The pieces and
+ * literals form the *skeleton*: the instructions for reconstructing the original frames (`skeleton.ts`).
+ * `docs/internals/format.md` describes the encoding.
  */
 import { BATCH_PREFIX_BYTES, getU32, putU32, VarintReader } from "#base";
 import { crc32 } from "../format/entry.ts";
@@ -96,7 +97,10 @@ export interface Run extends PartitionId {
   readonly position: number;
   readonly batchBytes: number;
   readonly sizeBytes: number;
-  /** Whether every reader gets its batches as they are: none belongs to a transaction, is a gap, or has a trailer. */
+  /**
+   * Whether the run's batches can be returned to any reader unmodified. False if the run contains a transactional
+   * batch, a gap batch (offsets without records) or a batch with a trailer.
+   */
   readonly isPlain: boolean;
   /** The `EntryPlace` of the run's first batch is stored as a delta from this value. All runs of a chunk share it. */
   readonly base: EntryPlace;
@@ -160,7 +164,7 @@ export class RunCursor implements EntryPlace {
     this.#places = new VarintReader(bytes, batchBytes, sizeBytes - RUN_CHECKSUM_BYTES);
   }
 
-  /** Returns false after the last batch. */
+  /** Advances to the run's next batch. Returns false if there is none. */
   next(): boolean {
     const places = this.#places;
     if (places.at === places.end) return false;

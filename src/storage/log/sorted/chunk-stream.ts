@@ -6,13 +6,17 @@ import { restoreChunk } from "./skeleton.ts";
 const LENGTH_BYTES = 4;
 
 /**
- * Restores the sorted chunks among frames that arrive in buffers of any size. Frames are not verified. Bytes that are
- * neither a frame nor an intact chunk are passed on unchanged, so that the reader of the frames reports them.
+ * Converts a byte stream of frames and sorted chunks back into plain frames. The input can be split at any byte. Frames
+ * are not verified here. Damaged bytes are output unchanged, so that the code that parses the frames reports the
+ * damage.
  */
 export class ChunkStream {
   /** How many bytes of the current frame are still to arrive. They are output unchanged. */
   #plainBytes = 0;
-  /** Collects the length of a frame, then the head of a chunk, and then the chunk. */
+  /**
+   * Buffers input that cannot be output yet. At first it holds only a frame's length field. If those bytes turn out to
+   * begin a sorted chunk, it grows to hold the chunk's header, and then the whole chunk.
+   */
   #buffer: Buffer | undefined;
   #length = 0;
 

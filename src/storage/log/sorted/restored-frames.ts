@@ -6,7 +6,7 @@ import { type LoadedSlice, Skeleton, type Slice } from "./skeleton.ts";
 
 /** A file or an object that has sorted chunks. */
 export interface StoredBytes {
-  /** Fills `into`. Returns the number of bytes, which is smaller only at the end. */
+  /** Fills `into`, and returns the number of bytes read. A short read happens only at the end of the file or object. */
   read(into: Uint8Array, position: number): Promise<number>;
   /** Reading across a gap of up to this size is cheaper than a separate read. */
   readonly gapBytes: number;
@@ -15,8 +15,9 @@ export interface StoredBytes {
 }
 
 /**
- * Reads a file with sorted chunks as if it had only their frames. Everything that works on entries uses this, and so
- * needs no second implementation. A chunk whose skeleton is damaged reads as zeros, which a scan reports as damage.
+ * Presents a sorted file in its original, unsorted layout, so that code that reads entries needs to support only that
+ * layout. If a chunk's frames cannot be reconstructed because its `Skeleton` is damaged, the chunk reads as zeros,
+ * which a scan reports as damage.
  */
 export class RestoredFrames {
   /** In the order of their positions. */

@@ -1,9 +1,10 @@
 /**
- * The *skeleton* of a sorted chunk restores its frames byte for byte. It is a list of *pieces*, each of which is a
- * literal, the header of an entry, or the next batch of a run.
+ * The *skeleton* of a sorted chunk is a list of instructions (*pieces*) for reconstructing the original frames byte for
+ * byte. Each piece outputs an entry header, the next batch of a run, or a *literal* (bytes that are stored verbatim).
  *
- * Only the list has a checksum. Literals and batches are copied unchecked, because the restored frames have their
- * original checksums. A changed byte in one of them therefore damages one entry, as it does in an unsorted file.
+ * Only the piece list is verified here. Literals and batches are copied unchecked, because the reconstructed frames
+ * still have their original checksums. A corrupt byte in a literal or batch therefore damages only one entry, just as
+ * in an unsorted file.
  */
 import { ENTRY_TYPE, firstIndexWhere, getU32, VarintReader } from "#base";
 import { ENTRY_HEADER_BYTES, restoreHeader } from "../format/entry.ts";

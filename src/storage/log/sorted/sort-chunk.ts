@@ -21,10 +21,15 @@ import { PLACE, RUN_CHECKSUM_BYTES, writeChunkHead } from "./chunk-format.ts";
 import { provesChunk } from "./chunk-proof.ts";
 import { HEADER_CHECKSUM_BYTES, PIECE } from "./skeleton.ts";
 
-/** Unless the result is `sorted`, the frames are unchanged. `unproven` indicates a bug. */
+/**
+ * Unless the result is `sorted`, the frames are unchanged. `unproven` means that the sorted chunk failed verification
+ * against the original frames, which indicates a bug.
+ */
 export type SortResult = "sorted" | "not-worth" | "unproven";
 
-/** Overwrites whole frames with their sorted chunk. The result depends only on the frames. */
+/**
+ * Converts `bytes`, which must contain only complete frames, into a sorted chunk in place. The output is deterministic.
+ */
 export function sortInPlace(bytes: Uint8Array): SortResult {
   if (bytes.length > CHUNK_BYTES_MAX) return "not-worth";
   const frames = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
@@ -44,7 +49,7 @@ export const sortChunk: Job<{ bytes: Uint8Array }, { bytes: Uint8Array; result: 
 interface OpenRun extends PartitionId {
   readonly from: number;
   to: number;
-  /** The start and the end of each batch in the frames. */
+  /** The byte range of each batch in the original frames, as a flat list of start and end positions. */
   readonly ranges: number[];
   readonly places: number[];
   lastPlace: EntryPlace;
@@ -57,7 +62,8 @@ interface OpenRun extends PartitionId {
 type SkeletonPiece =
   | { readonly run: OpenRun; readonly length: number }
   /**
-   * A literal or an entry header. For a header, `checksumAt` is the position of its checksum in the original frames.
+   * A piece that outputs verbatim bytes or an entry header. For a header, `checksumAt` is the position of the entry's
+   * checksum in the original frames.
    */
   | { readonly run?: undefined; readonly varints: readonly number[]; readonly checksumAt?: number };
 
@@ -253,7 +259,7 @@ class ChunkBuilder {
   }
 }
 
-/** Adds the varints that `RunCursor` reads. */
+/** Appends a batch's `EntryPlace` to `into`, as deltas from `last`. `RunCursor` decodes these values. */
 function addPlace(into: number[], last: EntryPlace, entry: Entry, trailerBytes: number): void {
   const offsets = entry.baseOffset - last.baseOffset;
   const flags =

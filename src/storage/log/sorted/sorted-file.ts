@@ -23,7 +23,7 @@ const RUN_MEMORY_BYTES = 120;
 export interface Layout {
   /** Undefined if the file has only plain frames. */
   readonly sorted: SortedFile | undefined;
-  /** False if damage or a read error may have hidden a chunk. */
+  /** False if damage or a read error may have prevented a sorted chunk from being detected. */
   readonly isCertain: boolean;
 }
 
@@ -133,7 +133,10 @@ export class SortedFile {
     return runs && runsOfPartition(runs, id);
   }
 
-  /** Reads a chunk again, and checks the bytes that no entry's checksum covers. Returns whether they are intact. */
+  /**
+   * Rereads a chunk from disk, and returns whether its layout metadata is intact. The entry checksums do not cover that
+   * metadata, so verifying the entries is not enough.
+   */
   async check(file: Readable, chunk: SortedChunk): Promise<boolean> {
     const stored = storedBytesOf(file);
     const start = { position: chunk.position - FENCE_BYTES };

@@ -1,5 +1,5 @@
 /**
- * The durable steps by which a sparse segment replaces others, and how recovery completes them.
+ * Replaces existing segments with a sparse segment, in a crash-safe sequence of steps:
  *
  * 1. The new `.log` file is written under a temporary name, fsynced and verified (`replace/proof.ts`).
  * 2. The next segment's `.side` file and, if necessary, `cold.list` are *staged*: written under temporary names.
@@ -7,9 +7,9 @@
  * 4. The replaced segments are deleted, and the staged files are renamed into place.
  * 5. The new file is renamed to `<first index>.log`.
  *
- * The directory is fsynced after each step from the second on. Before step 3, recovery deletes the temporary and the
- * staged files, and the log is unchanged. From then on, the name of the new file tells recovery to repeat steps
- * 4 and 5. They create no data, so a full disk cannot stop them.
+ * The directory is fsynced after each of steps 2 to 5. After a crash before step 3, recovery deletes the temporary and
+ * staged files, and the log is unchanged. After a later crash, recovery finds the file name from step 3 and repeats
+ * steps 4 and 5. Those two steps create no data, so they succeed even on a full disk.
  */
 import { join } from "node:path";
 import { durably } from "../disk/disk-errors.ts";
@@ -31,9 +31,9 @@ import type { SegmentExtension } from "../segment/segment-files.ts";
 import { headOnly, type Segment } from "../segment/segment.ts";
 
 /**
- * A sparse segment with the entries from `firstIndex` up to but not including `endIndex`. A `merge` replaces the
- * segments between them. A `piece` (sparse snapshot) replaces all segments from `firstIndex` on, and is followed by an
- * empty segment.
+ * Describes a sparse segment to install, which covers the entries from `firstIndex` up to but not including `endIndex`.
+ * The kind `merge` replaces the segments in that range. The kind `piece` (a sparse snapshot) replaces all segments from
+ * `firstIndex` on, and starts an empty segment at `endIndex`.
  */
 export interface Installation {
   readonly kind: "merge" | "piece";
@@ -60,7 +60,10 @@ function stagedSuffix({ firstIndex, endIndex }: Installation): string {
   return `.${firstIndex}-${endIndex}.tmp`;
 }
 
-/** The installation that a crash has interrupted after its commit. There is at most one. */
+/**
+ * Searches the file names for an installation that was committed (step 3 above) but not finished before a crash. There
+ * is at most one.
+ */
 export function interruptedIn(names: readonly string[]): Installation | undefined {
   const [, first, end, kind] = names.map((name) => COMMITTED_FILE.exec(name)).find(Boolean) ?? [];
   if (kind !== "merge" && kind !== "piece") return undefined;
@@ -98,7 +101,10 @@ export async function commitInstallation(
   await durably(disk.syncDirectory(directory));
 }
 
-/** Steps 4 and 5; they can be repeated. `state` is undefined if `raft.state` is lost. Throws `STORAGE_FAILED`. */
+/**
+ * Deletes the replaced segments and renames the new files into place (steps 4 and 5 above). It is safe to repeat after
+ * a crash. `state` is undefined if the `raft.state` file is lost. Throws `STORAGE_FAILED` on a disk error.
+ */
 export function finishInstallation(
   where: Where,
   installation: Installation,

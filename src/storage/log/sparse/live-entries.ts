@@ -1,4 +1,4 @@
-/** Reads the entries of a segment that have live records, and as few others as its indexes allow. */
+/** Uses a segment's indexes to read the entries that contain live records, and to skip most other entries. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { assert } from "#base";
 import type { Entry } from "#base";
@@ -13,14 +13,14 @@ import type { Coverage, PartitionRange } from "../replace/coverage.ts";
 import { sortedInTurns } from "../segment/parts-index.ts";
 
 /**
- * An indexed range of entries that must be read, because it has batches of the partition `id` below the offset `end`.
- * `id` is undefined for a skip entry that is marked as lost.
+ * A block (the entries that one index row covers) that must be read, because it contains needed batches of partition
+ * `id` below the offset `end`. If `id` is undefined, the block is needed because it is a skip entry marked as lost.
  */
 type Wanted = Block & { readonly id: PartitionId | undefined };
 
 type Writable<T> = { -readonly [Key in keyof T]: T[Key] };
 
-/** Adjacent blocks, which are read together. */
+/** A single read that covers several adjacent blocks. A block is the range of entries that one index row covers. */
 interface Stretch extends Writable<LiveRead> {
   /**
    * The blocks whose last entry, at `to`, is left out of the read because it is large and probably belongs to another
@@ -29,7 +29,7 @@ interface Stretch extends Writable<LiveRead> {
   uncertainBlocks: Wanted[];
 }
 
-/** Entries to read: from the index `from` up to but not including `to`, with about this size. */
+/** A range of entries to read, from index `from` up to but not including `to`. `bytes` is its estimated size. */
 export interface LiveRead {
   readonly from: number;
   readonly to: number;
@@ -68,7 +68,7 @@ export async function* liveReads(
   }
 }
 
-/** Reads the entries that `liveReads` selects from an archive pack, and records their offsets in `found`. */
+/** Yields the entries of an archive pack that cover `ranges` (see `liveReads`), and adds their offsets to `found`. */
 export async function* liveEntries(
   pack: Indexed & Pick<Reader, "entries">,
   ranges: Iterable<PartitionRange>,

@@ -69,7 +69,7 @@ export interface MergedTiering {
 }
 
 export interface MergeDeps extends LogParts {
-  /** A function, because `Tiering` uses merges and so is constructed later. */
+  /** Resolved lazily, because `Tiering` itself depends on merges and is constructed after these dependencies. */
   readonly tiering: () => MergedTiering;
 }
 
@@ -83,7 +83,10 @@ export type MergeResult =
   | { readonly kind: "too-large" }
   | { readonly kind: "unproven"; readonly failure: ProofFailed };
 
-/** One merge. After any result but `merged`, and any error but `STORAGE_FAILED`, the log is unchanged. */
+/**
+ * A single attempt to merge adjacent segments. It leaves the log unchanged unless it returns `merged` or throws
+ * `STORAGE_FAILED`.
+ */
 export class Merge {
   /** The input that is being read, so that the caller can attribute an error to it. */
   reading: Segment | undefined;
@@ -248,7 +251,8 @@ export class Merge {
       throw damagedFile(file.path, "failed verification after it was written");
     }
     const { sizeBytes } = proven;
-    // Sync the log first, because the removals that justify the merge are final only once they are durable.
+    // The merge drops removed records permanently. Fsync the log first, or a power failure could lose the entries that
+    // removed those records, and the log would consider the records live again.
     if (!options.fsync) await appender.syncWritten();
     await editor.apply({ kind: "merge", expects: this.#owner }, async (swap) => {
       // Look up the following segment again instead of using `#next`. During a salvage, another merge may have replaced

@@ -45,7 +45,7 @@ export class SegmentCopy {
   readonly #deps: SegmentCopyDeps;
   /** The index of the next entry to copy. */
   #next: number;
-  /** The end of the last chunk. */
+  /** Where the previously copied chunk ended in the input. Valid only while the segment's `generation` is unchanged. */
   #end: (Pick<ChunkStart, "position" | "cursor"> & { readonly generation: number }) | undefined;
 
   constructor(segment: Segment, deps: SegmentCopyDeps) {
@@ -105,7 +105,10 @@ export class SegmentCopy {
     return position - start.position;
   }
 
-  /** Loads the next chunk. It starts where the last one ended, unless an index row is closer to the next entry. */
+  /**
+   * Loads the chunk that contains the next entry to copy. Reading starts at the end of the previous chunk or at the
+   * nearest indexed position before that entry, whichever is later.
+   */
   async #load(
     read: LiveRead,
     stepBytes: number,
@@ -173,7 +176,10 @@ export interface MergeTask {
 }
 
 export interface MergedChunk extends Chunk {
-  /** The writer's state after this chunk. Undefined if the copy was abandoned because `showsBehind` was true. */
+  /**
+   * The writer's state after this chunk. Undefined if copying stopped because the chunk lacks records whose removal
+   * this replica has not committed yet.
+   */
   readonly writer: SparseWriterState | undefined;
 }
 

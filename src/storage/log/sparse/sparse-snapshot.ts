@@ -1,10 +1,10 @@
 /**
- * A *sparse snapshot* advances a log past skipped entries, which cannot be appended. It consists of entries and skips
- * from another copy of the log, and of the state after them. A follower gets one from its leader, and a restore from a
- * sparse pack.
+ * A *sparse snapshot* lets a log catch up from a source that has replaced some entries with skip entries. Such an
+ * incomplete history cannot be appended normally. So the snapshot contains the source's entries, including the skip
+ * entries, together with the resulting log state. The source is the leader or, during a restore, a sparse archive pack.
  *
- * The snapshot is written to a separate file, and then atomically replaces the log's tail. The tail must not be
- * truncated earlier, because this replica may have been part of the quorum that committed its entries.
+ * The snapshot is written to a separate file, and then atomically replaces the log's last segments. Those segments must
+ * not be truncated beforehand, because this replica may have been part of the quorum that committed their entries.
  */
 import { assert, ENTRY_TYPE, ProglogError } from "#base";
 import type { Entry } from "#base";
@@ -87,7 +87,10 @@ export class SparseSnapshot {
     return this.#file.writer.cursor;
   }
 
-  /** Whether the segment that the snapshot replaces is still local, and still the segment for `#fromIndex`. */
+  /**
+   * Whether the snapshot can still be installed. False if the segment at `#fromIndex` has been replaced or evicted from
+   * the local disk since the snapshot began.
+   */
   get fitsLog(): boolean {
     return (
       this.#deps.segments.forIndex(this.#fromIndex) === this.#replaced && !this.#replaced.isCold
@@ -100,8 +103,8 @@ export class SparseSnapshot {
   }
 
   /**
-   * Appends the next entries. The first one can be a skip that begins earlier, and the last one a skip that reaches
-   * beyond `end`. Throws `UNAVAILABLE` if they do not continue the snapshot, and passes on disk errors.
+   * Appends entries to the snapshot. A skip entry that begins before `cursor` or extends past `end` is trimmed to fit.
+   * Throws `UNAVAILABLE` if an entry is out of sequence. Disk errors propagate unchanged.
    */
   async write(entries: readonly Entry[], end?: Cursor): Promise<void> {
     for (const given of entries) {
@@ -117,7 +120,10 @@ export class SparseSnapshot {
     await this.#file.writer.flush();
   }
 
-  /** Makes the file durable, and reads it back. `marker` is the state after its last entry. Throws like `write`. */
+  /**
+   * Fsyncs the snapshot file, and verifies it by reading it back. `marker` is the log state after the snapshot's last
+   * entry. Throws `UNAVAILABLE` if the entries do not end at `marker`. Disk errors propagate unchanged.
+   */
   async finish(marker: PrefixMarker): Promise<void> {
     const replaced = this.#replaced;
     assert(marker.firstIndex > this.#fromIndex, "a sparse snapshot has a new entry");

@@ -32,9 +32,9 @@ export class SparseWriter {
   readonly #removed: RemovalRules;
   /** The position after the last written entry. */
   #cursor: Cursor;
-  /** The term of the entry at the cursor, unless a later term begins there. */
+  /** The term to use for skip entries, until the next term change in `#termStarts` is reached. */
   #term: number;
-  /** The first entry of each later term in the segments so far. */
+  /** The upcoming term changes in the input segments, each as the index row of the new term's first entry. */
   #termStarts: IndexRow[] = [];
   #segment: SparseWriterState["segment"];
 
@@ -75,7 +75,7 @@ export class SparseWriter {
     assert(segment !== undefined, "a segment was entered");
     const rules = { removed: this.#removed, erasures: this.#removed.topics.erasures };
     for (const read of entries) {
-      // A skip from the archive can reach beyond the segment.
+      // A skip entry that was read from the archive can extend past this segment's boundaries, so trim it.
       const entry = clipped(read, segment.start, segment.end);
       const copy = copyEntry(entry, rules);
       const stays = isSkip(entry)

@@ -27,7 +27,7 @@ import { defaultBytesOf } from "../segment/segment-sizes.ts";
 
 export const TOPICS: readonly string[] = ["default", "busy", "rare", GROUPS_TOPIC];
 
-/** The time of an entry is its index, and a term has 25 entries. */
+/** Appends an entry. Its timestamp equals its index, and the term increases every 25 entries. */
 export function put(log: Log, type: EntryType, payload: Uint8Array): void {
   const index = log.lastIndex + 1;
   const recordCount = type === ENTRY_TYPE.records ? 1 : 0;

@@ -125,8 +125,8 @@ export class Moves {
       );
       indexes = await secureIndexes(options, segment, featureLevel);
     }
-    // Indexes that were built from a damaged file lack rows, and a cold segment cannot rebuild
-    // them.
+    // Do not evict a damaged segment. Its indexes lack rows for the damaged entries, and cannot be rebuilt once the
+    // local `.log` file is deleted.
     if (indexes === undefined || lossesIn(segment).length > 0) {
       throw damagedFile(segment.path("log"), "is damaged, or its indexes cannot be written");
     }
@@ -172,8 +172,8 @@ export class Moves {
     const start =
       cold === segments.first ? await source.startAfter(cold.firstIndex, signal) : undefined;
     const isShorter = start !== undefined;
-    // The shortened segment must keep at least one entry, and may omit only entries before the local log start. If it
-    // does not, the archive has applied a newer log start than this replica has.
+    // The shortened segment must keep at least one entry, and may omit only entries before the local log start. If
+    // either rule would be broken, the archive has applied a log start that this replica has not reached yet.
     if (
       isShorter &&
       start.firstIndex > Math.min(appender.control.logStart.index, cold.end.index - 1)
@@ -230,7 +230,8 @@ export class Moves {
       // durable here, this log can treat the records as live, and their absence from the new file would look like
       // corruption.
       if (requiredCommitIndex > appender.syncedIndex) throw behindArchive(requiredCommitIndex);
-      // The size of a placeholder segment for lost packs is unknown, so check the free space before each write.
+      // A segment without indexes is a placeholder for packs that the archive had lost. Its size is unknown, so check
+      // the free disk space before each write.
       if (cold?.indexBytes === 0) await checkSpace();
       for (const entry of entries) file.copy(clippedToSegment(entry, writer.cursor, end));
       await writer.flush();
@@ -417,8 +418,8 @@ function intact<T>(segment: Segment, fromSide: T | undefined): T {
 }
 
 /**
- * Wraps one batch in an entry for the `.kept` file. It preserves the original entry's index and append time for
- * readers, and its base offset for a salvage.
+ * Wraps one batch in an entry for the `.kept` file. The new entry keeps the original entry's index and append time,
+ * which readers need. It also keeps the base offset, which is needed to rebuild the entry if the archive loses it.
  */
 function keptEntry({ topicId, partition }: Partition, found: FoundBatch): Entry {
   const { index, baseOffset, appendedAt, batch, formerBytes: originalBytes } = found;

@@ -51,7 +51,10 @@ type LostSegmentsDeps = LogParts & { readonly fetcher: Fetcher };
 export class LostSegments {
   others: OtherReplicas | undefined;
   readonly #deps: LostSegmentsDeps;
-  /** The losses that the archive has listed, or a read has found since. Undefined until the archive has responded. */
+  /**
+   * The entry ranges that the archive has lost: those that it reported when last polled, plus those that reads have
+   * found missing since. Undefined until the first poll has succeeded.
+   */
   #missing: IndexRange[] | undefined;
   #nextPollAtMs = -Infinity;
 
@@ -83,7 +86,7 @@ export class LostSegments {
     source: ColdSource,
     ...[fromIndex, toIndex, take, signal]: Parameters<ColdSource["read"]>
   ): Promise<void> {
-    // The exclusive end of the index range, starting at `next`, that no other replica has according to their responses.
+    // The other replicas have responded that they lack the entries from `next` up to but not including this index.
     let lackedEnd = 0;
     for (let next = fromIndex; next <= toIndex;) {
       try {
@@ -94,8 +97,9 @@ export class LostSegments {
         const lost = frozen ?? lostRangeOf(error);
         if (lost === undefined || this.others?.exist() !== true) throw error;
         if (lost.from < lackedEnd) {
-          // No replica has the entries. If they are offline or the archive was not found, the fetcher does not record
-          // them as lost. Set the `peer-copy` delay here, or a new replica would try to copy this segment forever.
+          // Neither the archive nor a replica could supply the entries. If the pack is offline or the archive was not
+          // found, the fetcher does not record the entries as lost. So postpone the next copy attempt here, or a new
+          // replica would keep trying to copy this segment forever.
           const segment = frozen && this.#deps.segments.forIndex(frozen.from);
           if (segment !== undefined) {
             this.#deps.owners.delay(segment, "peer-copy", limits.lostPollMs);
@@ -112,7 +116,8 @@ export class LostSegments {
           // reader gets a single error for all of it.
           if (to < lost.to) found ??= await this.#ask({ from: to, to: lost.to });
           lackedEnd = found?.entries[0].index ?? lost.to;
-          // No replica has the entry at `next`. Let the outer loop retry the archive before it reports the loss.
+          // If no replica has the entry at `next`, return to the outer loop, which tries the archive once more before
+          // reporting the entry as lost.
           if (found === undefined || lackedEnd > next) break;
           await take(found.entries, found.needs ?? 0);
           next = indexAfter(found.entries.at(-1) as Entry);
@@ -122,19 +127,26 @@ export class LostSegments {
   }
 
   /**
-   * The cold segments with lost entries, oldest first. Empty without a leader, because the replicas cannot be asked.
+   * The cold segments of which the archive has lost entries, oldest first. The list is empty while the cluster has no
+   * leader, because the other replicas cannot be asked for those entries then.
    */
   get segments(): Segment[] {
     if (this.others?.haveLeader() !== true) return [];
     return [...this.#find().keys()].sort((a, b) => a.firstIndex - b.firstIndex);
   }
 
-  /** Throws `UNAVAILABLE` if `segments` is empty only for lack of a leader. An operator would read that as "nothing is lost". */
+  /**
+   * Throws `UNAVAILABLE` if entries are lost but the cluster has no leader. `segments` is empty in that case, so an
+   * operator would wrongly conclude that nothing is lost.
+   */
   checkKnown(): void {
     if (this.others?.haveLeader() !== true && this.#find().size > 0) throw withoutLeader("entries");
   }
 
-  /** The segments for which the other replicas must be asked now, each with its lost entries. */
+  /**
+   * Returns the segments that are due for an attempt to copy their lost entries from other replicas, each with the
+   * index range of those entries.
+   */
   due(): [Segment, IndexRange][] {
     if (this.others?.haveLeader() !== true) return [];
     return [...this.#find()].filter(([segment]) => this.#deps.owners.isDue(segment, "peer-copy"));
@@ -181,7 +193,7 @@ export class LostSegments {
     }
   }
 
-  /** Asks the archive immediately. */
+  /** Reloads the archive's list of lost entries without waiting for the next poll. */
   async refresh(source: ColdSource): Promise<void> {
     this.#missing = await source.missing();
   }
@@ -195,8 +207,8 @@ export class LostSegments {
   async #ask(range: IndexRange): Promise<ReplicaEntries | undefined> {
     if (this.others?.haveLeader() !== true) throw withoutLeader(`entry ${range.from}`);
     const found = await this.others.read(range);
-    // The entry may have been recorded as lost before this replica became reachable. If it was found, clear that
-    // record.
+    // An earlier read may have marked the entry as lost while the replica that has it was unreachable. Clear that mark
+    // if the entry was found now.
     const index = found && Math.max(range.from, found.entries[0].index);
     if (index !== undefined) this.#deps.fetcher.forgetLost(index, index + 1);
     return found;

@@ -28,7 +28,7 @@ import type { Segment } from "../segment/segment.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 
 const ROW_BYTES = 36;
-/** The timestamp of a span that was not read. */
+/** Stored if the largest timestamp of an offset range is unknown, so that a search never skips that range. */
 const UNKNOWN = Number.MAX_SAFE_INTEGER;
 
 type Row = PartitionId & Record<keyof ColdSpan | "bytes", number>;
@@ -89,7 +89,10 @@ function batchesOf(entry: Entry): readonly (PartitionId & { readonly batch: Uint
   return [{ ...DEFAULT_PARTITION, batch: entry.payload }];
 }
 
-/** A producer can put a wrong timestamp into the batch header, so this checks each record. */
+/**
+ * Returns the largest record timestamp in a batch. It reads every record, because the producer may have put a wrong
+ * maximum into the batch header.
+ */
 function newestIn(batch: Uint8Array, records: Uint8Array | undefined): number {
   if (isMarkerBatch(batch)) return 0;
   if (isCompressed(batch) && records === undefined) return UNKNOWN;
@@ -100,7 +103,10 @@ function newestIn(batch: Uint8Array, records: Uint8Array | undefined): number {
   return Math.min(newestMs, UNKNOWN);
 }
 
-/** A missing file is not damage: a server that has joined from the archive has none. */
+/**
+ * Whether the segment's `.newest` file exists but is corrupt. A missing file is normal on a server that initialised its
+ * log from the archive.
+ */
 export async function hasDamagedNewest(disk: Disk, segment: Segment): Promise<boolean> {
   const bytes = await readReplaceable(disk, segment.path("newest"));
   return bytes !== undefined && !isIntact(bytes);

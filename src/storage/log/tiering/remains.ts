@@ -83,8 +83,8 @@ export class Remains {
       this.#pass(entry, false);
       return;
     }
-    // Regenerate the skip entry from the local index and `.kept` file instead of copying it. The server that wrote it
-    // may have had to guess the terms, and may have had no `.kept` file from which to recover entries.
+    // Do not copy the skip entry. The server that wrote it may have guessed the terms, and may have had no `.kept` file
+    // from which to recover entries. Instead, fill the skipped range using this server's own index and `.kept` file.
     const skip = decodeSkip(entry);
     const after = { index: skip.nextIndex, offset: skip.nextOffset, term, appendedAt };
     this.#fill(after.index < this.#end.index ? after : this.#end, () => skip, false);

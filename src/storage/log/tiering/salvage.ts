@@ -180,8 +180,8 @@ export class Salvage {
     }
     const live = await liveRanges(this.#span, skippableFor(this.#deps));
     this.#gaps = live.flatMap((range) => found.gapsIn(range));
-    // If live offsets are missing outside any hole or lost skip entry, the archive or a peer has dropped them because
-    // of a removal that this replica has not committed yet.
+    // The cause `nothing` means that records are missing although their entries were not lost. The archive or a peer
+    // must then have dropped the records because of a removal that this replica has not committed yet.
     if (this.#gaps.some(({ cause }) => cause === "nothing")) throw behindArchive();
     if (!hasUnmarkedHole || this.lost.length === 0) return;
     this.#marksHoles = true;

@@ -97,7 +97,10 @@ export class Salvager {
     return false;
   }
 
-  /** Surveys all segments with lost entries, and salvages them if `decide` agrees. */
+  /**
+   * Determines which live records are lost, and asks `decide` whether to accept that loss. If so, rebuilds the affected
+   * segments from their surviving entries.
+   */
   async giveUp(decide: LossDecision): Promise<ColdLoss> {
     const { options, appender, lost } = this.#deps;
     const salvages: Salvage[] = [];
@@ -132,7 +135,10 @@ export class Salvager {
     );
   }
 
-  /** Retries if a neighbour is merged meanwhile, which is likely after the salvage of that neighbour. */
+  /**
+   * Installs the salvaged segment, and retries if a merge of an adjacent segment interrupts the installation. Such a
+   * merge is likely if the adjacent segment has just been salvaged too.
+   */
   async #install(salvage: Salvage): Promise<void> {
     for (let attempts = 0; attempts < limits.editRetriesMax; attempts++) {
       await this.#deps.install(salvage);

@@ -152,7 +152,10 @@ export interface TieringOptions {
 /** Each job has its own loop, so that an eviction never waits for a download. */
 type Job = "evict" | "fetch";
 
-/** Runs the jobs that evict and fetch back, and gives the log its readers of cold segments. */
+/**
+ * Runs the background jobs that evict segments from the local disk and download them again. Also provides the readers
+ * for cold segments, whose entries are only in the archive.
+ */
 export class Tiering {
   /**
    * This `reader` and `finder` can read cold segments as well as local ones. Background cleanup uses separate,
@@ -258,8 +261,8 @@ export class Tiering {
   }
 
   /**
-   * Whether merges that download must wait. Their results are local, and a backlog of them could fill the disk
-   * faster than evictions free it.
+   * Whether merges of cold segments must pause until evictions catch up. Each such merge produces a local segment, so
+   * merges could otherwise fill the disk faster than evictions free it.
    */
   get awaitsEvictions(): boolean {
     const { all } = this.#deps.segments;
@@ -356,7 +359,7 @@ export class Tiering {
     );
   }
 
-  /** The index after each cold segment, in ascending order. */
+  /** Returns the exclusive end index of each cold segment, in ascending order. */
   coldEnds(): number[] {
     return this.#deps.segments.all.filter(({ isCold }) => isCold).map(({ end }) => end.index);
   }
@@ -367,7 +370,9 @@ export class Tiering {
     return all.find(({ isCold, end }) => !isCold && end.index > index) ?? active;
   }
 
-  /** Only for `ReleasedLog`. */
+  /**
+   * Whether a tiering task, such as an eviction or a download, is working on the segment. Only `ReleasedLog` uses this.
+   */
   isMoving(segment: Segment): boolean {
     return this.#deps.owners.ownerOf(segment)?.task === "move";
   }
@@ -586,8 +591,8 @@ export class Tiering {
       const segment = await salvage.install(owner);
       this.#isListStale = true;
       this.#fetcher.forgetLost(segment.firstIndex, segment.end.index);
-      // As in `#fetchBack`, have the new file checked for records that were erased during the download. Also delay its
-      // eviction, because the archive may not have listed its packs as lost yet.
+      // Records may have been erased during the download, so `reclaim` must check the new file. Also delay the
+      // segment's eviction: until the archive lists the packs as lost, an eviction could delete the recovered copy.
       reclaim.lookAgain();
       owners.delay(segment, "move", limits.copyKeptMs);
       options.observer.log("info", "log.segment-salvaged", { file: segment.path("log") });
@@ -681,7 +686,10 @@ export class Tiering {
     return !hasPriority(task) && owners.isDue(segment, "move");
   }
 
-  /** Runs a move as the owner of its segments. After a failure, it backs off, so that other segments get a turn. */
+  /**
+   * Runs `work` with the exclusive right to replace the files of `segments`. After a failure, the next attempt for
+   * these segments is delayed, so that they do not block work on other segments.
+   */
   async #move(segments: readonly Segment[], work: (owner: Owner) => Promise<void>): Promise<true> {
     const { options, appender, committed, owners, space } = this.#deps;
     const segment = segments[0] as Segment;
@@ -705,8 +713,8 @@ export class Tiering {
         await error.swap?.ended;
         return true;
       }
-      // If the move failed because this replica is behind the archive, end the backoff as soon as it has caught up.
-      // From that moment a new server can become leader, and needs its `.kept` files.
+      // If the move failed because this replica is behind the archive, retry as soon as the replica has caught up. A
+      // newly joined server can be elected leader from then on, and a leader needs its `.kept` files.
       const removalIndex = hasCode(error, "UNAVAILABLE")
         ? error.details["removal_index"]
         : undefined;

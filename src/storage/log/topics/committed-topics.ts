@@ -34,7 +34,7 @@ const ABOUT_TOPICS: ReadonlySet<number> = new Set([
   ENTRY_TYPE.compaction,
 ]);
 
-/** Whether an entry needs feature level 1. */
+/** Whether the entry has one of the types that named topics use. These require at least feature level 1. */
 export function isAboutTopics({ type }: Entry): boolean {
   return ABOUT_TOPICS.has(type);
 }
@@ -51,7 +51,7 @@ export interface BatchCache {
   abort(range: AbortedRange): void;
 }
 
-/** The encoded topics after the entry `index`, and the entries about topics that follow it. */
+/** The encoded topic table as of entry `index`. `later` contains the subsequent entries that change the table. */
 export interface PastTopics {
   readonly index: number;
   readonly topics: Uint8Array;
@@ -71,8 +71,8 @@ interface Replacement {
 }
 
 /**
- * The topics as readers see them: after the last committed entry. Later entries wait here until they
- * are committed or truncated.
+ * The topic table as of the commit index, which is the state that readers see. Uncommitted entries are queued, and are
+ * applied to the table when they are committed, or discarded if they are truncated.
  */
 export class CommittedTopics {
   readonly table: TopicTable = new TopicTable();
@@ -88,7 +88,7 @@ export class CommittedTopics {
    */
   readonly #emptied = new PartitionMap<number>();
   readonly #cache: BatchCache | undefined;
-  /** The last index that the table includes. */
+  /** The entry index up to which the log has been applied to `table`. */
   #index = 0;
   #replacement: Replacement | undefined;
   /** The index of the first damaged entry that was skipped and awaits a repair; `Infinity` if there is none. */
@@ -218,8 +218,8 @@ export class CommittedTopics {
   }
 
   /**
-   * Replaces the whole state with the encoded state after the entry `index`, and clears the cache. See `lacksEntries`
-   * for `lacked`.
+   * Resets the committed state to `topics`, the encoded topic table as of entry `index`, and clears the batch cache.
+   * `lacked` is the first damaged range that was skipped when that table was computed (see `lacksEntries`).
    */
   restore(topics: Uint8Array, index: number, lacked?: Pick<DamagedRange, "fromIndex">): void {
     this.#replacement = undefined;
@@ -281,13 +281,19 @@ export class CommittedTopics {
     if (erasures.length > 0) this.#cache?.clear();
   }
 
-  /** The cache need not be cleared, because cached batches below a partition's `ownLowestOffset` are never read. */
+  /**
+   * If the entry switches a partition to a new compacted copy, records that in `changes`. The batch cache need not be
+   * cleared: the superseded batches are below the partition's `ownLowestOffset`, so they are never read again.
+   */
   #noteSwitch({ payload }: Entry): void {
     const { kind, topicId, partition } = decodeCompaction(payload);
     if (kind === "switch") this.changes.add({ topicId, partition, from: 0, to: Infinity });
   }
 
-  /** Applies an entry that can have markers, gap batches or emptied batches. */
+  /**
+   * Applies an entry whose batches may occupy offsets without holding readable records: transaction markers, gap
+   * batches, and batches whose records were removed.
+   */
   #applyWithGaps(entry: Entry): void {
     const parts = partsIn(entry);
     this.records.before(parts);
@@ -303,7 +309,8 @@ export class CommittedTopics {
 
   #noteChange(entry: Entry): void {
     const { type, payload } = entry;
-    // A stable offset rises only with a batch or a marker in its partition, or with a removal.
+    // Transactions need no separate notification. A partition's last stable offset advances only through a batch, a
+    // transaction marker or a removal in that partition, and all three are handled here.
     if (hasParts(type)) {
       this.#noteAll(partsIn(entry));
     } else if (type === ENTRY_TYPE.removal) {
@@ -328,13 +335,16 @@ export class CommittedTopics {
   }
 }
 
-/** Whether an entry with parts has a batch that is only a header: an emptied batch or a gap batch. */
+/**
+ * Whether the entry contains a named topic's batch that has a header but no records. Either the records were removed,
+ * or it is a gap batch, which only fills unused offsets.
+ */
 function hasBareHeader(entry: Entry): boolean {
   if (!hasParts(entry.type)) return false;
   const { payload } = entry;
   for (let at = partsStart(entry); at < payload.length;) {
     const { batchBytes } = readPartHead(payload, at);
-    // A gap batch is followed by its original size.
+    // Allow for the extra field after a gap batch's header, which stores the batch's original size.
     if (batchBytes <= BATCH_OVERHEAD_BYTES + ORIGINAL_SIZE_BYTES) return true;
     at += PART_HEAD_BYTES + batchBytes;
   }

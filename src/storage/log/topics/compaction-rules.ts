@@ -46,7 +46,10 @@ function checkEnd(step: CompactionSwitch, { origin, lowestOffset, nextOffset }: 
   }
 }
 
-/** A later round replaces the partition's copy, so only the first round needs capacity in the topic table. */
+/**
+ * Throws if the topic table is too large to add a compacted copy. A partition that already has a copy is exempt,
+ * because its new copy will replace the old one.
+ */
 function checkCapacity(partition: Partition, { encodedBytes }: TopicTable): void {
   if (partition.copy !== undefined || encodedBytes <= limits.copyingStateBytesMax) return;
   throw new ProglogError(

@@ -4,9 +4,9 @@ import type { Tombstones } from "../format/compaction-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import { readPartition, writePartition } from "../format/transaction-entry.ts";
 
-/** The state of a compacted copy that the topic table stores in addition to its row. */
+/** The extra fields that the topic table stores for a compacted copy, beyond those of an ordinary partition. */
 export interface CopyState {
-  /** Whether readers use this copy. Otherwise it is unfinished. */
+  /** True once readers have switched to this copy. False while compaction is still writing it. */
   readonly isCurrent: boolean;
   /** The copy's lowest offset when compaction created it. Later removals do not change this value. */
   readonly firstOffset: number;

@@ -51,8 +51,8 @@ export interface KnownErasure extends Erasure {
 }
 
 /**
- * The erased records of all partitions, as ranges of offsets. Reads leave out their content, because
- * it can still be on the disk, or come back with a repair.
+ * The offset ranges of the erased records in all partitions. Reads use these ranges to filter out erased data, which
+ * may still be on disk, or may be written to disk again by a repair.
  */
 export class Erasures {
   /** Sorted by partition and offset. Ranges neither overlap nor touch. */
@@ -132,8 +132,9 @@ export class Erasures {
         known.to === range.to &&
         comparePartitions(known, range) === 0;
       if (isKnown) gone.add(known);
-      // The range may not be in the list: after a truncation, an embedded log appends its spans again, but not the
-      // erasure ranges that they came from. Use this entry's index in that case.
+      // If the range is not in `#all`, its erasure's index is unknown, so use the current entry's index. This happens
+      // after a truncation of an embedded log, which appends the summary in `forgotten` again, but not the original
+      // erasure ranges.
       widen(range, isKnown ? known.index : index);
     }
     this.#all = this.#all.filter((each) => !gone.has(each));
@@ -141,8 +142,8 @@ export class Erasures {
   }
 
   /**
-   * Drops the erasure ranges and spans whose erasure entry precedes the new log start `index`. An erasure is appended
-   * after the records that it erases, so retention has deleted those records too.
+   * Drops the ranges, including those in `forgotten`, whose erasure entry precedes the new log start `index`. They are
+   * no longer needed: erased records precede their erasure entry, so retention has deleted those records too.
    */
   removeBefore(index: number): void {
     this.#forgotten?.removeBefore(index);
@@ -193,7 +194,7 @@ export class Erasures {
     return index;
   }
 
-  /** The position of a partition's first range that ends at or after an offset. */
+  /** Returns the index in `#all` of the partition's first erasure range that ends at or after `offset`. */
   #firstEndingAt(id: PartitionId, offset: number): number {
     return firstIndexWhere(this.#all.length, (at) => {
       const row = this.#all[at] as Erasure;
@@ -304,7 +305,7 @@ export function checkErasure(
   checkErasureCapacity(erasures, erasures.countWith(erasure) - erasures.count);
 }
 
-/** Throws `RESOURCE_EXHAUSTED` unless the log can remember `count` more ranges. */
+/** Throws `RESOURCE_EXHAUSTED` if adding `count` erasure ranges would exceed `erasedRangesMax`. */
 export function checkErasureCapacity(erasures: Erasures, count: number): void {
   if (count <= 0 || erasures.count + count <= limits.erasedRangesMax) return;
   throw limitError(
@@ -313,7 +314,7 @@ export function checkErasureCapacity(erasures: Erasures, count: number): void {
   );
 }
 
-/** The records of a partition, as an erasure reads them. */
+/** The subset of a partition reader that the erasure code needs. */
 export interface ErasedRecords {
   readonly lowestOffset: number;
   readBatches(
@@ -395,7 +396,8 @@ export async function skipErased(
   offset: number,
   erasures: Erasures,
 ): Promise<readonly Uint8Array[]> {
-  // Look up the ranges before any `await`, because they can be forgotten in the meantime.
+  // Look up the erasure ranges before any `await`. They could be dropped from the table in the meantime (see
+  // `forgetting.ts`), and the erased records would then be returned unfiltered.
   const erased = batches.map((batch) =>
     isErasable(batch) ? erasures.within(id, offsetsOf(batch)) : [],
   );
@@ -424,8 +426,8 @@ function eraseIn(
 }
 
 /**
- * The entry without the content of erased records; undefined if it has none of them. The payload is copied before the
- * first `await`.
+ * Returns a copy of the entry with the content of erased records removed, or undefined if the entry contains no erased
+ * record. The payload is copied synchronously, so the caller may reuse its buffer immediately.
  */
 export function entryWithoutErased(entry: Entry, erasures: Erasures): Promise<Entry> | undefined {
   if (erasures.count === 0) return undefined;

@@ -70,11 +70,11 @@ async function batchStart(records: ErasedRecords, offset: number): Promise<numbe
 }
 
 /**
- * Restricts `isRemoved` to those batches of the entry at `index` that may still contain erased data whose exact erasure
- * range is no longer recorded (see the top of this file).
+ * Narrows the predicate `isRemoved` for the entry at `index`. The result matches only removed batches that may still
+ * contain the data of a forgotten erasure (one whose exact range is no longer stored, see the top of this file).
  *
- * These batches may be dropped even while other removed records are being kept for the archive. Their entry precedes an
- * erasure that the archive has already applied, so the entry is archived too.
+ * These batches can be dropped even while other removed records must wait to be archived. The archive has already
+ * applied the erasure, and this entry precedes the erasure, so this entry has been archived too.
  */
 export function onlyForgotten(isRemoved: IsRemoved, table: RemovalTable, index: number): IsRemoved {
   const { forgotten } = table.erasures;

@@ -29,7 +29,8 @@ export class LogState implements SideState {
   }
 
   apply(entry: Entry): void {
-    // Most entries are records of `default`. They change no topic, and a log opens faster without the calls.
+    // Most entries contain records of the `default` topic, which never change the topic table. Skipping the table
+    // update for them makes a log open faster.
     if (entry.type !== ENTRY_TYPE.records) {
       if (entry.type === ENTRY_TYPE.featureLevel || isAboutTopics(entry)) this.#hadTopics = true;
       this.topics.apply(entry);

@@ -25,7 +25,10 @@ export class RecordCounts {
     this.#table = table;
   }
 
-  /** The number of records from `from` up to `to` or the stable offset. 0 for an unknown partition. */
+  /**
+   * Counts the records from offset `from` up to `to` or the last stable offset, whichever is lower. Returns 0 for an
+   * unknown partition.
+   */
   count(id: PartitionId, from: number, to: number): number {
     const partition = this.#table.partition(id);
     if (partition === undefined) return 0;
@@ -41,8 +44,9 @@ export class RecordCounts {
     if (from >= end) return 0;
     if (counts === undefined) return end - from;
     const curve = this.#curves.get(partition) ?? this.#newCurve(partition);
-    // Normally at least one record remains before `end`, so the estimate must not be 0. That is not certain if `end` is
-    // the start of an open transaction, because the table does not store the last visible offset before it.
+    // The range normally contains a visible record, so report at least 1 even if the estimate is 0. The exception is a
+    // range that ends at an open transaction which visible records follow. `visibleEnd` then refers to those later
+    // records, and says nothing about this range.
     const least = end === partition.stableOffset && end < counts.visibleEnd ? 0 : 1;
     return Math.max(least, end - from - (curve.at(end) - curve.at(from)));
   }
@@ -60,7 +64,10 @@ export class RecordCounts {
     }
   }
 
-  /** Call this after the table has applied the entry, because only then does it count the aborted records. */
+  /**
+   * Records the offsets that an entry's transaction markers hide from consumers. Call this after the topic table has
+   * applied the entry, because the table's totals include the aborted records only then.
+   */
   after(parts: readonly TopicPart[]): void {
     for (const part of parts) {
       const partition = isMarkerBatch(part.batch) ? this.#table.partition(part) : undefined;
@@ -69,7 +76,7 @@ export class RecordCounts {
     }
   }
 
-  /** Call this when the table is replaced. */
+  /** Discards the tracked positions of hidden offsets. Call this when the topic table is replaced. */
   clear(): void {
     this.#curves = new WeakMap();
   }

@@ -11,7 +11,10 @@ export interface RemovalTable extends Pick<TopicTable, "isIncomplete"> {
   withId(topicId: number): object | undefined;
 }
 
-/** Defines the removed records: by the table for named topics, and by `lowestOffset` for `default`. */
+/**
+ * The state that determines which records are removed. `topics` applies to named topics. In the `default` topic, all
+ * records below `lowestOffset` are removed.
+ */
 export interface RemovalRules {
   readonly topics: RemovalTable;
   readonly lowestOffset: number;
@@ -33,7 +36,8 @@ export function isRemovedIn({ topics, lowestOffset }: RemovalRules): IsRemoved {
       if (endOffset <= partition.lowestOffset) return true;
       return endOffset <= partition.ownLowestOffset && "compacted";
     }
-    // The batch belongs to a deleted topic or a superseded copy, unless the entry that created it is damaged.
+    // An unknown topic id means a deleted topic or a superseded compacted copy, so the batch can be dropped. But if the
+    // table is incomplete, a damaged entry may have created the topic, so the batch must be kept.
     return !topics.isIncomplete && topics.withId(id.topicId) === undefined;
   };
 }

@@ -43,7 +43,7 @@ export type TopicRequest = {
   | {
       readonly kind: "delete";
       readonly name: string;
-      /** Do nothing unless this is still the topic's id, and it has no records. */
+      /** If set, the topic is deleted only if it still has this id and contains no records. */
       readonly ifEmptyId?: number | undefined;
     }
 );

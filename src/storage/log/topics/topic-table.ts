@@ -45,7 +45,7 @@ import type { TransactionSummary } from "./transaction-table.ts";
 export class Partition implements PartitionId {
   readonly topic: StoredTopic;
   readonly partition: number;
-  /** The current compacted copy, which has the offsets below `ownLowestOffset`. Only the table sets it. */
+  /** The compacted copy that serves reads below `ownLowestOffset`. Only `TopicTable` may set this field. */
   copy: Copy | undefined = undefined;
 
   constructor(topic: StoredTopic, partition: number) {
@@ -126,11 +126,12 @@ export class Partition implements PartitionId {
 }
 
 /**
- * The records of a partition that a round of compaction has kept, with their offsets. It is stored as
- * the only partition of a topic without a name, so it is read, repaired and reclaimed like any other.
+ * A *compacted copy* holds the records of a partition that survived compaction, at their original offsets. The copy is
+ * stored as the only partition of an unnamed topic, so reads, repairs and disk cleanup treat it like any other
+ * partition.
  */
 export class Copy extends Partition {
-  /** The partition whose records it has. */
+  /** The partition that was compacted to produce this copy. */
   readonly origin: Partition;
   /** Only `TopicTable` changes this state. */
   state: CopyState;
@@ -146,11 +147,11 @@ const NO_PARTITIONS: readonly Partition[] = [];
 
 /** A topic. Only the table changes it. */
 export class StoredTopic {
-  /** The index of the entry that created it. */
+  /** A topic's id is the index of the log entry that created the topic. */
   readonly id: number;
   readonly name: string;
   settings: TopicSettings;
-  /** The encoded rows of its partitions. */
+  /** The buffer that holds the encoded state of this topic's partitions, one row each, in the byte range `place`. */
   rows: Arena;
   place: ArenaChunk;
   /** Its encoded name and settings. */
@@ -212,7 +213,10 @@ export class TopicTable implements SideState {
   settingsVersion: number = 0;
   /** The number of records that `apply` has added to user topics. Not part of the encoded table. */
   appliedRecords: number = 0;
-  /** Undefined until `sorted` is read. `added` has the topics that were created since then. */
+  /**
+   * The cache for the `sorted` getter; undefined until its first use. `added` and `hasRemoved` track topic creations
+   * and deletions since the last sort.
+   */
   #order:
     { sorted: readonly StoredTopic[]; added: Set<StoredTopic>; hasRemoved: boolean } | undefined;
   #isIncomplete = false;
@@ -259,7 +263,7 @@ export class TopicTable implements SideState {
     return this.#rows.usedBytes / ROW_BYTES - this.#copies.size;
   }
 
-  /** The current copies and the unfinished one, oldest first. */
+  /** All compacted copies, oldest first, including the one that compaction may still be writing. */
   get copies(): Iterable<Copy> {
     return this.#copies.values();
   }
@@ -289,14 +293,17 @@ export class TopicTable implements SideState {
     return this.#copies.get(id);
   }
 
-  /** A partition of a topic, or a copy. */
+  /** Looks up a partition. The id may also refer to a compacted copy. */
   partition({ topicId, partition }: PartitionId): Partition | undefined {
     const topic = this.#byId.get(topicId);
     if (topic !== undefined) return topic.partitions[partition];
     return partition === 0 ? this.#copies.get(topicId) : undefined;
   }
 
-  /** Why the batches of an entry do not continue their partitions; undefined if they do. */
+  /**
+   * Checks that each batch in the entry belongs to an existing partition and starts at that partition's next offset.
+   * Returns a description of the first mismatch, or undefined if there is none.
+   */
   conflictWith(entry: Entry): string | undefined {
     if (!hasParts(entry.type)) return undefined;
     const ends = new Map<Partition, number>();
@@ -436,7 +443,10 @@ export class TopicTable implements SideState {
     this.#setState(copy, { ...copy.state, ...round, isCurrent: true });
   }
 
-  /** Deletes the partition's unfinished copy, which would bring back records that are now removed or erased. */
+  /**
+   * Cancels a running compaction of the partition by deleting its unfinished copy. That copy may contain records that
+   * have since been removed or erased, and switching to it would make them readable again.
+   */
   #cancelRoundOf(id: PartitionId): void {
     const copy = this.#unfinished;
     if (copy !== undefined && comparePartitions(copy.origin, id) === 0) this.#removeCopy(copy);
@@ -571,7 +581,10 @@ export class TopicTable implements SideState {
     topic.place = { at: 0, length: place.length };
   }
 
-  /** Allocates rows for `count` partitions. The caller must fill in the rows before `from`. */
+  /**
+   * Allocates rows for `count` partitions, and initialises those from partition number `from` on. The caller must fill
+   * in the rows of the lower partitions.
+   */
   #addRows(topicId: number, from: number, count: number): ArenaChunk {
     const place = this.#rows.add(count * ROW_BYTES);
     const { bytes } = this.#rows;
@@ -596,12 +609,14 @@ export class TopicTable implements SideState {
   }
 
   /**
-   * Head: version u32 (1) · topics u32 · partitions u32 · flags u32. Then one row for each partition,
-   * sorted by topic id and partition: topic id u64 · partition u32 · last append u32 (s) · lowest offset u64 ·
-   * next offset u64 · appended bytes u64 · removed bytes u64. Then each topic: id u64 · bytes of
-   * the name u32 · bytes of the settings u32 · name · settings. A copy is a topic without a name, with
-   * its state in place of settings. Then the transactions and the erased records, if there are any.
-   * Equal tables have equal bytes; the empty table has none.
+   * Encodes the table deterministically. An empty table encodes to zero bytes. The sections are:
+   *
+   * - Header: version u32 (1) · topic count u32 · partition count u32 · flags u32.
+   * - One row per partition, sorted by topic id and partition: topic id u64 · partition u32 · last append u32 (s) ·
+   *   lowest offset u64 · next offset u64 · appended bytes u64 · removed bytes u64.
+   * - For each topic: id u64 · name length u32 · settings length u32 · name · settings. A compacted copy is encoded as
+   *   a topic with an empty name, and with its `CopyState` in place of the settings.
+   * - The transaction table and the erasure ranges, if there are any.
    */
   encode(): Uint8Array {
     const transactions = this.transactions.encode();
@@ -622,7 +637,10 @@ export class TopicTable implements SideState {
     return bytes;
   }
 
-  /** The arena ranges of all topics and copies, in the order of their ids. */
+  /**
+   * Yields one byte range for each topic and compacted copy, in id order. `place` selects the range of its partition
+   * rows, and `text` the range of its name and settings.
+   */
   *#arenaRanges(kind: "place" | "text"): Generator<ArenaChunk> {
     const copies = [...this.copies].reverse();
     for (const topic of this.all) {
@@ -677,7 +695,10 @@ export class TopicTable implements SideState {
     if (at !== this.#texts.usedBytes) throw malformed("has extra bytes");
   }
 
-  /** The topic whose rows begin at `row`, and whose text begins at `at`. */
+  /**
+   * Decodes the topic whose id, name and settings are at position `at` in `texts`. `row` is the byte position of its
+   * first partition row.
+   */
   #restoreTopic(texts: Buffer, row: number, at: number): StoredTopic {
     const nameAt = at + TOPIC_BYTES;
     if (nameAt > texts.length) throw malformed("is truncated");
@@ -739,7 +760,7 @@ export const TOPIC_ROWS: { readonly headBytes: number; readonly rowBytes: number
   rowBytes: ROW_BYTES,
 };
 
-/** The offsets in the row at `at`. */
+/** Decodes the partition row at byte position `at`. */
 export function readTopicRow(bytes: Uint8Array, at: number): PartitionId & TopicRow {
   return {
     topicId: getU64(bytes, at),
@@ -749,7 +770,7 @@ export function readTopicRow(bytes: Uint8Array, at: number): PartitionId & Topic
   };
 }
 
-/** The state of a partition before a segment. */
+/** A partition's next offset and cumulative size as of the start of a segment. */
 export interface TopicRow {
   readonly nextOffset: number;
   readonly appendedBytes: number;
@@ -773,8 +794,8 @@ export function flagsOfTable(bytes: Uint8Array): {
 }
 
 /**
- * Marks an encoded table as a stand-in for a lost state, from which nothing may be replayed. Earlier releases ignore
- * the flag.
+ * Marks an encoded topic table as a placeholder for one that was lost. A placeholder must not be used as the starting
+ * state for replaying entries. Earlier releases ignore the flag.
  */
 export function asPlaceholder(encoded: Uint8Array): Uint8Array {
   const bytes = encoded.length === 0 ? new Uint8Array(HEAD_BYTES) : encoded.slice();

@@ -46,7 +46,10 @@ export function encodeEnd(
   return encodeTransaction({ kind: "end", producer, result, next, previous, aborted }, parts);
 }
 
-/** The producer that fences this one: with the next epoch, or with a new id after the last epoch. */
+/**
+ * Returns the producer identity that fences off the given one: the same id with the next epoch, or a new id if the
+ * epoch has reached its maximum.
+ */
 export function successorOf({ id, epoch }: ProducerIdentity): ProducerIdentity {
   if (epoch < baseLimits.transactionEpochMax) return { id, epoch: epoch + 1 };
   return { id: NEW_PRODUCER_ID, epoch: 0 };

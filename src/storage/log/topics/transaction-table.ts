@@ -32,7 +32,7 @@ export interface TransactionRow {
   /** The subject (authenticated identity) that owns the transactional id, or "" if there is none. */
   readonly owner: string;
   readonly producer: ProducerIdentity;
-  /** The previous producer, as stated by the last `init` or `end`. */
+  /** The previous producer id and epoch of this transactional id, as recorded in its latest `init` or `end` entry. */
   readonly previous: ProducerIdentity | undefined;
   readonly timeoutMs: number;
   /** Whether the last transaction committed or aborted. Undefined if none has ended since the last `init` entry. */
@@ -49,7 +49,9 @@ export interface OpenTransaction {
   readonly startedAt: number;
   /** The partitions in the transaction, excluding those of deleted topics. */
   readonly partitions: Iterable<OpenPartition> & Pick<PartitionMap<OpenPartition>, "get" | "size">;
-  /** The bodies of its entries of the kind `offsets`, oldest first. */
+  /**
+   * The encoded consumer group offsets that the transaction will commit: one item per `offsets` entry, oldest first.
+   */
   readonly offsets: readonly Uint8Array[];
   /** The total size of `offsets`, in bytes. */
   readonly offsetBytes: number;
@@ -59,7 +61,10 @@ export interface OpenTransaction {
 export interface OpenPartition extends PartitionId {
   /** The number of offsets that the transaction's batches occupy in this partition; 0 before its first batch. */
   readonly records: number;
-  /** The offset of its first record, and the one after its last; 0 without records. */
+  /**
+   * The offset of the transaction's first record in this partition, and the offset after its last record there. Both
+   * are 0 until the transaction writes to the partition.
+   */
   readonly firstOffset: number;
   readonly endOffset: number;
 }
@@ -71,11 +76,14 @@ export interface OpenPartition extends PartitionId {
 export interface PartitionCounts extends PartitionId {
   /** The total number of offsets ever taken by markers, aborted records and gap batches in the partition. */
   readonly hiddenOffsets: number;
-  /** The offset after its last record that is neither aborted nor in an open transaction. */
+  /** The offset after the partition's last visible record. Records of aborted or open transactions are not visible. */
   readonly visibleEnd: number;
 }
 
-/** The bytes that `openBytes` counts per transaction, per partition, and as overhead per body of `offsets`. */
+/**
+ * The fixed sizes that an open transaction adds to `openBytes`: once for the transaction, once per partition, and once
+ * per item of `OpenTransaction.offsets` (on top of the item's own length).
+ */
 export const OPEN_BYTES = { transaction: 24, partition: 36, offsets: 4 } as const;
 
 /** The size that a row contributes to `idBytes`. */
@@ -83,7 +91,7 @@ export function transactionRowBytes(transactionalId: string, owner: string): num
   return ROW_BYTES + textFieldBytes(transactionalId) + textFieldBytes(owner);
 }
 
-/** Amounts by owner. */
+/** A count or size, tracked in total and for each authenticated client that owns transactional ids. */
 export type OwnerUsage = Pick<UsageBySubject, "total" | "largest" | "of">;
 
 type Mutable<T> = { -readonly [Key in keyof T]: T[Key] };
@@ -105,16 +113,20 @@ interface Counts extends Mutable<PartitionCounts> {
 type EntryStamp = Pick<Entry, "index" | "appendedAt">;
 
 /**
- * The transactional ids of a log and their open transactions: a part of `TopicTable`. It applies entries without
- * validating them. The leader checks rules and limits before it appends them.
+ * The part of `TopicTable` that tracks transactional ids and their open transactions. Entries are applied without
+ * validation, because the leader has checked all rules and limits before appending them.
  *
- * A transactional batch opens its producer's transaction and adds its partition, as an `add` would.
+ * An explicit `add` entry is optional: a transactional batch opens its producer's transaction if necessary, and adds
+ * the batch's partition to that transaction.
  */
 export class TransactionTable {
   readonly #byId = new Map<string, Row>();
   readonly #byProducer = new Map<number, Row>();
   readonly #open = new Set<Row>();
-  /** Rows that have ended several transactions. Not stored, so it must not decide replicated state. */
+  /**
+   * The transactional ids that have completed more than one transaction. This set is not persisted, so it can differ
+   * between replicas, and must not affect how entries are applied.
+   */
   readonly #reused = new WeakSet<TransactionRow>();
   readonly #counts = new PartitionMap<Counts>();
   readonly #ids = new UsageBySubject();
@@ -148,7 +160,9 @@ export class TransactionTable {
     return this.#ids;
   }
 
-  /** The encoded size of the rows, without their open transactions. */
+  /**
+   * The encoded size of the transactional ids' state, in total and per owner. Open transactions count in `openBytes`.
+   */
   get idBytes(): OwnerUsage {
     return this.#idBytes;
   }
@@ -211,7 +225,7 @@ export class TransactionTable {
     else for (const id of change.partitions) if (exists(id)) this.#added(row, open, id);
   }
 
-  /** Applies a batch of an existing partition. */
+  /** Updates the transaction state and offset counters for one appended batch. The batch's partition must exist. */
   applyPart(part: TopicPart, entry: EntryStamp): void {
     const { batch } = part;
     const { from, to } = offsetsOf(batch);
@@ -275,7 +289,8 @@ export class TransactionTable {
 
   #delete(row: Row | undefined): void {
     if (row === undefined) return;
-    // The transaction can still be open only if its `end` entry was lost to damage.
+    // Normally the id has no open transaction here. If it has one, the transaction's `end` entry was lost to damage,
+    // and the transaction is counted as committed.
     this.#close(row, "commit");
     this.#byId.delete(row.transactionalId);
     this.#byProducer.delete(row.producer.id);
@@ -344,7 +359,7 @@ export class TransactionTable {
     return counts;
   }
 
-  /** The format is in `docs/internals/format.md`. Equal tables have equal bytes; the empty table has none. */
+  /** Encodes the table deterministically (see `docs/internals/format.md`). An empty table encodes to zero bytes. */
   encode(): Uint8Array {
     if (this.isEmpty) return new Uint8Array(0);
     const rowBytes = this.#idBytes.total + this.#openBytes.total + 8 * this.#open.size;
@@ -369,7 +384,10 @@ export class TransactionTable {
     return writer.finish();
   }
 
-  /** Reads the table at the end of `bytes`, and returns where it begins. Throws `UNSUPPORTED_FORMAT`. */
+  /**
+   * Restores the transaction table from the end of `bytes`, and returns the position at which its encoding begins.
+   * Throws `UNSUPPORTED_FORMAT` if the encoding is malformed.
+   */
   restoreFromEnd(bytes: Uint8Array): number {
     this.clear();
     const length = bytes.length < TRAILER_BYTES ? 0 : getU32(bytes, bytes.length - 4);
@@ -416,7 +434,7 @@ export class TransactionTable {
 /** The encoded size of a row, without `transactionalId` and `owner`. */
 const ROW_BYTES = 25;
 const COUNTS_BYTES = 28;
-/** The two numbers of `TransactionSummary`, u64 (0: none) · length of the table u32. */
+/** The trailer is: `headBytes` u64 · `oldestOpenIndex` u64 (0 if no transaction is open) · table length u32. */
 const TRAILER_BYTES = 20;
 const RESULTS = [undefined, "abort", "commit"] as const;
 /** No producer has the id 0. */
