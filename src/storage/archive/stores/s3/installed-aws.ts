@@ -2,7 +2,7 @@ import { createRequire } from "node:module";
 
 /**
  * Loads the AWS SDK's credential provider package, or returns undefined if the application has not installed it.
- * `scripts/bundle.mjs` keeps this file out of the bundle.
+ * `scripts/bundle.mjs` does not bundle the packages that this file imports.
  */
 export function installedAwsProviders(): unknown {
   try {
