@@ -16,11 +16,14 @@ const CALL_BYTES = 3_700;
 export class OpenCall extends Holding {
   readonly connection: GrpcConnection;
   readonly stream: ServerHttp2Stream;
-  /** The connection must stay open until the end of this call. */
+  /** Whether a graceful close of the connection waits for this call to finish. See `GrpcConnection.begin`. */
   readonly isAwaited: boolean;
   /** The connection's caller, unless the call authenticates with its own password. */
   caller: Caller | undefined;
-  /** Checks the topics and groups that its messages name; undefined without access control. */
+  /**
+   * Checks the client's permissions on the topics and consumer groups in this call's requests. Undefined if access
+   * control is disabled.
+   */
   access: CallAccess | undefined;
   readonly #requests: RequestMeter;
 
@@ -50,10 +53,11 @@ interface Call {
 }
 
 /**
- * Attaches the call to its headers, so that `openCallOf` finds it. grpc-js gives handlers neither
- * the stream nor the session, and an address is not unique: a client may use the same local port
- * for connections to two ports of this server. Handlers can read the header `:authority`, which is
- * not used otherwise.
+ * Stores the call object in the `:authority` header, from which a handler retrieves it with `openCallOf`. Handlers can
+ * read this header, and nothing else uses it.
+ *
+ * This workaround is needed because grpc-js gives handlers neither the HTTP/2 stream nor the session. The client's
+ * address would not be a unique key: a client may connect to two ports of this server from the same local port.
  */
 export function attachCall(headers: IncomingHttpHeaders, call: OpenCall): void {
   headers[":authority"] = call as unknown as string;
@@ -101,22 +105,21 @@ const REQUEST_STREAM_PATHS: ReadonlySet<string> = new Set(
 );
 
 /**
- * A short request to the reflection service has a long response, which grpc-js keeps until it is sent. So each byte of
- * such a request counts this many times. Measured: 1.5 KB for 13 bytes.
+ * Each byte of a reflection request is charged as `REFLECTION_WEIGHT` bytes of memory, because a short request causes a
+ * long response, which grpc-js buffers until it is sent. A 13-byte request was measured to use 1.5 KB.
  */
 const REFLECTION = "/grpc.reflection.";
 const REFLECTION_WEIGHT = 128;
 
 /**
- * The memory of one call's requests, in bytes. For a call with one request, this is everything
- * received until the call ends. For a stream of requests, it is the message that is not complete
- * yet.
+ * Tracks how many request bytes a call holds in memory. If the method takes a single request, all received bytes count
+ * until the call ends. If it takes a stream of requests, only the partially received message counts.
  */
 export class RequestMeter {
   held = 0;
   readonly #isRequestStream: boolean;
   readonly #weight: number;
-  /** Received bytes of the current prefix. */
+  /** How many bytes of the current message's five-byte gRPC prefix have arrived. */
   #prefixBytes = 0;
   /** The length of the current message, and how many of its bytes are missing. */
   #length = 0;

@@ -52,7 +52,7 @@ export interface ProduceCallOptions {
 
 /** The part of an append stream that orders the responses and handles failures. */
 interface Receiver {
-  /** Tells the log which appends belong together, so that none is appended after a failed one. */
+  /** Passed to the log with each append of this stream. Once one append fails, the log rejects the later ones. */
   readonly stream?: ReadStream;
   readonly onMessage: (message: Buffer) => void;
   /** The client has ended its side of the stream. */
@@ -168,7 +168,7 @@ export class ProduceCall {
     this.#call.pause();
   }
 
-  /** Ends the stream. `notAppended` guarantees that no request without a response was appended. */
+  /** Ends the stream. Set `notAppended` only if every request that has no response is certain not to be in the log. */
   end(error: ProglogError | undefined, notAppended: boolean): void {
     if (this.isClosed) return;
     this.#close();

@@ -14,11 +14,12 @@ export interface ProduceGroupsOptions extends ProduceCallOptions {
 }
 
 /**
- * A `ProduceGroups` stream. Every request is a separate append: it is unordered relative to the others, and its failure
- * does not end the stream. A group's response is sent when all of its requests have settled.
+ * Handles a `ProduceGroups` stream, in which each message carries a group of append requests. The requests are
+ * independent: they may be appended in any order, and a failed one does not end the stream. Each group gets one
+ * response, after all of its requests have settled.
  *
- * The stream ends only after every received group has its response, so the client then knows that nothing else was
- * appended.
+ * The server responds to every group that it has read before it ends the stream. The client can therefore conclude that
+ * a group without a response was not appended.
  */
 export class ProduceGroupsCall {
   readonly #grpcCall: DuplexCall;
@@ -58,7 +59,8 @@ export class ProduceGroupsCall {
     this.#call.count(message.length);
     const { topics, statusOf } = this.#options;
     const { access, origin } = this.#call.caller;
-    // The requests are decoded one at a time, because together they can have half a million headers.
+    // Decode each request only when it is needed. Decoding the whole group up front could create half a million record
+    // headers at once.
     const appends = {
       length: parts.length,
       at: (position: number) => recordAppendOf(parts[position] as Uint8Array, access, topics),
@@ -81,7 +83,8 @@ export class ProduceGroupsCall {
   }
 
   #endIfDrained(): void {
-    // Every request group that was read has its response, so `notAppended` is true for any others that the client sent.
+    // Once every request group that the server read has its response, any remaining groups were never read. It is
+    // therefore safe to report them as `notAppended`.
     if (this.#call.pendingCount === 0) this.#call.end(this.#error, true);
   }
 }

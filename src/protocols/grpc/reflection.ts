@@ -15,7 +15,9 @@ const PATHS = ["v1", "v1alpha"].map(
   (version) => `/grpc.reflection.${version}.ServerReflection/ServerReflectionInfo`,
 );
 
-/** The library's methods by their paths. They have no state, so all servers share them. */
+/**
+ * The reflection library's handlers, keyed by method path. They are stateless, so all servers in a process share them.
+ */
 const loaded = new Map<string, Loaded>();
 let loading: Promise<void> | undefined;
 

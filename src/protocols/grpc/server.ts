@@ -38,7 +38,7 @@ export interface GrpcServerOptions {
   readonly observer?: Observer;
   /** Receives every call, including rejected ones. Default: none. */
   readonly calls?: CallObserver | undefined;
-  /** The name of this server in the log's list of servers. */
+  /** This server's name in the cluster's list of servers. */
   readonly name?: string | undefined;
   /** Handles admin requests. Default: the service `cluster.v1.Cluster` is not offered. */
   readonly control?: ClusterControl | undefined;
@@ -59,7 +59,7 @@ export interface GrpcServerOptions {
   readonly external?: ExternalPort | undefined;
   /** Whether this server is connected to the named server. Default: always true. */
   readonly isConnected?: ((name: string) => boolean) | undefined;
-  /** Counts the memory held for callers. Default: the meter of the process. */
+  /** Tracks the memory used by client requests. Default: the process-wide meter. */
   readonly meter?: Meter | undefined;
   /** Handles non-gRPC requests on the same connections. Default: they get status 415. */
   readonly http?: StreamReceiver | undefined;
@@ -139,7 +139,7 @@ export class GrpcServer implements AsyncDisposable {
     this.#connections.accept(socket);
   }
 
-  /** Closes a connection without calls, so that a new one can take its slot. */
+  /** Closes one idle connection, to make room for a new connection. */
   closeUnused(): void {
     this.#connections.closeUnused();
   }
@@ -169,7 +169,7 @@ export class GrpcServer implements AsyncDisposable {
     await this.close();
   }
 
-  /** Adds services to the grpc-js server, and records their methods. */
+  /** Returns a wrapper around grpc-js's `addService` that also adds each method's path to `#methods`. */
   #services(): Pick<Server, "addService"> {
     return {
       addService: (definition, handlers) => {

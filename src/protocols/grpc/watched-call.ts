@@ -103,7 +103,8 @@ function lengthOf(message: unknown): number {
  * rejections of the others.
  */
 export function watching(observer: CallObserver): Interceptor {
-  // Bounded by the number of methods: calls of unknown methods do not reach interceptors.
+  // This cache has at most one entry per registered method, because grpc-js does not run interceptors for unknown
+  // methods.
   const kinds = new Map<string, CallKind>();
   return (method, call) => {
     let kind = kinds.get(method.path);

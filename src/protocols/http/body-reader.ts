@@ -18,8 +18,8 @@ import type { Field, Messages, Plain, ValueOf } from "#api/methods";
 const BODY = "the body";
 
 /**
- * The location of an object in the body, such as `results[2]`, used as the prefix of error messages. Undefined for
- * operators' methods, whose errors have no prefix.
+ * The location of an object in the request body, such as `results[2]`. Error messages start with this path. It is
+ * undefined for admin methods, whose error messages have no such prefix.
  */
 type Path = string | undefined;
 
@@ -27,7 +27,7 @@ type Path = string | undefined;
 type FieldReader<Value> = (json: unknown, path: string, reader: BodyReader) => Value;
 
 export interface BodyRules {
-  /** Custom readers for records and converted fields, by field key. */
+  /** Functions that replace the default parsing of a field, for example to read a record. Keyed by `Message.field`. */
   readonly readers?: { readonly [Key in keyof ValueOf]?: FieldReader<ValueOf[Key]> };
   readonly limits?: ListLimits;
 }
@@ -79,8 +79,8 @@ export class BodyReader {
       const defaultsToEmpty = type === "message" && absent === undefined && field.isList !== true;
       if (defaultsToEmpty) value = {};
       else if (field.isRequired !== true) return undefined;
-      // A required field is missing, which the type check below rejects. If the object has a `path`, convert null to
-      // undefined, so that the error describes both as "absent".
+      // The field is required but missing, so the type check below will throw. If the object has a `path`, replace null
+      // with undefined, so that the error message calls a null field "absent" too.
       else if (path !== undefined) value = undefined;
     }
     if (field.isList !== true) return this.#value(field, value, path, "");
@@ -142,7 +142,7 @@ export function jsonNamesOf(fields: readonly Field[]): ReadonlySet<string> {
   return names;
 }
 
-/** Bytes are text in the field itself, or base64 in a second field. */
+/** Reads a `bytes` field. The body must supply it either as text in `<name>`, or as base64 in `<name>_base64`. */
 function bytesIn(given: JsonObject, name: string): unknown {
   const other = `${name}_base64`;
   const [text, base64] = [name, other].map((each) => fieldOf(given, each) ?? undefined);

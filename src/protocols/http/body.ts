@@ -52,7 +52,7 @@ export function receiveBody(
       open.hold(-held);
       reject(error);
     };
-    /** Returns false, and fails, if the bytes are not valid UTF-8. */
+    /** Buffers the bytes that `read` returns. If they are not valid UTF-8, fails the request and returns false. */
     const keep = (read: () => Uint8Array): boolean => {
       try {
         const part = read();

@@ -22,7 +22,10 @@ import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { HttpExchange } from "./exchange.ts";
 
 const BODY_FIELDS: ReadonlySet<string> = new Set(["record"]);
-/** The book's clients send `offset`, `term` and `type` too, which the log assigns. */
+/**
+ * The accepted record fields. The log assigns `offset`, `term` and `type` itself, but they are listed because the
+ * clients from "Distributed Services with Go" send them.
+ */
 const RECORD_FIELDS: ReadonlySet<string> = new Set([
   "value",
   "key",

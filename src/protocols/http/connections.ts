@@ -16,7 +16,7 @@ export interface HttpConnectionsOptions {
   readonly observer?: Observer | undefined;
   /** Identifies the subject that a connection is charged to. */
   readonly gate?: Gate | undefined;
-  /** Counts the memory held for callers. Default: the meter of the process. */
+  /** Tracks the memory used by client requests. Default: the process-wide meter. */
   readonly meter?: Meter | undefined;
 }
 
@@ -88,8 +88,9 @@ export class HttpConnections {
     // Charging the headers may have exceeded the memory limit, which closes the account.
     if (account.isClosed) return;
     response.once("close", () => open.end());
-    // Node attaches the socket to one response at a time, so a response that has the socket can start now. Checking
-    // `last` alone is not enough: Node responds to some invalid requests itself, without emitting a `request` event.
+    // Start the request now if no earlier response is pending. Node attaches the socket to one response at a time, so a
+    // response that has the socket is first in line. `last`, the previous response seen here, is not enough to decide
+    // this: Node responds to some invalid requests itself, without emitting a `request` event.
     if (response.socket !== null || last === undefined || last.closed) {
       begin(open);
     } else if (open.isRejected || connection.waiting === this.#requestsAheadMax) {

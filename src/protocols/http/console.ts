@@ -1,4 +1,4 @@
-/** The files of the console. They are the same for all clients; its data comes from the API. */
+/** Serves the web console's static files. All clients get the same files; the console loads its data from the API. */
 import { createHash } from "node:crypto";
 import type { IncomingMessage } from "node:http";
 import { extname } from "node:path";
@@ -41,8 +41,8 @@ const SECURITY_HEADERS: Headers = {
   "x-frame-options": "DENY",
   "cross-origin-opener-policy": "same-origin",
   "cross-origin-resource-policy": "same-origin",
-  // Console URLs contain topic names, which other sites must not see. With `no-referrer`, browsers would send
-  // `Origin: null`.
+  // Do not send `Referer` to other sites, because console URLs contain topic names. The stricter `no-referrer` would
+  // make browsers send `Origin: null` with the console's own requests.
   "referrer-policy": "same-origin",
 };
 
@@ -59,8 +59,9 @@ export function isConsolePath(path: string): boolean {
 }
 
 /**
- * Whether a person has opened `/` in a browser. Programs read records there, and Java's HTTP clients send `Accept:
- * text/html` by default, so the check uses the XHTML type.
+ * Whether the request comes from a browser navigating to `/`, rather than from an API client reading a record at that
+ * path. Browsers are recognized by the XHTML type in `Accept`. Checking for `text/html` would also match Java's HTTP
+ * clients, which send it by default.
  */
 export function isPlainVisit({ path, search, request }: HttpExchange): boolean {
   if (path !== "/" || search !== "" || !isRead(request)) return false;
@@ -120,7 +121,10 @@ export class ConsoleFiles {
   }
 }
 
-/** The file to serve. Unknown paths outside of `ASSETS` get the page, which selects the view in the browser. */
+/**
+ * Returns the name of the file to serve for a URL path. Unknown paths outside `ASSETS` get the console's HTML page,
+ * because the console is a single-page app with client-side routing.
+ */
 function nameIn(files: Files, path: string): string {
   const name = path.slice(HOME.length);
   if (files.has(name) && Object.hasOwn(TYPES, extname(name))) return name;

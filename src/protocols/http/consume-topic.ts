@@ -28,8 +28,11 @@ export interface TopicRead {
 type Start = Position | readonly number[];
 
 /**
- * `offset`, `min_offset` and event ids have one offset for each partition, joined by dots. A list can be shorter,
- * because partitions may have been added since. Missing partitions are read from their start.
+ * Streams all partitions of a topic in one response.
+ *
+ * The `offset` and `min_offset` parameters and the event ids are dot-separated lists with one offset per partition,
+ * such as `5.0.12`. A list may omit the last partitions, because the topic may have grown since the client built the
+ * list. Partitions without a start offset are read from the beginning.
  */
 export async function consumeTopic(
   context: GatewayContext,
@@ -54,7 +57,8 @@ export async function consumeTopic(
     endOfRead(log, withFields(topic, { minOffset: minOffsets[log.partition] }));
   const offsets = await offsetsAt(partitions, resumeAt ?? start, endOf, exchange);
   let maxRecords = limit;
-  // With `from=end`, a resuming client's original start is unknown, so the remaining limit cannot be computed.
+  // When a client resumes, the records that it has already received count toward `limit`. With `from=end` they cannot
+  // be counted, because the offset at which the first request started is unknown.
   if (limit > 0 && resumeAt !== undefined && start !== "end") {
     const first = await offsetsAt(partitions, start, endOf, exchange);
     for (const [at, offset] of offsets.entries()) {
@@ -103,7 +107,10 @@ export async function consumeTopic(
   });
 }
 
-/** `begin` can reject the read by throwing. When the gateway closes, it ends all streams in `context.streams`. */
+/**
+ * Creates a streaming response and calls `begin` to start it. `begin` may throw to reject the request. The stream is
+ * then registered in `context.streams`, so that the gateway can end it at shutdown.
+ */
 export function sendStream(
   context: GatewayContext,
   exchange: HttpExchange,
@@ -120,9 +127,11 @@ export function sendStream(
 }
 
 /**
- * After an error status, an `EventSource` never reconnects, and its page cannot read the error. So it gets status 200
- * immediately, and errors within the stream. It is recognized by its headers: per the HTML standard, it accepts only
+ * Whether the request comes from an `EventSource`. Per the HTML standard, such a request accepts only server-sent
  * events and bypasses caches.
+ *
+ * The server sends these clients status 200 immediately, and reports errors inside the stream. After an HTTP error
+ * status, an `EventSource` would never reconnect, and the web page could not read the error.
  */
 function isEventSource({ request: { headers } }: HttpExchange): boolean {
   if (headers.accept !== STREAM_TYPES.sse) return false;

@@ -24,10 +24,12 @@ const PARAMETERS = [
 ];
 
 /**
- * `GET /v1/records?offset=&from=&limit=&follow=&min_offset=`: records from an offset on, as NDJSON,
- * or as server-sent events if the client accepts them. By default NDJSON ends at the last committed
- * record, and events continue with new records, because an `EventSource` reconnects when a stream
- * ends. With `min_offset`, the server first waits until it has that record.
+ * `GET /v1/records?offset=&from=&limit=&follow=&min_offset=`: streams records as NDJSON, or as server-sent events if
+ * the client accepts them.
+ *
+ * By default, an NDJSON response ends at the last committed record. An event stream stays open for new records instead,
+ * because an `EventSource` would reconnect if it ended. If `min_offset` is given, the server waits until it has the
+ * record at that offset before it starts reading.
  */
 export async function consumeRecords(
   context: GatewayContext,
@@ -56,7 +58,8 @@ export async function consumeRecords(
   if (minOffset !== undefined && isBehind(log, freshness)) {
     await tails.waitFor(minOffset, exchange.signal, exchange.subject);
   }
-  // With `from=end`, a resuming client's original start is unknown, so the remaining limit cannot be computed.
+  // When a client resumes, the records that it has already received count toward `limit`. With `from=end` they cannot
+  // be counted, because the offset at which the first request started is unknown.
   const isFromEnd = query.get("from") === "end";
   const needsStart = resumeAt === undefined || (limit > 0 && !isFromEnd);
   const start = needsStart ? await readStart(log, query, endOfRead(log, freshness), exchange) : 0;
@@ -126,8 +129,8 @@ async function readStart(
 }
 
 /**
- * Throws if the offset is beyond the end. If there is nothing to read, this server may be behind, so it catches up
- * first.
+ * Throws if `offset` is above the high watermark. If this server has no readable record at `offset`, it may only be
+ * lagging behind the leader, so it waits for a read barrier before it decides.
  */
 async function checkNotBeyondEnd(
   { log, all }: PartitionTails,

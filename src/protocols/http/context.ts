@@ -37,7 +37,7 @@ export interface HttpLimits {
   readonly jsonDepthMax: number;
   /** Records in one `POST /v1/records`. */
   readonly recordsMax: number;
-  /** Pipelined requests of one connection. */
+  /** The maximum number of pipelined requests that may be queued on one connection. */
   readonly requestsAheadMax: number;
   /** Bytes written to one stream and not yet sent. */
   readonly streamBufferBytesMax: number;

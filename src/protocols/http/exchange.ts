@@ -25,8 +25,8 @@ import type { Headers } from "./origin.ts";
 export const JSON_TYPE = "application/json";
 
 /**
- * The origin of appends from unauthenticated clients. Leaving the origin undefined would mark them as the server's own
- * appends, and each would then have to wait for the schema validation of the others.
+ * The `AppendOrigin` for unauthenticated clients. An append with no origin is treated as written by the server itself,
+ * and would have to wait until earlier appends of that kind have passed schema validation.
  */
 const ANONYMOUS: AppendOrigin = { subject: "", deadlineMs: undefined };
 
@@ -111,8 +111,8 @@ export class HttpExchange {
   }
 
   /**
-   * Reads the whole body into memory. If it is too long, throws an error with the code of
-   * `tooLarge`. The limit grows in proportion to `recordLimit`.
+   * Reads the whole body into memory. If the body exceeds the size limit, throws an error with the code that `tooLarge`
+   * selects. The size limit is `bodyBytesMax`, scaled by the ratio of `recordLimit` to the default record size limit.
    */
   async readBody(tooLarge: TooLarge, recordLimit: number = recordBytesMax): Promise<Buffer> {
     const bodyBytesMax = Math.floor(
@@ -243,9 +243,9 @@ export class HttpExchange {
   }
 
   /**
-   * True if the rest of the body may be too long to read before the next request. That is the case
-   * if the body was rejected, or if no handler reads it and its length is unknown or above the
-   * limit, or if the client waits for `100 Continue`.
+   * Whether the server cannot rely on draining the rest of the request body before the connection's next request. This
+   * is true for a rejected body. It is also true for an incomplete body if its length is unknown or above the limit, or
+   * if the client is still waiting for `100 Continue`.
    */
   get #receivesBody(): boolean {
     if (this.#bodyRejected) return true;
@@ -257,8 +257,9 @@ export class HttpExchange {
 }
 
 /**
- * A response with status 401 must name a scheme (RFC 9110, section 11.6.1); none is registered for certificates. A
- * browser is never asked for Basic: it would keep the password, and add it to the requests of other pages.
+ * Returns the `WWW-Authenticate` header that status 401 requires (RFC 9110, section 11.6.1). Client certificates have
+ * no standard authentication scheme, so they get a custom one. Browsers get a custom scheme instead of `Basic`, because
+ * they would cache the password and attach it to requests that other web pages make to this server.
  */
 function challengeOf({ headers }: IncomingMessage, { acceptsPasswords }: ExchangeHost): string {
   if (!acceptsPasswords) return 'ClientCertificate realm="proglog"';
@@ -269,8 +270,8 @@ function challengeOf({ headers }: IncomingMessage, { acceptsPasswords }: Exchang
 const signals = new WeakMap<Socket, AbortSignal>();
 
 /**
- * One signal per connection: one per request would cost as much as the rest of an append. Over
- * HTTP/1.1, a client cancels a request by closing the connection.
+ * Returns a signal that aborts when the connection closes, which is how an HTTP/1.1 client cancels a request. All
+ * requests of a connection share the signal, because creating one per request would double the cost of an append.
  */
 function signalOf(socket: Socket): AbortSignal {
   const known = signals.get(socket);

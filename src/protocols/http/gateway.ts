@@ -54,7 +54,10 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly metrics?: (() => string | Promise<string>) | undefined;
   /** The content of `/v1/status`. Default: the path returns 404. */
   readonly status?: (() => Promise<ServerStatus>) | undefined;
-  /** The port for clients outside the network. Default: all clients are inside. */
+  /**
+   * The port for external clients, which are given different server addresses. Default: all clients get the internal
+   * addresses.
+   */
   readonly external?: ExternalPort | undefined;
   /** Handles topic changes and consumer group requests. Default: their paths return 404. */
   readonly control?: ClusterControl | undefined;
@@ -73,7 +76,7 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly limits?: Partial<HttpLimits>;
   /** Checks permissions. Default: every caller may call everything. */
   readonly gate?: Gate | undefined;
-  /** Counts the memory held for callers. Default: the meter of the process. */
+  /** Tracks the memory used by client requests. Default: the process-wide meter. */
   readonly meter?: Meter | undefined;
 }
 
@@ -207,7 +210,8 @@ export class HttpGateway implements ExchangeHost {
     try {
       const isConsoleRequest =
         isConsolePath(path) || (this.#console !== undefined && isPlainVisit(exchange));
-      // Other sites may link to the console. Its files have no data, and no CORS headers.
+      // Skip the origin check for the console, so that other sites can link to it. This is safe because its static
+      // files contain no user data and are served without CORS headers.
       if (isConsoleRequest) {
         this.#originCheck.checkHost(request);
       } else {
@@ -242,7 +246,8 @@ export class HttpGateway implements ExchangeHost {
       }
       const handler = handlerOf(route, method);
       if (handler !== undefined) {
-        // This check runs after the preflight, with the CORS headers set, so that the page can read the error.
+        // Reject a disallowed origin here rather than in the CORS preflight. This response has CORS headers, so the
+        // calling web page can read the error message.
         if (NEED_NAMED_ORIGIN.has(`${method} ${path}`)) this.#originCheck.requireNamed(request);
         if (this.#gate !== undefined) this.#enter(this.#gate, exchange, method);
         await handler(this.#context, exchange);

@@ -13,8 +13,8 @@ export interface ResponseRange {
 }
 
 /**
- * Sets `HELD_BACK_HEADER` if the read ends before committed records that an open transaction makes unreadable for now.
- * The header is omitted if the read reaches its record `limit` anyway (0 means no limit).
+ * Sets `HELD_BACK_HEADER` to tell the client that more committed records exist, but cannot be read until an open
+ * transaction ends. The header is omitted if the response already contains `limit` records (0 means no limit).
  */
 export function setHeldBackHeader(
   { topics }: GatewayContext,

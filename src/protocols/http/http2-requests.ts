@@ -11,7 +11,7 @@ import type { Account, ResponseSlots } from "#server/service";
 import { OpenRequest } from "./connections.ts";
 import type { HttpLimits } from "./context.ts";
 
-/** A connection that the gRPC server has accepted. */
+/** An HTTP/2 connection. The gRPC server owns it, and forwards its non-gRPC requests to the HTTP gateway. */
 interface Http2Connection {
   readonly socket: Duplex;
   readonly account: Account;
@@ -132,7 +132,7 @@ function asResponse(response: Http2ServerResponse): ServerResponse {
   });
 }
 
-/** The content types of gRPC and gRPC-Web have the same prefix. */
+/** Whether the request is gRPC or gRPC-Web. Both have a content type that starts with `application/grpc`. */
 export function isGrpc({ "content-type": type }: IncomingHttpHeaders): boolean {
   return type?.startsWith("application/grpc") === true;
 }

@@ -2,8 +2,8 @@
  * # protocols/http: the HTTP API
  *
  * JSON for single requests, and NDJSON or server-sent events for streams. The gateway serves HTTP/1.1 on connections of
- * its own. Over HTTP/2, the connections belong to the gRPC server, which passes on the requests that are not gRPC. It
- * also serves the files of the console.
+ * its own. Over HTTP/2, the connections belong to the gRPC server, which passes on the requests that are not gRPC.
+ * The gateway also serves the web console's static files.
  *
  * Invariants: each route of the API has a permission in the table of `service`, and each request and unsent response is
  * charged to the memory meter.

@@ -66,7 +66,8 @@ export function readLargeJson<T>(
   caller: Caller | undefined,
 ): Promise<T> {
   return largeParses.run(async () => {
-    // Stop if the client has disconnected, because its body is no longer charged to the memory meter.
+    // Stop if the client disconnected while this parse was queued. The request's memory charge has then been released,
+    // so parsing would use memory that the meter does not track.
     caller?.signal.throwIfAborted();
     const bytes = await largeStep(scan);
     const text = await largeStep(() => bytes.toString());
@@ -113,7 +114,9 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
   const entryLimit = jsonLimit(name);
   let entryBudget = new ElementBudget(entryLimit);
   const lists: number[][] = [];
-  /** The body with `[0]`, `[1]`, … instead of its lists. */
+  /**
+   * The chunks of a copy of the body in which each list is replaced by its index in `lists`: `[0]`, `[1]`, and so on.
+   */
   const frame: Buffer[] = [];
   let framedTo = 0;
   let isObject = false;

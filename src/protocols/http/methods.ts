@@ -44,14 +44,18 @@ export async function call<Name extends ControlMethodName>(
   const signal = METHODS[name].longPoll && exchange.signal;
   const response = await callMethod(context, name, request, exchange.access, signal);
   const { topics } = context;
-  // The next request to this server should see the changed topic. The change is committed even if this fails.
+  // On a follower, wait until the topic change has been applied locally, so that the client's next request sees it.
+  // Ignore a failed read barrier, because the change is already committed.
   if (METHODS[name].changes && topicFieldOf(name) !== undefined && !topics.isLeading) {
     await topics.readBarrier(exchange.signal).catch(failureOf);
   }
   return response;
 }
 
-/** The topic is a parameter on all routes, so that the gateway checks the permission before the body is read. */
+/**
+ * Returns the required `topic` query parameter. Routes take the topic from the URL rather than the body, so that the
+ * gateway can check permissions before it reads the body.
+ */
 export function topicNameIn({ search }: HttpExchange, others: readonly string[] = []): string {
   const name = readQuery(search, ["topic", ...others]).get("topic");
   if (name === undefined) throw invalid('the query parameter "topic" is missing: add ?topic=NAME');

@@ -13,8 +13,9 @@ export interface OriginOptions {
    */
   readonly allowedHosts: readonly string[] | ((host: string) => boolean);
   /**
-   * The allowed hosts that certainly refer to this server, excluding names that only a wildcard accepts. The server's
-   * own pages have such a host in their origin. Default: only the hosts that are always accepted.
+   * Whether a host name is known to refer to this server, as opposed to being allowed only by a wildcard. A web page
+   * counts as the server's own only if its origin has such a host. Default: only loopback names and the connection's
+   * local address.
    */
   readonly ownHosts?: ((host: string) => boolean) | undefined;
   readonly hasTls?: boolean | undefined;
@@ -119,8 +120,9 @@ export class OriginCheck {
   }
 
   /**
-   * Whether this server has served the page. An origin that matches `Host` is not enough: if a wildcard
-   * accepts every host, DNS rebinding can fake that.
+   * Whether the request comes from a web page that this server served. The origin must match `Host`, and that host must
+   * be known to refer to this server. Otherwise, if a wildcard allows all hosts, a foreign page could pass the check
+   * through DNS rebinding.
    */
   #isOwn(request: IncomingMessage, origin: string): boolean {
     return (
@@ -134,7 +136,8 @@ export class OriginCheck {
     const site = request.headers["sec-fetch-site"];
     if (host === undefined || (site !== undefined && site !== "same-origin")) return false;
     if (origin === `${this.#hasTls ? "https" : "http"}://${host}`) return true;
-    // Behind a proxy that terminates TLS, only the browser knows the scheme.
+    // Behind a TLS-terminating proxy, the page's origin is `https` although this server sees plain HTTP. Accept that
+    // origin only if the browser confirms it with `Sec-Fetch-Site: same-origin`.
     return site !== undefined && origin === `https://${host}`;
   }
 
@@ -157,7 +160,9 @@ function hostOf(request: IncomingMessage): string | undefined {
   return parseTarget(request.url ?? "").authority ?? request.headers.host;
 }
 
-/** Whether `host`, which may have a port, is one of `hosts` or one that is always accepted. */
+/**
+ * Whether `host`, ignoring its port, is accepted by `hosts`, is a loopback name, or is the connection's local address.
+ */
 function isAmong(
   hosts: (name: string) => boolean,
   host: string,
@@ -169,12 +174,12 @@ function isAmong(
 }
 
 /**
- * Whether to treat a request without `Origin`, such as for an image or a frame, as coming from another origin's page.
- * This is true for every cross-site request.
+ * Whether a request without an `Origin` header, such as one for an image or a frame, must be treated as cross-origin.
+ * Returns true for every cross-site request.
  *
- * A same-site page, such as one on another port, may link to this server. It may also embed responses, since it cannot
- * read them. The exception is an embedded request with the user's password or certificate, because the page could
- * detect whether it succeeded for that user.
+ * A same-site page, such as one on another port, may link to this server and embed its responses, because the page
+ * cannot read them. However, this returns true for an embedded request that carries the user's password or certificate:
+ * the page could detect whether the request succeeded with those credentials.
  */
 function isFromOtherPage(
   { headers }: IncomingMessage,

@@ -6,7 +6,7 @@ import type { Query } from "./exchange.ts";
 
 export type Position = "start" | "end" | number | Date;
 
-/** A date alone, or the zone at the end of a time. */
+/** Matches a date without a time, or a timestamp that ends with a time zone. Times without a zone are not accepted. */
 const DATE_OR_ZONE = /^\d{4}-\d\d-\d\d$|(?:Z|UTC|[+-]\d\d(?::?\d\d)?)$/;
 
 /**
@@ -35,7 +35,7 @@ export function startIn(query: Query): { readonly name: "offset" | "from"; reado
   return { name: "offset", text: offset };
 }
 
-/** Resolves a position to an offset. `end` is the offset at which a read with the same request would stop. */
+/** Resolves a position to an offset. For the position "end", returns `end`, the offset at which the read would stop. */
 export async function offsetAt(
   log: PartitionReader,
   position: Position,

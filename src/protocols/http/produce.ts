@@ -86,8 +86,9 @@ export async function produceRecords(
   const query = readQuery(exchange.search, [...parameters, ...TARGET_PARAMETERS]);
   const to = targetIn(context, query);
   const { topics } = context;
-  // Catch up first, because this server may not have the topic's latest size limit. Errors are ignored: without a
-  // leader, the append fails anyway.
+  // The body exceeds the default size limit, but a lagging follower may not know that the topic's limit was raised.
+  // Wait for a read barrier before applying the limit. Ignore a failed barrier: without a leader, the append fails
+  // anyway.
   if ((declaredLength(exchange.request) ?? 0) > context.limits.bodyBytesMax && !topics.isLeading) {
     await topics.readBarrier(exchange.signal).catch(() => undefined);
     exchange.signal.throwIfAborted();
@@ -267,7 +268,8 @@ async function placeAndAppend(
   exchange.proposed = true;
   const [first] = batches;
   assert(first !== undefined, "a request has records");
-  // A single batch uses `appendBatch`, because `appendAll` does not accept `default`, which has one partition.
+  // `appendAll` does not support the `default` topic. That topic has one partition and so always yields a single batch,
+  // which is sent through `appendBatch`.
   const appended: readonly Pick<AppendResponse, keyof AppendedBatch>[] =
     batches.length === 1
       ? [await topics.appendBatch(first.batch, { to: first.to, signal, span, origin })]
@@ -344,7 +346,7 @@ function readExpectedOffset(value: unknown): number | undefined {
   return value === undefined ? undefined : asWholeNumber(value, "expected_offset");
 }
 
-/** The values of `PRODUCER`, in that order; all are required. */
+/** Parses the producer id, epoch and sequence of an idempotent append. All three are required. */
 function readStamp([id, epoch, sequence]: readonly unknown[]): ProducerStamp {
   return {
     id: asWholeNumber(id, "producer id"),

@@ -27,7 +27,7 @@ export type Handler = (context: GatewayContext, exchange: HttpExchange) => Promi
 /** The handlers of a path. `HEAD` is handled like `GET`, without the body. */
 type Route = Readonly<Partial<Record<"GET" | "POST", Handler>>>;
 
-/** The routes with a handler of their own. */
+/** The routes that have a dedicated handler instead of the generic one in `methods.ts`. */
 const OWN_ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/", { GET: consumeOne, POST: produceOne }],
   ["/v1/records", { GET: consumeRecords, POST: produceRecords }],
@@ -87,7 +87,10 @@ export function methodsOf(route: Route): string {
 }
 
 const HTTP_METHODS: readonly string[] = ["GET", "HEAD", "POST", "OPTIONS"];
-/** Routes whose duration depends on the client. */
+/**
+ * Routes that telemetry reports as streams. The client controls how long they take, so their duration does not reflect
+ * server latency.
+ */
 const STREAMS: readonly string[] = ["GET /v1/records", "POST /v1/work"];
 
 const KINDS: ReadonlyMap<string, CallKind> = new Map(

@@ -22,8 +22,9 @@ import { namesAllPartitions, readTopic, setPartitionsHeader } from "./topics.ts"
 const PARAMETERS = ["topic", "partition", "topic_epoch", "linearizable", "decode"];
 
 /**
- * `POST /v1/search?topic=&partition=`: one page of a search. It is a POST although it changes nothing, because two
- * lists of 1,024 offsets do not fit into a URL, and the text should not appear in the logs of proxies.
+ * `POST /v1/search?topic=&partition=`: returns one page of search results. The route is read-only, but uses POST for
+ * two reasons. A query can contain two lists of 1,024 offsets, which do not fit into a URL. A URL would also expose the
+ * search text in proxy logs.
  */
 export async function search(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const query = readQuery(exchange.search, PARAMETERS);

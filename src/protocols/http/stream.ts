@@ -50,8 +50,8 @@ export class HttpRecordStream implements TopicSink {
   readonly #onClose: (stream: HttpRecordStream) => void;
   #tail: TailStream | WholeTopicStream | undefined;
   /**
-   * For server-sent events of a whole topic: returns the prefix of the next event. Event ids differ between streams, so
-   * streams share only the encoded NDJSON lines, and each adds its own prefix.
+   * Returns the `id:` and `data:` prefix of the next server-sent event. Set only when streaming all partitions of a
+   * topic. Such streams share their encoded records, but each has different event ids and so builds its own prefix.
    */
   #startOfEvent: (() => string) | undefined;
   #hasPositionIds = false;
@@ -61,7 +61,10 @@ export class HttpRecordStream implements TopicSink {
   #unsentBytes = 0;
   #held = false;
   #hasHeaders = false;
-  /** The stream stops at a fixed offset, so a client could mistake an early end for a complete response. */
+  /**
+   * Whether the stream stops at a fixed offset. If so, `fail` reports even retryable errors, so that the client does
+   * not mistake a truncated response for a complete one.
+   */
   #hasEnd = false;
   /** The last id passed to `tellPosition` before the headers were sent. It is written right after them. */
   #firstId: string | undefined;
@@ -101,7 +104,10 @@ export class HttpRecordStream implements TopicSink {
     this.#watchResponse();
   }
 
-  /** Like `follow`, for all partitions of a topic. `hasIds`: each event has the position as its id. */
+  /**
+   * Like `follow`, but streams all partitions of a topic. If `hasIds` is set, each event's id lists the stream's
+   * current offset in every partition.
+   */
   followTopic(tails: Tails, options: Omit<TopicStreamOptions, "formatOf">, hasIds: boolean): void {
     this.#hasPositionIds = hasIds;
     this.#hasEnd = options.endOffsets !== undefined;
@@ -144,8 +150,8 @@ export class HttpRecordStream implements TopicSink {
   }
 
   /**
-   * Sends the position as an event id without data. A client that reconnects before its first
-   * record sends this id, and continues at the same offset although the end of the log has moved.
+   * Sends the stream's position as a server-sent event with an id and no data. If the client reconnects before it has
+   * received a record, it sends this id back. It then resumes at the same offset, even if the log has grown meanwhile.
    */
   tellPosition(id: string): void {
     if (!this.#hasHeaders) this.#firstId = id;
@@ -153,8 +159,8 @@ export class HttpRecordStream implements TopicSink {
   }
 
   /**
-   * Sends an event id for skipped offsets, so that a client can tell that it has reached the end even if the last
-   * offset has no record.
+   * Called when the stream skips offsets that have no record. Sends the last skipped offset as an event id, so that the
+   * client can detect the end of the log even if the log ends with such a gap.
    */
   skipped(nextOffset: number): boolean {
     this.tellPosition(String(nextOffset - 1));

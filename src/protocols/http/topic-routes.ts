@@ -1,4 +1,7 @@
-/** Topic routes with their own handlers, because they accept or return more than their protobuf messages have. */
+/**
+ * Handlers for the topic routes. The generic handler does not fit, because their JSON requests or responses have more
+ * fields than the protobuf messages.
+ */
 import {
   asObject,
   asWholeNumber,
@@ -51,7 +54,7 @@ function pageIn({ search }: HttpExchange): ListTopicsRequest {
   return { prefix: query.get("prefix") ?? "", after: query.get("after") ?? "", limit };
 }
 
-/** `GET /v1/topics/describe?topic=`: one topic, as in the list. */
+/** `GET /v1/topics/describe?topic=`: returns one topic, in the same format as an item of `GET /v1/topics`. */
 export async function getTopic({ topics }: GatewayContext, exchange: HttpExchange): Promise<void> {
   const topic = await describeTopic(topics, topicNameIn(exchange), exchange.signal);
   exchange.throwIfRevoked();
@@ -97,7 +100,10 @@ function readRequest(name: string, body: JsonObject): TopicSettingsRequest {
   return { name, partitions, settings: readSettings(body) };
 }
 
-/** `retention` is a shorter way to write three settings. The leader checks the values. */
+/**
+ * Merges the body's `settings` and `retention` objects. The fields of `retention` (`ms`, `bytes`, `keep_unfinished`)
+ * are shorthand for the corresponding topic settings. The leader validates the values later.
+ */
 function readSettings(body: JsonObject): TopicSettings {
   const given = asObject(fieldOf(body, "settings") ?? {}, '"settings"');
   const settings = Object.entries(given).map(([name, value]): [string, string] => {

@@ -24,7 +24,10 @@ export function topicIn(search: string): string {
   return new URLSearchParams(search).get("topic") ?? "";
 }
 
-/** The readers of the partition in the query. The gateway has checked the permission. */
+/**
+ * Returns the `PartitionTails` for reading the partition that the query string selects. The gateway has already checked
+ * that the client may read the topic.
+ */
 export async function tailsIn(
   context: GatewayContext,
   query: Query,
@@ -71,7 +74,7 @@ export function setPartitionsHeader(
   }
 }
 
-/** The partition for an append; with `partition=all`, the first one. */
+/** Returns the topic and partition to append to. For `partition=all`, returns partition 0. */
 export function targetIn({ topics }: GatewayContext, query: Query): AppendTarget {
   const { log, partition } = readTopic(query);
   return targetOf({ log, partition, create: readFlag(query, "create") }, undefined, topics);

@@ -42,7 +42,10 @@ export interface Format<Parsed> {
 export interface ParsedTexts {
   readonly canonical: string;
   readonly normalized: string;
-  /** Why the schema is rejected as a new version, although it is usable. */
+  /**
+   * Describes a part of the schema that may not mean what its author intended. Such a schema can still be used and
+   * imported, but cannot be registered as a new version.
+   */
   readonly ambiguity?: string;
 }
 

@@ -21,17 +21,23 @@ export const waitingJobsMax = 4_096;
 export const inflatedBatchesMax = 4;
 /** The CPU time for one schema, comparison or record. */
 export const deadlineMs = 2_000;
-/** The CPU time to reparse a stored schema. It met `deadlineMs` once, but perhaps narrowly or on a faster machine. */
+/**
+ * The CPU time limit for loading a stored schema into a thread. It is higher than `deadlineMs`, because the schema may
+ * have met that limit only narrowly, or on a faster machine, when it was registered.
+ */
 export const loadDeadlineMs = 10_000;
 /** The CPU time for all records of a batch. */
 export const batchDeadlineMs = 10_000;
-/** A thread's time slice: after it, the thread starts no further record until other clients have been served. */
+/**
+ * The length of a time slice on a schema thread. When it expires, the thread finishes the current record and serves
+ * other clients before it continues with the batch.
+ */
 export const sliceMs = 20;
-/** The input that a thread gets per slice. A slice also ends when it has produced this much JSON. */
+/** The maximum input size for one time slice. Decoding also ends a slice once its JSON output reaches this size. */
 export const sliceBytesMax: number = 1 * MiB;
 export const sliceRecordsMax = 8_192;
 /**
- * The distinct schemas per slice. Each is looked up on the event loop. With a low limit, a batch that mixes many
- * schemas would need a new slice every few records.
+ * The maximum number of distinct schemas in one time slice. This bounds the schema lookups, which run on the main
+ * thread. A much lower limit would split a batch that mixes many schemas into slices of only a few records.
  */
 export const sliceSchemasMax = 512;

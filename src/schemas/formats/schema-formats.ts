@@ -40,7 +40,10 @@ export interface InvalidRecord {
   readonly summary: string;
 }
 
-/** The result of reading a key or value: its JSON, or a problem. Validation alone yields no outcome for valid data. */
+/**
+ * The result for one key or value: its decoded JSON, or the problem that was found. When records are validated without
+ * being decoded, only the keys and values with a problem get an `Outcome`.
+ */
 export interface Outcome extends SchemaName {
   readonly position: number;
   readonly result: string | Problem;
@@ -134,7 +137,10 @@ export class SchemaFormats implements AsyncDisposable {
     return this.#inflated.run(() => inflate().then(check), partyOf(requester));
   }
 
-  /** Returns each invalid record once. The records are separate appends, so the error messages omit their position. */
+  /**
+   * Validates the records, and returns at most one error per record. Each record comes from a separate append request,
+   * so the error messages do not mention its position in `records`.
+   */
   async checkRecords(
     records: readonly RecordInput[],
     parts: readonly RecordPart[],
@@ -184,7 +190,8 @@ export class SchemaFormats implements AsyncDisposable {
     let spentMs = 0;
     let sliceCount = 0;
     const readSlice = async (thread: Thread, job: Job): Promise<ReadResult> => {
-      // Do not time the first slice: most batches have only one, and reading the CPU time would double its cost.
+      // Do not measure the CPU time of the first time slice. Most batches fit into one slice, and the measurement would
+      // cost as much as processing the batch.
       if (sliceCount++ === 0) return readIn(thread, job);
       const beganAtMs = performance.now();
       const beganWithMs = thread.processorMs();

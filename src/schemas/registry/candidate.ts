@@ -1,4 +1,6 @@
-/** A schema from a request: parsed, looked up, and compared with the versions of its subject. */
+/**
+ * Parses the schema in a request (the "candidate"), looks it up, and compares it with the subject's existing versions.
+ */
 import { isDeepStrictEqual } from "node:util";
 import { hasCode, ProglogError } from "#base";
 import type { Schema } from "#schemas/formats";
@@ -21,7 +23,10 @@ export interface Candidate {
    * registered without it.
    */
   readonly plainHash: string;
-  /** Why the schema is rejected as a new version. */
+  /**
+   * Describes a part of the schema that may not mean what its author intended. Such a schema can still be used and
+   * imported, but cannot be registered as a new version.
+   */
   readonly ambiguity: string | undefined;
   readonly normalizedText: string;
 }
@@ -96,7 +101,10 @@ export function versionsToCompare(table: RegistryTable, subject: string): Versio
     .reverse();
 }
 
-/** Why a schema is incompatible with the first of `versions` that fails; empty if it is compatible with all. */
+/**
+ * Compares the schema with each of `versions` in order, and returns the reasons for the first incompatible version.
+ * Returns an empty list if all versions are compatible.
+ */
 export async function incompatibilities(
   call: Call,
   table: RegistryTable,
@@ -189,8 +197,8 @@ async function findReordered(
 }
 
 /**
- * The latest version that accepts the same values, apart from differences in how the versions of a schema library spell
- * the same type.
+ * Finds the subject's latest version that accepts the same values as the candidate. The comparison ignores differences
+ * that arise when two releases of a schema library generate JSON Schema for the same type.
  */
 async function findEquivalent(
   call: Call,
@@ -218,8 +226,8 @@ function byName(references: SchemaContent["references"]): SchemaContent["referen
 }
 
 /**
- * Without a version, the response says whether a registration would accept the schema. A policy in the request replaces
- * that of the subject.
+ * Tests whether the request's schema is compatible with one version of the subject. If `version` is omitted, runs the
+ * same compatibility check as a registration. A compatibility policy in the request overrides the subject's policy.
  */
 export async function testCompatibility(
   call: Call,

@@ -49,7 +49,10 @@ export class Decoding {
     this.#formats = formats;
   }
 
-  /** Each caller gets its own view, because clients may read different schemas. */
+  /**
+   * Wraps `log` in a reader that returns decoded records. Clients cannot share a view, because their permissions
+   * determine which schemas are used for decoding.
+   */
   viewOf(log: PartitionReader, find: FindSchema, client: string | undefined): PartitionReader {
     const own: Partial<PartitionReader> = {
       viewOf: (other) => this.viewOf(other, find, client),
@@ -70,7 +73,8 @@ export class Decoding {
   }
 
   /**
-   * A read that must queue to decode a large batch drops the batch to free memory, and rereads it when its turn comes.
+   * Reads stored batches and decodes them into `read`. Decoding a large batch requires a semaphore slot. If none is
+   * free, the batches are discarded to save memory during the wait, and are read again afterwards.
    */
   async #fill(read: Read, readStored: () => Promise<readonly Uint8Array[]>): Promise<void> {
     let stored = await readStored();
@@ -144,7 +148,7 @@ export class Decoding {
   }
 }
 
-/** Counts `bytes` in the memory meter while `work` runs, so that other responses wait for this memory. */
+/** Charges `bytes` to the memory meter while `work` runs, so that other responses are delayed if memory is short. */
 async function holding<T>(bytes: number, work: () => Promise<T>): Promise<T> {
   heldEntries.bytes += bytes;
   try {
@@ -165,8 +169,8 @@ function push(read: Read, batches: readonly Uint8Array[]): void {
 }
 
 /**
- * Returns a function that opens a cursor on the batch, or undefined if the batch should be passed on undecoded. That is
- * the case if no record names a schema, or if the batch is unreadable: its recipient will report that error.
+ * Returns a function that opens a cursor on the batch's records. Returns undefined if no record refers to a schema, or
+ * if the batch is unreadable. The batch is then passed on undecoded, and the code that reads it next reports any error.
  */
 async function openerOf(
   batch: Uint8Array,
@@ -183,8 +187,9 @@ async function openerOf(
 }
 
 /**
- * Returns a cursor at the decoded record, which holds either JSON or a header that explains why decoding failed. Adds
- * the record's stored size to `sizes`.
+ * Builds a copy of the cursor's record with its key and value decoded to JSON, and returns a cursor on that copy. A key
+ * or value that failed to decode stays unchanged, and an added header gives the reason. Saves the original record's
+ * size in `sizes`.
  */
 function replaced(
   cursor: RecordCursor,

@@ -1,4 +1,7 @@
-/** A soft deletion hides a version, and keeps its schema for readers. A permanent one can follow. */
+/**
+ * Deletes subjects and versions. A soft-deleted version is no longer listed, but its schema can still be fetched by id.
+ * The version can then be deleted permanently.
+ */
 import { noSubject, registryError } from "./errors.ts";
 import { flag, versionNumber } from "./request.ts";
 import type { Call } from "./request.ts";
@@ -58,7 +61,8 @@ function rowsWithout(
   const numbers = new Set(deleted.map(({ version }) => version));
   const kept = table.versions(name, isPermanent).filter(({ version }) => !numbers.has(version));
   const keptIds = new Set(kept.map(({ id }) => id));
-  // A soft-deleted schema can still be read, so it prevents the permanent deletion of its references.
+  // A version cannot be deleted while a schema in use references it. For a permanent deletion, soft-deleted schemas
+  // count as in use too, because clients can still fetch them.
   const isUsed = (id: number): boolean =>
     keptIds.has(id) ||
     table.subjectsById

@@ -1,6 +1,6 @@
 /**
- * Keeps the registry from assigning an id that another registry has assigned. Records and the caches of clients still
- * have such an id, and readers would decode those records with the wrong schema.
+ * Allocates schema ids, and avoids those that another cluster's registry may have assigned. Such ids can still appear
+ * in records and client caches, so reusing one would make readers decode records with the wrong schema.
  */
 import { randomInt } from "node:crypto";
 import { decodeBatch } from "#base";
@@ -25,8 +25,9 @@ export function newId(table: RegistryTable, clusterId: string): number {
 }
 
 /**
- * Skips as many ids as a registry can assign, unless that would exceed `idMax`. It adds a random distance, because two
- * clusters can start from the same rows, for example if one backup is restored twice.
+ * Returns an id that exceeds `id` by at least the number of ids that a registry can ever assign. Returns `id` itself if
+ * the result would exceed `idMax`. The gap is random, so that two clusters with the same registry data, such as two
+ * restores of one backup, are unlikely to assign the same ids.
  */
 function skipFrom(id: number): number {
   const next = id + randomInt(limits.givenIdsMax, 2 * limits.givenIdsMax);
@@ -48,8 +49,9 @@ export function highestIdIn(batch: Uint8Array): number {
 }
 
 /**
- * Returns the `reservation` record that a restore appends, or undefined if no higher id is left. The reserved id is far
- * above `highestId`, so that the record does not overwrite a higher id's row that the restore could not read.
+ * Returns the record that a restore appends to reserve schema ids (see `reservation`), or undefined if the ids are
+ * exhausted. The restore may have been unable to read some rows with ids above `highestId`. The reservation uses a much
+ * higher id, so that it does not overwrite one of those rows.
  */
 export function recordReserving(highestId: number): RecordInput | undefined {
   const id = skipFrom(highestId + 1);

@@ -6,7 +6,10 @@ export const rowsBytesMax: number = 32 * MiB;
 export const rowOverheadBytes = 128;
 /** The most ids that a registry can assign, because each id keeps its row forever. */
 export const givenIdsMax: number = rowsBytesMax / rowOverheadBytes;
-/** The versions per subject. A subject's row lists all its versions, and deleting them must fit into one batch. */
+/**
+ * The maximum number of versions per subject. It is limited because one row lists all of a subject's versions, and
+ * because the rows written to delete them all must fit into one batch.
+ */
 export const versionsMax = 5_000;
 /** How many recent versions a lookup searches for an equivalent schema. Each costs up to two comparisons. */
 export const equivalentVersionsMax = 100;
@@ -27,7 +30,7 @@ export const attemptsMax = 200;
 export const decodedInflationsMax = 2;
 /** The number of batches above `batchBytesMax` decoded concurrently. Each needs ten times its size in memory. */
 export const decodedLargeBatchesMax = 1;
-/** After this time, a read decodes no further batch. */
+/** The time budget for decoding in one read. Once it is used up, the read returns the batches decoded so far. */
 export const decodedReadMs = 100;
 
 /** The distinct rejection reasons that are kept per topic, and the number of topics for which they are kept. */

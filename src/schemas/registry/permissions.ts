@@ -6,7 +6,8 @@ import type { CallAccess } from "#server/service";
 import type { RegistryTable } from "./table.ts";
 
 /**
- * The ACL operation for each kind of access: the first for subjects `T-key` and `T-value`, the second for all others.
+ * The ACL operations that each kind of registry access requires. The first of each pair applies to a topic's subjects,
+ * `<topic>-key` and `<topic>-value`. The second applies to all other subjects.
  */
 const NEEDS = {
   read: ["describeTopic", "list"],

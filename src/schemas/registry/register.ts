@@ -24,7 +24,7 @@ interface Wanted {
   readonly id: number | undefined;
   readonly version: number | undefined;
   readonly guid: string | undefined;
-  /** Applied only if the subject is new or was deleted. */
+  /** The compatibility policy to set on the subject. It is ignored unless the subject is new or was deleted. */
   readonly policy: Config["compatibilityPolicy"] | undefined;
 }
 

@@ -76,7 +76,10 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
     return { refusals: this.#rejections.of(found.id) };
   }
 
-  /** A view that decodes records with every schema that the client may read, whatever its subject. */
+  /**
+   * Returns a view of the partition that decodes records to JSON. It uses any schema that the client may read, even one
+   * that is registered under another topic's subject.
+   */
   decoded(log: PartitionReader, access: CallAccess | undefined): PartitionReader {
     const reader = new SubjectAccess(access, this.#topics);
     const find: FindSchema = async (_part, name) => {

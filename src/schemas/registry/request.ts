@@ -110,7 +110,10 @@ export function givenNumber(fields: Fields, name: "id" | "maxId" | "version"): n
   throw registryError("invalidRequest", `"${name}" must be an integer from 1 to ${limits.idMax}`);
 }
 
-/** Rejects unsupported fields, because ignoring them would mislead: a rule might be meant to encrypt a field. */
+/**
+ * Throws if the request sets any of the unsupported fields in `names`. Ignoring them would mislead the client: for
+ * example, it might assume that its encryption rule is in effect.
+ */
 export function rejectUnsupported(fields: Fields, names: readonly string[]): void {
   const isEmpty = (value: unknown): boolean =>
     !value || (typeof value === "object" && Object.keys(value).length === 0);

@@ -1,4 +1,4 @@
-/** The stored form of the registry: each row is a record with its key, and JSON as the value. */
+/** The registry's storage format. Each row is stored as a keyed record with a JSON value in the registry's topic. */
 import { createHash } from "node:crypto";
 import { ProglogError, SCHEMAS_TOPIC } from "#base";
 import type { RecordInput } from "#base";

@@ -122,7 +122,10 @@ export async function getMode(call: Call, subject?: string): Promise<object> {
   throw registryError("noMode", `Subject '${subject}' does not have subject-level mode configured`);
 }
 
-/** `maxId` is the highest id of an import. All ids up to it are reserved, whether or not the import succeeds. */
+/**
+ * Sets the mode of a subject or of the whole registry. A request for `IMPORT` mode may give `maxId`, the highest schema
+ * id that it will import. All ids up to `maxId` are then reserved, even if the import later fails.
+ */
 export function setMode(call: Call, subject?: string): Promise<object> {
   const { mode, maxId } = readBody(call, (fields) => {
     const given = choice(fields["mode"], MODES, "invalidMode", "mode");

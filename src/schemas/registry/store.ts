@@ -38,7 +38,7 @@ export interface StoreDeps {
 export interface Writer {
   readonly client: string;
   readonly signal: AbortSignal | undefined;
-  /** Describes the request in the server's log. */
+  /** A description of the request, for use in log messages. */
   readonly title: string;
 }
 
@@ -49,7 +49,7 @@ export interface Decision<Result> {
 
 const PARTITION = { topic: SCHEMAS_TOPIC, partition: 0 };
 
-/** Keeps the table up to date with its topic, and appends changes. */
+/** Maintains the in-memory `RegistryTable` by reading the registry's topic, and writes changes to that topic. */
 export class RegistryStore {
   readonly #deps: StoreDeps;
   /**
@@ -71,8 +71,8 @@ export class RegistryStore {
 
   /** The table with every change that this server knows to be committed. It can change during any later `await`. */
   async local(): Promise<RegistryTable> {
-    // Wait for a running scan, then check again: it may miss later rows, or be reading a topic that has since been
-    // deleted.
+    // If a scan of the topic is in progress, wait for it, then check whether another is needed. That scan may miss rows
+    // committed after it started, or may be reading a topic that has since been deleted.
     if (this.#reading !== undefined) await this.#reading;
     const { topics } = this.#deps;
     const log = isInternalName(SCHEMAS_TOPIC, topics) ? topics.partition(PARTITION) : undefined;
@@ -166,9 +166,9 @@ export class RegistryStore {
 
   #recordsOf(table: RegistryTable, rows: readonly Row[], client: string): RecordInput[] {
     let grownBytes = 0;
-    // Imports and deletions write rows without assigning a new schema id, so those rows keep the cluster id of
-    // `lastGiven`. With this cluster's id, `newId` would assume that it had already skipped past the other cluster's
-    // ids.
+    // Rows written by imports and deletions allocate no new schema id, so label them with the cluster that allocated
+    // the last one. If they were labeled with this cluster, `newId` would not leave its gap after the other cluster's
+    // schema ids, and could reuse one of them.
     const cluster = table.lastGiven?.cluster ?? this.clusterId;
     const records = rows.map((row) => {
       const previous = table.rows.get(keyOf(row));

@@ -37,7 +37,7 @@ class Index<Key, Value> {
   }
 }
 
-/** The rows of the registry up to an offset of its topic, with their indexes. */
+/** The registry's in-memory state: the rows read from its topic up to `nextOffset`, and lookup indexes over them. */
 export class RegistryTable {
   /** Undefined while the topic does not exist. */
   readonly topicId: number | undefined;
@@ -45,8 +45,8 @@ export class RegistryTable {
   /** Greater than every id in the table. */
   nextId = 1;
   /**
-   * The highest schema id among the rows with a `cluster` field, and the value of that field. `newId` leaves a gap in
-   * the ids if it differs from this cluster's id.
+   * The highest schema id whose row has a `cluster` field, together with that cluster. If it is not this cluster,
+   * `newId` leaves a gap before the next schema id.
    */
   lastGiven: { readonly id: number; readonly cluster: string } | undefined;
   global: GlobalRow = { kind: "global" };
@@ -158,7 +158,7 @@ export class RegistryTable {
       );
   }
 
-  /** The ids of the schemas that refer to a version. */
+  /** Returns the ids of the schemas that list this version of `subject` among their references. */
   referrersOf(subject: string, { id, version }: Version): number[] {
     const refers = (referrer: number): boolean =>
       this.schema(referrer).references.some(

@@ -8,7 +8,10 @@ import type { RegistryTable } from "./table.ts";
 
 export interface ValidatorDeps {
   readonly topics: Topics;
-  /** Includes uncommitted changes, because a new append follows them in the log. */
+  /**
+   * Returns a topic's settings, including uncommitted changes. Those changes precede any new append in the log, so they
+   * apply to it.
+   */
   readonly latestSettingsOf: (topic: string) => TopicSettings | undefined;
 }
 
@@ -39,7 +42,8 @@ export class Validator implements RecordValidator {
       return first === undefined ? [] : [first];
     });
     if (invalid === undefined) return;
-    // Not retryable, because the same batch would exceed the deadline again.
+    // `unchecked` means that the batch ran out of validation time. Report it as `costly`, which is not retryable,
+    // because a retry of the same batch would run out of time again.
     const kind = invalid.kind === "unchecked" ? "costly" : invalid.kind;
     throw this.#reject(topic, client, { ...invalid, kind });
   }

@@ -12,7 +12,9 @@ import * as limits from "./limits.ts";
 const ANONYMOUS = "anonymous";
 
 export interface AuthorizerOptions {
-  /** Called for each connection, since the CAs can be replaced. */
+  /**
+   * Returns the current rules for identifying certificates. It is called per connection, because CAs can be reloaded.
+   */
   readonly rules: () => IdentityRules;
   /** If absent, every client may do everything. */
   readonly policy?: Current<Policy> | undefined;
@@ -35,7 +37,7 @@ export class AuthorizedCaller {
   /** The client's address: `address:port`. */
   readonly peer: string;
   readonly #policy: Current<Policy> | undefined;
-  /** Decisions of one version of the policy, by list of actions. */
+  /** Cached access decisions, keyed by the list of actions. The cache is cleared when the policy changes. */
   readonly #decisions = new Map<readonly Action[], Decisions>();
   readonly #loginRejection: LoginRejection | undefined;
   #version = 0;
@@ -62,8 +64,8 @@ export class AuthorizedCaller {
   }
 
   /**
-   * Returns an error if the caller has none of these actions on the log. Returns undefined if it has at least one, or
-   * if the list is empty. Decisions are cached by array identity, so `actions` must not be modified.
+   * Returns undefined if the caller may perform at least one of `actions` on the topic `log`, or if `actions` is empty.
+   * Otherwise returns the error. Decisions are cached by array identity, so `actions` must not be modified.
    */
   rejection(actions: readonly Action[], log: string): ProglogError | undefined {
     const loginError = this.#loginRejection?.();

@@ -52,8 +52,9 @@ export class BasicLogins {
   }
 
   /**
-   * Registers a new connection, and returns true if it has no client certificate. Such a connection is attributed to
-   * its first user, and is closed if no user logs in within the time limit, or if `admit` rejects that user.
+   * Registers a new connection. Returns true if it has no client certificate, and so needs a password login. In that
+   * case, `admit` is called for the first user who logs in, and the connection is attributed to that user. The
+   * connection is closed if `admit` returns false, or if no user logs in before the timeout.
    */
   accept(socket: Duplex, admit: (subject: string) => boolean): boolean {
     const { authorizer, clock } = this.#options;

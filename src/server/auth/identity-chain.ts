@@ -1,7 +1,9 @@
 import type { X509Certificate } from "node:crypto";
 import * as limits from "./limits.ts";
 
-/** The CAs that a server trusts, by what they sign. */
+/**
+ * The CAs that a server trusts, split into those that sign client certificates and those that sign peer certificates.
+ */
 export interface SigningAuthorities {
   /** The CAs from `--server-tls-ca-file`. If absent, no certificate identifies a client. */
   readonly clientAuthorities?: readonly X509Certificate[] | undefined;
@@ -13,12 +15,12 @@ export interface SigningAuthorities {
 export type ChainOrigin = "clients" | "peers" | "both" | "unknown";
 
 /**
- * The kind of CA that a certificate descends from. TLS has verified one path from the certificate to a trusted CA, but
- * Node does not expose that path. This function therefore follows every path that TLS could have taken, by name and
- * signature alone, and reports a single origin only if all of them agree. On each path the CA nearest to the
- * certificate decides: a cross-signature above it changes nothing.
+ * Determines whether a certificate chains to a client CA or to a peer CA. `presented` holds the other certificates from
+ * the handshake, in any order.
  *
- * `presented` are the other certificates that were sent with it, in any order.
+ * TLS has verified one chain, but Node does not expose which. This function therefore follows every possible chain,
+ * checking only names and signatures, and returns "both" if they disagree. Each chain ends at the first trusted CA,
+ * even if another trusted CA has cross-signed that CA.
  */
 export function chainOrigin(
   certificate: X509Certificate,
@@ -39,7 +41,10 @@ export function chainOrigin(
   return origins.size > 1 ? "both" : origin;
 }
 
-/** Node links the certificates that the other end sent as if each had issued the one before it. */
+/**
+ * Returns the other certificates sent in the TLS handshake. Node chains them through `issuerCertificate` in the order
+ * in which they were sent, regardless of which certificate issued which.
+ */
 function presentedWith(certificate: X509Certificate): X509Certificate[] {
   const presented: X509Certificate[] = [];
   let next = certificate.issuerCertificate;

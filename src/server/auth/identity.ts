@@ -23,7 +23,7 @@ export interface IdentityRules extends SigningAuthorities {
 /** Stands in place of a server's name in the certificate that all servers of a cluster share. */
 export const ANY_PEER = "*";
 
-/** Precedes a server's name in subjects. A client's name cannot begin with it. */
+/** The prefix of a server's ACL subject, as in `node:a`. Client names must not start with this prefix. */
 const PEER_PREFIX = "node:";
 /**
  * A client's name appears in policies, log lines and headers, so it must be unambiguous in each.

@@ -88,7 +88,8 @@ export async function issueCertificate(options: IssueOptions): Promise<KeyPairPe
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
       new x509.ExtendedKeyUsageExtension(usages[kind]),
-      // Tools derive the key id in different ways, and OpenSSL finds the issuer only by the id in its certificate.
+      // Copy the key id from the CA's certificate if it has one. OpenSSL finds the issuer by that id, and a recomputed
+      // id may differ from it, because tools derive key ids in different ways.
       issuerKeyId === undefined
         ? await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey)
         : new x509.AuthorityKeyIdentifierExtension(issuerKeyId),

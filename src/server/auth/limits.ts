@@ -4,7 +4,7 @@ const MiB = 1024 * 1024;
 export const scramIterations = 16_384;
 export const scramIterationsMin = 4_096;
 export const scramIterationsMax = 1_000_000;
-/** Concurrent password checks, and checks that wait in the queue. Each takes about 10 ms. */
+/** How many password checks may run concurrently, and how many may be queued. One check takes about 10 ms. */
 export const passwordChecksMax = 1;
 export const passwordChecksWaitingMax = 1_000;
 export const passwordBytesMax = 1_024;
@@ -23,7 +23,7 @@ export const certificateEndsSoonMs = 2_592_000_000;
 export const fileCheckIntervalMs = 250;
 /** The maximum number of lines in a policy, all of which are parsed and validated after each change. */
 export const policyLinesMax = 10_000;
-/** The maximum number of policy lines evaluated to determine whether a client may use at least one topic. */
+/** When searching for any topic that a client may access, give up after evaluating this many policy lines. */
 export const policyLinesTriedMax: number = 5 * policyLinesMax;
 /** Cached decisions per version of a policy: two or three each for about 10,000 clients. */
 export const policyDecisionsMax = 30_000;

@@ -68,7 +68,10 @@ export function readPair(cert: PemSource, key: PemSource): PemPair {
   return pair;
 }
 
-/** Like `readPair`, but also accepts a CA, whose certificate Bun rejects in a TLS context. */
+/**
+ * Like `readPair`, but does not test the pair in a TLS context. Use it for CAs, whose certificates fail that test on
+ * Bun.
+ */
 export function readAnyPair(cert: PemSource, key: PemSource): PemPair {
   const [certificate, ...chain] = readCertificates(cert) as [X509Certificate, ...X509Certificate[]];
   const keyText = pemText(key, "a private key");
@@ -86,8 +89,8 @@ export function readAnyPair(cert: PemSource, key: PemSource): PemPair {
 }
 
 /**
- * The certificates of trusted CAs. Throws `CONFIGURATION` if one of them is not a CA certificate. With
- * `allowsSelfSigned`, a server's self-signed certificate may be trusted itself, and one usable certificate is enough.
+ * Reads a file of trusted CA certificates, and throws `CONFIGURATION` if it contains any other certificate. With
+ * `allowsSelfSigned`, the file only has to contain at least one CA certificate or self-signed certificate.
  */
 export function readAuthorities(
   source: PemSource,

@@ -28,7 +28,10 @@ const OID = {
 } as const;
 
 const VERSION = 3;
-/** The iteration count that Node uses for the key. It cannot protect a weak password, so the password is generated. */
+/**
+ * The iteration count for key derivation, the same as Node uses to encrypt the private key. It is too low to protect a
+ * weak password, so the password is always generated randomly.
+ */
 const ITERATIONS = 2_048;
 const PASSWORD_BYTES = 12;
 const SHA256_BLOCK_BYTES = 64;
@@ -45,7 +48,7 @@ export interface Pkcs12 {
 export function createPkcs12(pair: PemPair, label: string): Pkcs12 {
   const password = randomBytes(PASSWORD_BYTES).toString("hex");
   const keyId = createHash("sha256").update(pair.certificate.raw).digest();
-  // These tie the key to the first certificate.
+  // The private key and the leaf certificate both get these attributes, which mark them as a pair.
   const attributes = der(
     TAG.set,
     ...[
@@ -88,7 +91,7 @@ function macOf(content: Buffer, password: string): Buffer {
   );
 }
 
-/** Repeats the bytes up to the end of a block. */
+/** Pads `bytes` to a multiple of the SHA-256 block size by repeating them. */
 function inWholeBlocks(bytes: Buffer): Buffer {
   return Buffer.alloc(Math.ceil(bytes.length / SHA256_BLOCK_BYTES) * SHA256_BLOCK_BYTES, bytes);
 }

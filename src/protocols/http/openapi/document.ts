@@ -391,7 +391,7 @@ const OTHER_PARTITIONS: Json = {
   },
 };
 
-/** One offset; with `partition=all`, one for each partition. */
+/** The schema of a single offset or, with `partition=all`, a dot-separated list with one offset per partition. */
 const OFFSET_LIST = { type: "string", pattern: "^-?[0-9]+(\\.-?[0-9]+)*$" };
 
 /** The topic parameters of read requests. */

@@ -1,4 +1,4 @@
-/** The JSON Schemas of messages, derived from their shapes and the comments of the proto files. */
+/** Generates JSON Schemas for the protobuf messages from their field definitions and their `.proto` comments. */
 import { isAlwaysSent, jsonFieldsOf } from "#api/methods";
 import type { Field } from "#api/methods";
 import { COMMENTS } from "./gen/comments.ts";
@@ -15,7 +15,7 @@ const RELEASED_AS_NUMBER: readonly string[] = [
   "TopicTotals.size_bytes",
 ];
 
-/** The schemas that other schemas reference by name, keyed by message. */
+/** Maps a protobuf message to its OpenAPI schema name. These messages are referenced with `$ref` instead of inlined. */
 const REFERRED: Readonly<Record<string, string>> = {
   Bound: "SearchBound",
   DurationCounts: "DurationCounts",
@@ -28,8 +28,9 @@ const REFERRED: Readonly<Record<string, string>> = {
 type Usage = "query" | "body" | "answer";
 
 /**
- * Schema details that a shape cannot express, keyed by JSON property name and merged into the derived schema. A
- * refinement with `type`, `$ref` or `oneOf` replaces the derived schema, except for its description.
+ * Additions to the generated JSON Schema of each property, keyed by property name. They cover details that the field
+ * definitions cannot express. A refinement with `type`, `$ref` or `oneOf` replaces the generated schema instead, and
+ * only the generated description is kept.
  */
 type Refinements = Readonly<Record<string, Json>>;
 

@@ -49,7 +49,8 @@ export const TOPIC_NAME: Json = {
 };
 
 /**
- * Adds an operation for each method that `paths` lacks, and returns the result with the schemas of those operations.
+ * Generates an OpenAPI operation for each API method whose HTTP route is missing from `paths`. Returns all paths, and
+ * the named schemas that the generated operations reference.
  */
 export function withMethods(paths: Readonly<Record<string, Json>>): { paths: Json; schemas: Json } {
   const all = { ...paths };

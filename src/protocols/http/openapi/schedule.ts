@@ -6,7 +6,7 @@ import type { Json } from "./parts.ts";
 
 const SHORT_TEXT = { minLength: 1, maxLength: baseLimits.scheduleTextBytesMax };
 
-/** Schema refinements for the fields that schedule changes share with worker outputs. */
+/** JSON Schema constraints for the fields that appear in both `ScheduleChange` and `WorkOutput`. */
 export const DELAY_REFINEMENTS: Readonly<Record<string, Json>> = {
   partition: WHOLE,
   id: SHORT_TEXT,

@@ -79,7 +79,10 @@ function label({ kind, name, json, owner }: AvroType): string {
   return owner === undefined ? kind : `${kind} ${name}`;
 }
 
-/** Many real schemas have invalid defaults. They are harmless until a reader needs them, so they are checked here. */
+/**
+ * Whether `value` is a valid default for the type. Defaults are checked during comparison rather than parsing, because
+ * many real schemas have invalid ones, which are harmless until a reader uses them to fill in a missing field.
+ */
 function isDefaultOf({ kind, members, fields, json }: AvroType, value: unknown): boolean {
   const isMember = (item: unknown): boolean => members.some((member) => isDefaultOf(member, item));
   if (kind === "union") return isMember(value);

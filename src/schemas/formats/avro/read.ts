@@ -40,7 +40,7 @@ class AvroReader {
 
   readAll(type: AvroType): void {
     const input = this.#input;
-    // Confluent's serializers write the schema "bytes" without a length.
+    // If the top-level type is `bytes`, Confluent's serializers write the raw value without Avro's length prefix.
     if (type.kind === "bytes") this.#readBytes(type, input.end - input.at);
     else this.#read(type, 0);
     if (input.at < input.end)

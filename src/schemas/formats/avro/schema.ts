@@ -48,8 +48,8 @@ const PRIMITIVE = /^(null|boolean|int|long|float|double|bytes|string)$/;
 /** Avro's Java library accepts any Unicode letter in a name, and its schemas must be importable. */
 const NAME = /^[\p{L}_][\p{L}\p{N}_]*$/u;
 /**
- * Java's parser accepts line and block comments. An unterminated string or comment is one token, which keeps the search
- * linear.
+ * Matches a string or a comment in a schema, since Avro's Java parser accepts line and block comments. An unterminated
+ * string or block comment matches up to the end of the text, which keeps the scan linear in time.
  */
 const STRING_OR_COMMENT = /"[^"\\]*(?:\\[^][^"\\]*)*"?|(\/\/[^\n\r]*|\/\*[^]*?\*\/)|\/\*[^]*/g;
 

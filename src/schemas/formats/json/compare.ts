@@ -13,7 +13,10 @@ import type { Bound, JsonSchema, Rules } from "./schema.ts";
 import { outlineOf, Union } from "./unions.ts";
 import { BOUNDS, checkOf, isMultiple } from "./validate.ts";
 
-/** Keywords that a reader may drop, but not add or change. Each row starts with the type that they apply to. */
+/**
+ * Groups of keywords that a compatible reader schema must either omit or keep identical to the writer schema's. The
+ * first element of each group is the JSON type that its keywords apply to, or undefined for all types.
+ */
 const FIXED: readonly (readonly [string | undefined, keyof Rules, ...(keyof Rules)[]])[] = [
   [undefined, "if", "then", "else"],
   ["array", "uniqueItems"],
@@ -237,7 +240,10 @@ function rulesFor(rules: Rules, name: string): Rules[] {
   return found.length > 0 ? found : [othersOf(rules)];
 }
 
-/** Keywords whose meaning depends on the others of their group. */
+/**
+ * Groups of keywords that are interpreted together, such as `if`, `then` and `else`. `both` takes each group from only
+ * one of its two schemas, because mixing them would change their meaning.
+ */
 const GROUPS = [
   /^(if|then|else)$/,
   /contains$/i,
@@ -273,9 +279,9 @@ function both(a: Rules, b: Rules): Rules {
 }
 
 /**
- * Pairs that are known to differ. They are cached for a whole comparison, because each branch of a recursive union
- * leads to all the others. Equal pairs are not cached: within a cycle, equality rests on an assumption that may prove
- * false.
+ * Caches the pairs of objects that `isSame` found to differ. The cache lasts for a whole schema comparison, because a
+ * recursive union compares the same pairs many times. Equal pairs are not cached: `isSame` provisionally treats a pair
+ * as equal when it meets a cycle, and that assumption may turn out to be wrong.
  */
 type Differences = Map<object, Set<object>>;
 

@@ -61,7 +61,10 @@ const SAMPLES: ReadonlyMap<unknown, readonly string[]> = new Map(
   }).map(([format, samples]) => [format, samples.split(" ")]),
 );
 
-/** Whether two patterns describe the same type with the same options. */
+/**
+ * Whether two regular expressions appear to be generated for the same string type and options, possibly by different
+ * versions of a schema library.
+ */
 export function isRespelled(a: Pattern, b: Pattern): boolean {
   if (rewritten(a) === rewritten(b)) return true;
   const samples = (a.format === b.format && SAMPLES.get(a.format)) || [];
@@ -76,7 +79,7 @@ function rewritten({ source }: Pattern): string {
     (text, [earlier, later]) => text.split(earlier).join(later),
     source,
   );
-  // Normalize the pattern that zod generates for `includes` with a position.
+  // For `includes` with a position, zod's pattern starts with `^.{n}` or `^.{n,}`. Normalize it to the second form.
   return parts.replace(/^(\^\.\{\d+)\}/, "$1,}");
 }
 

@@ -23,7 +23,8 @@ export class Pattern {
     try {
       this.#expression = compiled(text, "u") ?? foreign(text);
     } catch (caught) {
-      // Fall back to no flags: the registry may already store this pattern, and its records must stay readable.
+      // Compile without the `u` flag instead of failing. A stored schema may already contain this pattern, and the
+      // records written with that schema must stay readable.
       this.#expression = new RegExp(text);
       const reason = (caught as Error).message.split(": ").at(-1);
       this.#ambiguity = `a pattern is ambiguous (${reason}); rewrite it as a JavaScript regular expression that is valid with the "u" flag: ${text}`;
@@ -76,7 +77,11 @@ const MEMBER = new RegExp(`${ESCAPE}|${POSIX_CLASS}|[^]`, "gu");
 const SET = /^(\\[dDsSwWpP]|\[:)/;
 const SURROGATE_RANGE = /\\ud[89a-f][\da-f]{2}-\\ud[89a-f]/i;
 
-/** `\Z` gets its Python meaning. In Java it also matches before a final line break, but so does Java's `$`. */
+/**
+ * Maps other languages' anchors to JavaScript's. `\Z` is translated as in Python, where it matches only at the end of
+ * the text. In Java, `\Z` also matches before a final line break. That difference is tolerated, as it is for Java's
+ * `$`.
+ */
 const ANCHORS: Readonly<Record<string, string>> = { "\\A": "^", "\\z": "$", "\\Z": "$" };
 const CONTROLS: Readonly<Record<string, string>> = { "\\a": "\\x07", "\\e": "\\x1b" };
 const POSIX_MEMBERS: ReadonlyMap<string, string> = new Map([
@@ -100,7 +105,8 @@ const POSIX_MEMBERS: ReadonlyMap<string, string> = new Map([
 function foreign(text: string): RegExp {
   const tokens = text.match(TOKEN) ?? [];
   const hasInnerBracket = (token: string): boolean => /^\[(\\[^]|[^\\])*\[/.test(token);
-  // Java and Rust nest classes. For other languages, the first `]` ends the class.
+  // Treat a nested character class such as `[a[b]]` as ambiguous. Java and Rust support nesting, whereas other
+  // languages end the class at the first `]`.
   const count = (token: string): number => tokens.filter((each) => each === token).length;
   if (count("]") > count("\\[") && tokens.some(hasInnerBracket)) unknown("nested character class");
   const source = tokens.map(translated).join("");
@@ -134,7 +140,8 @@ function translatedClass(token: string): string {
     const [first = "", next, last] = members.slice(at, at + 3);
     source += one(first);
     if (next !== "-" || last === undefined) continue;
-    // A set cannot be the end of a range, so the hyphen of `[\w-.]` is a member.
+    // A shorthand such as `\w` cannot be an endpoint of a range. The hyphen in `[\w-.]` is therefore a literal, and
+    // must be escaped.
     source += `${SET.test(first) || SET.test(last) ? "\\-" : "-"}${one(last)}`;
     at += 2;
   }

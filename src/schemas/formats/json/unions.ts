@@ -104,7 +104,10 @@ function tagOf(branches: readonly Branch[]): string | undefined {
 const outlines = new WeakMap<Rules, Outline>();
 const constants = new WeakMap<Rules, Constants>();
 
-/** The recursion terminates, because the parser rejects a `$ref` that leads back to itself for the same value. */
+/**
+ * Returns the types and values that a schema can accept. The recursion needs no cycle check, because the parser rejects
+ * any `$ref` cycle that does not descend into a property or an array item.
+ */
 export function outlineOf(rules: Rules): Outline {
   return remembered(outlines, rules, () => {
     const types = rules.type?.map((type) => (type === "integer" ? "number" : type));

@@ -5,7 +5,7 @@ import { FieldDescriptorProto_Label as Label } from "@bufbuild/protobuf/wkt";
 import { Pairs, reasonAt } from "../format.ts";
 import type { ProtoSchema } from "./link.ts";
 
-/** Types that can replace each other. */
+/** Groups of wire-compatible types. A field may change to another type in the same group. */
 const ALIKE = [
   /^(u?int\d+|bool|enum)$/,
   /^sint\d+$/,

@@ -16,12 +16,17 @@ export interface ProtoSchema {
   readonly names: Names;
 }
 
-/** A registered schema has no file name. Confluent's clients expect this one. */
+/**
+ * The file name given to the top-level schema, which is registered without one. Confluent's clients expect "default".
+ */
 const ROOT_NAME = "default";
 
 type Linked = Map<string, ProtoSchema | undefined>;
 
-/** Schemas with the same list of references and the same imports share the imported files. */
+/**
+ * Caches linked imports, so that schemas with the same imports do not parse them again. Keyed by the schema's
+ * `references` array, then by its list of import paths.
+ */
 const imported = new WeakMap<object, Map<string, Linked>>();
 
 export function parseProtobuf(root: Schema): ProtoSchema {
@@ -140,8 +145,9 @@ function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): P
 }
 
 /**
- * Lets a file's type registry reuse the types of an import. The library would visit a file once per import path that
- * leads to it, so the transitive dependencies are flattened into one list.
+ * Returns the descriptor of an already linked import, so that the importing file can reuse its types. The import's
+ * transitive dependencies are flattened into one list. Otherwise the Protobuf library would visit a file once for every
+ * chain of imports that reaches it.
  */
 function describedImport(imports: readonly ProtoSchema[], name: string): DescFile {
   const { file, registry } = imports.find((each) => each.file.proto.name === name) as ProtoSchema;
@@ -184,7 +190,7 @@ function checkMembers(
   }
 }
 
-/** The full name of an extension that is `written` in parentheses. */
+/** Resolves a custom option name such as `(my.option)` to the full name of the extension that defines it. */
 function findOption(
   written: string,
   { scope }: WrittenOption,

@@ -179,7 +179,10 @@ class ProtoParser {
     return message;
   }
 
-  /** `past` is 1 for ranges of fields, whose `end` is exclusive, and 0 for ranges of an enum, where it is inclusive. */
+  /**
+   * Parses a list of number ranges such as `2, 9 to 11`. Each range's `end` is its last number plus `past`. Pass 1 for
+   * field ranges, whose `end` is exclusive, and 0 for enum ranges, whose `end` is inclusive.
+   */
   *#ranges(max: number, past: number, names?: string[]): Generator<{ start: number; end: number }> {
     const tokens = this.#tokens;
     do {

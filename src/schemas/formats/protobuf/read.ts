@@ -74,8 +74,8 @@ export function decodeProtobuf(schema: ProtoSchema, payload: Payload): string {
 }
 
 /**
- * Reads the message indexes. kafkajs writes none, so if they are invalid, the bytes are read as the schema's first
- * message type.
+ * Returns the payload's message type, which Confluent's wire format identifies by a list of indexes. kafkajs omits the
+ * indexes, so a payload that does not start with valid ones is read as the schema's first message type.
  */
 function messageOf(schema: ProtoSchema, payload: Payload): DescMessage {
   const { indexes, at, end } = payload;
@@ -175,8 +175,8 @@ function checkMessage(
     if (field === undefined) {
       const isExtension = isInRanges(extensions, number);
       const isSkipped = skipsUnknown && !isEntry && number > 0 && number <= FIELD_NUMBER_MAX;
-      // A record names the schema it was written with, so reject unknown fields. Otherwise almost any message would
-      // pass.
+      // Validation rejects unknown fields, although Protobuf normally skips them. A record identifies the exact schema
+      // that it was written with, so it should have none. Skipping them would let almost any message pass validation.
       if (!isExtension && !isSkipped) reject(`field number ${number} is not defined in the schema`);
       const start = input.at;
       skipValue(wireType, input);

@@ -12,7 +12,10 @@ import { avroCase, avscType } from "./random-avro.ts";
 import type { AvroCase } from "./random-avro.ts";
 import { PROTO3 } from "./samples.ts";
 
-/** Checks a random case against avsc, and returns the case with our canonical form of its schema. */
+/**
+ * Generates a random Avro schema and value, and asserts that this implementation agrees with the avsc library. Returns
+ * the test case with its schema in canonical form.
+ */
 export function agreeWithAvsc(seed: number): AvroCase {
   const { schema, bytes, json } = avroCase(seed);
   const given = schemaOf("AVRO", schema);
@@ -23,7 +26,10 @@ export function agreeWithAvsc(seed: number): AvroCase {
   return { schema: canonical, bytes, json };
 }
 
-/** Mutates a valid payload. Each mutation must be rejected, or else decode. Returns the number of rejections. */
+/**
+ * Tests `count` random mutations of a valid payload. The reader must either reject a mutation cleanly or decode it to
+ * valid JSON. Returns the number of rejected mutations.
+ */
 function fuzz(reader: DirectReader, valid: Uint8Array, seed: number, count: number): number {
   const random = seededRandom(seed);
   let rejections = 0;

@@ -1,7 +1,9 @@
 /**
- * V8's flags apply to all threads of a process, and its flags for the heap override `resourceLimits`: with
- * `--max-old-space-size=4096`, each thread could take 4 GiB. V8 reads them only when it creates a heap, so they
- * are changed while a thread starts. Then they are restored, for the threads of a program that embeds the server.
+ * Temporarily overrides V8's heap flags while a schema thread starts. These flags are process-wide and take precedence
+ * over a worker's `resourceLimits`: with `--max-old-space-size=4096`, each thread could use 4 GiB.
+ *
+ * V8 reads the flags only when it creates a heap. They are restored afterwards, so that an application that embeds the
+ * server still starts its own threads with its original flags.
  */
 import { setFlagsFromString } from "node:v8";
 import { nodeFlags, nodeMemoryBytes } from "#memory";

@@ -70,7 +70,7 @@ export interface ReadJob {
 export type LoadedName = { readonly key: number } & Pick<Payload, "indexes">;
 
 export interface ReadResult {
-  /** The first payload that was not read. */
+  /** The index of the first payload that this job did not process. */
   readonly next: number;
   readonly outcomes: readonly (readonly [payload: number, outcome: Problem | string])[];
 }
@@ -123,7 +123,10 @@ interface Loaded {
 export class Jobs {
   readonly #loaded: Loaded[] = [];
   readonly #progress: Int32Array;
-  /** Interning tables: an id for each schema text, and each reference list keyed by its names and text ids. */
+  /**
+   * The tables for `#sharedReferences`. `#textIds` assigns an id to each distinct schema text. `#lists` holds one
+   * instance of each reference list, keyed by the names and text ids of its references.
+   */
   readonly #textIds = new Map<string, number>();
   readonly #lists = new Map<string, Schema["references"]>();
 
@@ -137,7 +140,8 @@ export class Jobs {
     const format = FORMATS[schema.type];
     const shared = { ...schema, references: this.#sharedReferences(schema) };
     let names: Set<unknown> | undefined;
-    // Only JSON paths can contain record content. Avro and Protobuf paths have only names from the schema.
+    // Decide which names in an error's field path come from the schema; the others are record content and get masked.
+    // Only JSON needs the lookup, because Avro and Protobuf field paths contain only names from the schema.
     const isNamed = (name: string): boolean =>
       shared.type !== "JSON" || (names ??= namesIn(shared)).has(name);
     return this.#loaded.push({ format, parsed: format.parse(shared), isNamed }) - 1;

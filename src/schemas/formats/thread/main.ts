@@ -20,7 +20,8 @@ export interface Memory {
 }
 
 /**
- * The minimum time between memory measurements, which cost more than a small job. A thread cannot allocate much in it.
+ * The minimum interval between memory measurements. A measurement costs more than a small job, and memory usage cannot
+ * grow much within this interval.
  */
 const MEMORY_INTERVAL_MS = 10;
 /** Smaller changes in memory usage are not reported. */
@@ -42,8 +43,9 @@ function runJob([name, given]: [keyof Jobs, unknown[]]): ThreadResponse {
 }
 
 /**
- * Also triggers garbage collection, because V8 would keep a large record's garbage until the heap is nearly full, and
- * does not collect in an idle thread.
+ * Reports this thread's memory usage to the main thread, after forcing a garbage collection if usage has grown enough.
+ * V8 would otherwise keep a large record's garbage until the heap is nearly full, and does not collect in an idle
+ * thread.
  */
 function reportMemory(): void {
   if (collector.hasGrownBy(memoryPlan().schemaThreadGarbageBytes)) collector.collect();

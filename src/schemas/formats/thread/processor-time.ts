@@ -13,9 +13,9 @@ export function ownStatFile(): string | undefined {
 }
 
 /**
- * Returns a function that reads a thread's CPU time in milliseconds, even while the thread is busy. Without a readable
- * `statFile`, it reads the CPU time of the whole process. That is an upper bound, and it too grows slowly while other
- * processes occupy the CPUs.
+ * Returns a function that reads a thread's CPU time in milliseconds, even while the thread is busy. If `statFile` is
+ * unreadable, it falls back to the CPU time of the whole process. The fallback overestimates the thread's time, but
+ * unlike wall-clock time, it excludes time spent waiting for a CPU.
  */
 export function processorClock(statFile: string | undefined): () => number {
   let lastMs = statFile === undefined ? undefined : threadMs(statFile);

@@ -111,7 +111,7 @@ function stopped(cause?: unknown): ProglogError {
  * server's memory meter.
  */
 export class Thread {
-  /** See `Jobs`. */
+  /** Shared memory in which the thread stores the index of the payload that it is processing. */
   readonly progress: Int32Array = new Int32Array(new SharedArrayBuffer(4));
   /**
    * Whether the thread ran out of heap while it still cached schemas from earlier jobs. The failed job may not be the
@@ -139,7 +139,7 @@ export class Thread {
     try {
       this.#worker = startThread(program, { workerData: this.progress, resourceLimits });
     } catch (caught) {
-      // The process may have too many threads at the moment.
+      // Starting a thread can fail temporarily, for example if the process has reached its thread limit.
       restoreFlags();
       throw stopped(caught);
     }
@@ -191,8 +191,9 @@ export class Thread {
   }
 
   /**
-   * Rejects with `TooCostly` after the deadline. The deadline is in CPU time, so it does not depend on the load of the
-   * machine. A thread waits for nothing else, so it needs no other deadline.
+   * Runs a job on this thread, and rejects with `TooCostly` if the job exceeds its time limit. The limit is in CPU
+   * time, so a busy machine does not make jobs fail. No wall-clock timeout is needed, because jobs only compute and
+   * never block.
    */
   async run<Name extends keyof Jobs>(
     name: Name,

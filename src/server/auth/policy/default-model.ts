@@ -17,7 +17,9 @@ e = some(where (p.eft == allow))
 m = r.sub == p.sub && r.obj == p.obj && r.act == p.act
 `;
 
-/** Whether the model equals `DEFAULT_MODEL`, even if it comes from a file, as in the book. */
+/**
+ * Whether the model is equivalent to `DEFAULT_MODEL`. This also recognizes a copy that was loaded from a model file.
+ */
 export function isDefaultModel({ request, fields, matcher, isAllowOnly }: PolicyModel): boolean {
   const hasParts = [...request, ...fields].join() === "r_sub,r_obj,r_act,p_sub,p_obj,p_act";
   return hasParts && isAllowOnly && matcher === "r_sub==p_sub&&r_obj==p_obj&&r_act==p_act";

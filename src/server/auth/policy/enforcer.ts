@@ -139,8 +139,9 @@ export class PolicyEnforcer {
   }
 
   /**
-   * Whether an allow line matches the request and names its action explicitly. The line must not match an arbitrary
-   * action, and a pattern must contain the action as a whole word. Throws like `decide`.
+   * Whether an allow line matches the request and names its action explicitly, rather than through a wildcard. A line
+   * that also matches a made-up action does not count. If the line uses a pattern, the action must appear in it as a
+   * whole word, as in `consume|backup`. Throws like `decide`.
    */
   namesAction(request: Request): boolean {
     const [subject, object, action] = request;
@@ -149,8 +150,8 @@ export class PolicyEnforcer {
       (name !== action || pattern.split(/[()|^$]/).includes(action)) && match(name, pattern);
     return this.#index.candidates(request).some((line) => {
       if (line[effect] === "deny") return false;
-      // If the model has deny rules, Casbin may report a match only for a deny line, so evaluate this line as a deny
-      // line.
+      // To find out whether this allow line matches, evaluate a copy whose effect is `deny`. In a model with deny
+      // rules, Casbin does not always report a matching allow line.
       const tried = this.#model.isAllowOnly || effect === -1 ? line : line.with(effect, "deny");
       const matches = (name: string): boolean =>
         this.#enforce([subject, object, name as Action], [tried], rule)[1].length > 0;
@@ -159,9 +160,11 @@ export class PolicyEnforcer {
   }
 
   /**
-   * Whether the request is denied by a policy line that targets its topic, rather than by a catch-all such as a final
-   * deny-everything line. A line counts as a catch-all if it also matches both the `default` topic and `derived`, a
-   * topic that holds copies of the requested topic's records. Throws like `decide`.
+   * Whether the request is denied by a policy line specific to its topic, rather than by a catch-all such as a final
+   * deny-everything line. Throws like `decide`.
+   *
+   * To tell them apart, the deny line is tested against two other topics: `default`, and `derived`, which stores copies
+   * of the requested topic's records. A line that matches both is a catch-all.
    */
   deniesObject(request: Request, derived: string = DEFAULT_TOPIC): boolean {
     if (this.#model.isAllowOnly) return false;
@@ -173,7 +176,7 @@ export class PolicyEnforcer {
     );
   }
 
-  /** Whether a decision evaluates few lines, so that it does not hold up the event loop. */
+  /** Whether the request has few enough candidate policy lines to be decided within one event loop turn. */
   isQuick(request: Request): boolean {
     return this.#index.candidates(request).length <= limits.policyLinesPerTurn;
   }
@@ -203,9 +206,9 @@ export class PolicyEnforcer {
 }
 
 /**
- * Returns a match rule for a request whose `object` is itself a pattern, such as `orders-*`. The policy's patterns are
- * tested against `sample` instead, a name generated to fit `object`. A pattern identical to `object` always matches, so
- * that the line it came from applies even if the generated name does not fit.
+ * Returns a match rule for checking access to a topic pattern such as `orders-*`, given as `object`. Casbin can match
+ * only concrete names, so the rule substitutes `sample`, a name generated from that pattern. The generated name may be
+ * wrong, so a policy pattern that is identical to `object` always counts as a match.
  */
 function standingFor(object: string, sample: string): MatchRule {
   return (match, name, pattern) =>

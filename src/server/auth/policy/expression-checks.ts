@@ -10,8 +10,8 @@ const PLACEHOLDERS: readonly (readonly [functions: RegExp, start: string, whole:
   [/\bkeyMatch[345]\(/, "/{", /(.*)\{[^/]+\}(.*)/],
 ];
 /**
- * The text that Casbin substitutes for a placeholder. `problemOfPattern` must use the same text, because its characters
- * can turn a preceding incomplete placeholder into a complete one.
+ * The text that Casbin substitutes for a placeholder such as `:id`. `problemOfPattern` simulates Casbin's substitution
+ * loop and must insert exactly this text, because the inserted characters affect what the next iteration matches.
  */
 const REPLACEMENT = "[^/]+";
 const LITERAL = /"[^"]*"|'[^']*'/g;
@@ -40,9 +40,9 @@ export function problemOfExpression(
 }
 
 /**
- * Returns why Casbin would never finish matching a pattern, or undefined. It replaces placeholders
- * (`/:id`, `/{id}`) in a loop until none is left, and one without a name or an end (`/:`, `/{id`)
- * stays: the event loop would be blocked forever.
+ * Returns an error message if the pattern would send Casbin into an infinite loop, and undefined otherwise. Casbin
+ * replaces placeholders (`/:id`, `/{id}`) until none remain. It can never replace an incomplete one (`/:`, `/{id`), so
+ * it would block the event loop forever.
  */
 export function problemOfPattern(expression: string, pattern: string): string | undefined {
   for (const [functions, start, whole] of PLACEHOLDERS) {
@@ -57,7 +57,10 @@ export function problemOfPattern(expression: string, pattern: string): string | 
   return undefined;
 }
 
-/** Whether a matcher uses a policy field exactly once, and in one of `contexts`. */
+/**
+ * Whether `field` appears exactly once in the matcher, as part of one of the expressions in `contexts`, such as
+ * `r_act==p_act`.
+ */
 export function isOnlyUsedIn(matcher: string, field: string, contexts: readonly string[]): boolean {
   const uses = matcher.match(/\w+/g)?.filter((name) => name === field) ?? [];
   return uses.length === 1 && contexts.some((context) => matcher.includes(context));

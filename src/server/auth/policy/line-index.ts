@@ -51,8 +51,8 @@ export class LineIndex {
   }
 
   /**
-   * The lines must be in the order in which Casbin evaluates them. With `ignoresObject`, the index
-   * finds the lines of a subject and an action for all objects.
+   * Builds the index. `lines` must be in Casbin's evaluation order. If `ignoresObject` is set, lookups use only the
+   * request's subject and action, and so return the candidate lines for every topic.
    */
   static async build(
     lines: readonly Line[],
@@ -129,8 +129,8 @@ function addTo<T>(lists: Map<string, T[]>, key: string, value: T): void {
 }
 
 /**
- * Creates an empty index on all `==` terms and at most one other term. A role or `keyMatch` term needs one lookup per
- * role or prefix, so combining several would multiply the lookups per request.
+ * Creates an empty index whose key consists of all `==` conditions and at most one role or `keyMatch` condition. The
+ * latter kinds need one lookup per role or prefix, so indexing several would multiply the lookups per request.
  */
 function tableOf(terms: readonly Term[]): TermTable {
   const equations = terms.filter(({ by }) => by === "==");

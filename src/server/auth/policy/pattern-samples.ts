@@ -1,4 +1,7 @@
-/** The maximum number of sample names per pattern. A pattern counts as denied only if all of its samples are denied. */
+/**
+ * The maximum number of sample topic names generated from one pattern. A client has access to the pattern if the policy
+ * allows at least one of these names.
+ */
 const SAMPLES_MAX = 8;
 const LETTERS = ["x", "5", "X", "m", "0", "z", "9", "a", "Q", "_", "-", "."];
 

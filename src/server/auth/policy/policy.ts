@@ -26,9 +26,14 @@ const UNKNOWN_SUBJECT = "unknown subject";
 export interface Policy {
   /** Whether lines can only add permissions, and never deny. */
   readonly isAllowOnly: boolean;
-  /** Whether the model compares the log's name with patterns, in which `*` already stands for every log. */
+  /**
+   * Whether the model matches topic names against patterns. In such a model, Casbin itself treats `*` as a wildcard.
+   */
   readonly matchesObjectByPattern: boolean;
-  /** Whether a line names the action `monitor`, which is newer than the others. */
+  /**
+   * Whether any policy line mentions the `monitor` action. If none does, the policy may predate that action, so it is
+   * not granted.
+   */
   readonly namesMonitor: boolean;
   /** The subject, object and action of each line, if the model is the built-in one. */
   readonly plainLines: readonly (readonly string[])[] | undefined;
@@ -45,7 +50,7 @@ export interface Policy {
   unmatchedLines(log: string): Promise<readonly UnmatchedLine[]>;
 }
 
-/** Means every log in the lines of a policy, as in the book's `p, root, *, produce`. */
+/** The object name that means "all topics" in a policy line, as in `p, root, *, produce`. */
 export const ANY_LOG = "*";
 
 /**
@@ -81,12 +86,13 @@ export function namesOf(
 }
 
 /**
- * Creates a policy from a Casbin model and its lines. It decides like Casbin with the same two files. Rejects with
- * `CONFIGURATION` if that is not possible, or if Casbin would silently ignore a part of them.
+ * Creates a policy that makes the same decisions as Casbin would with these model and policy files. Rejects with
+ * `CONFIGURATION` if the files cannot be evaluated, or if Casbin would silently ignore a part of them. Error messages
+ * start with the file's path if `files` provides it.
  *
- * The work is spread over turns of the event loop: with thousands of lines it takes longer than an election timeout.
- * The requests that the previous version decided recently are evaluated in advance, because all clients need those
- * decisions as soon as the new version is in force. Errors begin with the file's name, if `files` has it.
+ * The decision cache is warmed with the requests that `previous` decided recently, because all clients need those
+ * decisions as soon as the new policy takes effect. The function yields to the event loop regularly, because loading
+ * thousands of lines takes longer than an election timeout.
  */
 export async function parsePolicy(
   modelText: string,
@@ -224,8 +230,8 @@ class CasbinPolicy implements Policy {
   }
 
   /**
-   * Warms the decision cache with requests that the previous policy version decided. Requests that need many lines
-   * evaluated are skipped: most of those clients may have disconnected, so the work could be wasted.
+   * Warms the decision cache with requests that the previous policy version decided. A request with many candidate
+   * lines is skipped, because it is expensive to evaluate and its client may have disconnected since.
    */
   async prepare(requests: Iterable<Request>): Promise<void> {
     let count = 0;
@@ -243,9 +249,9 @@ class CasbinPolicy implements Policy {
 }
 
 /**
- * Casbin orders lines by the position of their subjects in the role hierarchy. A subject without a
- * position leaves the order of all lines undefined, and a line that denies could be evaluated too
- * late.
+ * Throws if the policy has deny lines and a line's subject is missing from the role hierarchy. Casbin sorts the lines
+ * by their subjects' rank in that hierarchy. One unranked subject makes the whole order undefined, so an allow line
+ * could wrongly take precedence over a deny line.
  */
 function checkSubjectOrder({ casbin, fields }: PolicyModel): void {
   const lines = casbin.getPolicy("p", "p");

@@ -1,11 +1,13 @@
 import type { PolicyModel } from "./model.ts";
 
-/** A condition of the matcher that ties a part of the request to one field of a line. */
+/**
+ * A matcher condition that compares one part of the request with one field of a policy line, such as `r.sub == p.sub`.
+ */
 export interface Term {
   /** 0: subject, 1: object, 2: action. */
   readonly part: number;
   readonly field: number;
-  /** `==`, or the name of a function or a role definition. */
+  /** How the two values are compared: `==`, a function such as `keyMatch`, or a role definition such as `g`. */
   readonly by: string;
 }
 
@@ -32,8 +34,8 @@ export function alternativesOf(model: PolicyModel): Alternative[] | undefined {
 }
 
 /**
- * The matcher as alternatives (`||`) of conditions (`&&`), without white space. For unsupported syntax, returns one
- * alternative without conditions.
+ * Splits the matcher at `||`, then splits each alternative at `&&`, and removes whitespace. For example, `a && b || c`
+ * yields `[["a", "b"], ["c"]]`. Returns `[[]]` if the matcher has unsupported syntax.
  */
 export function splitMatcher(model: PolicyModel): string[][] {
   const matcher = model.casbin.model.get("m")?.get("m")?.value ?? "";
