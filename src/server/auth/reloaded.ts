@@ -24,11 +24,14 @@ export interface Current<T> {
 }
 
 /**
- * A value that is loaded from files, and loaded again when they change. The files are checked with `stat`, because file
- * notifications miss the way in which Kubernetes replaces files (it swaps a symbolic link above the directory). A
- * change is read after two checks with the same result, so that files that are replaced one after the other are read
- * together. If the new files are invalid, that is reported once, and the old value stays. Unreadable files are also
- * retried, because a read error can clear up without a change to the files.
+ * A value that is loaded from files, and reloaded when the files change. The files are polled with `stat`, because
+ * Kubernetes updates files by swapping a symbolic link in their path, which file notifications miss.
+ *
+ * After a change, the reload waits until two consecutive polls give the same result. This avoids reading a mix of old
+ * and new files while they are being replaced one by one.
+ *
+ * If the new contents are invalid, the error is reported once and the old value stays in use. If a file cannot be read,
+ * the read is retried, because that error can clear up without any change to the file.
  */
 export class Reloaded<T> implements Current<T>, Disposable {
   readonly #options: ReloadedOptions<T>;
@@ -111,7 +114,7 @@ export class Reloaded<T> implements Current<T>, Disposable {
     } catch (caught) {
       if (this.#loop.signal.aborted) return;
       if (isShortage(caught)) {
-        // The files may be valid: the next check reads them again.
+        // The read failed because of a resource shortage, so the files may well be valid. Retry at the next check.
         this.#changed = signature;
         return;
       }

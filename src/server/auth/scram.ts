@@ -26,8 +26,9 @@ export interface ScramOpening {
 }
 
 /**
- * The client's first message: the authorization identity, then the attributes. The flag `y` means that the client
- * supports channel binding. Kafka's extensions have longer names than the RFC allows.
+ * Matches the client's first SCRAM message: a channel binding flag (`y` if the client supports it, else `n`), an
+ * optional authorization identity, the user name, the nonce and any extensions. The RFC allows only one-letter
+ * extension names, but Kafka uses longer ones, so those are accepted too.
  */
 const OPENING = /^([ny],(?:a=([^,]+))?,)(n=([^,]+),r=([!-+\--~]+)(?:,[A-Za-z]+=[^,]*)*)$/;
 const CLOSING = /^(c=([A-Za-z0-9+/=]+),r=([!-+\--~]+)(?:,[A-Za-z]+=[^,]*)*),p=([A-Za-z0-9+/]+=*)$/;
@@ -54,7 +55,7 @@ export function readOpening(message: string): ScramOpening {
   return { user, nonce, header, bare };
 }
 
-/** The exchange after the first message. */
+/** The server's state for one SCRAM login, created once the client's first message has been parsed. */
 export class ScramExchange {
   readonly #hash: string;
   readonly #keys: ScramKeys;

@@ -20,8 +20,9 @@ import * as limits from "./limits.ts";
 import type { Topics } from "./topics.ts";
 
 /**
- * A decoded header takes three objects of about 200 bytes in total, whatever its content, but the log counts only its
- * encoded size. Records with more headers than this are therefore encoded early.
+ * A record with more headers than this is encoded before its append is queued. Each decoded header takes about 200
+ * bytes of heap (three objects), even if it is empty. The log accounts only for the encoded size, so it would
+ * underestimate the record's memory.
  */
 const HEADERS_AS_OBJECTS_MAX = 4;
 
@@ -105,10 +106,11 @@ interface Run {
 }
 
 /**
- * Performs independent appends, and resolves with their outcomes in the same order. An element of `appends` that is
- * already an error becomes its own outcome. The appends to one partition are proposed in their order, and small ones
- * without conditions share a proposal. Like `appendRecord`, it encodes records with many headers early, to save memory
- * while they wait.
+ * Performs several independent appends, and resolves with their outcomes in the same order. If an element of `appends`
+ * is an error, that error is returned as its outcome.
+ *
+ * Appends to the same partition are proposed in order, and small unconditional appends share one Raft proposal. As in
+ * `appendRecord`, a record with many headers is encoded up front, so that it uses less memory while queued.
  */
 export async function appendRecords(
   topics: Topics,
@@ -162,8 +164,8 @@ export async function appendRecords(
     }
     const { record, to, expectedOffset, stamp } = append;
     const bytes = recordSize(record);
-    // Only its size or its headers can make a decoded record invalid. Records at risk are proposed separately, so that
-    // they cannot fail other appends.
+    // A decoded record can be invalid only because of its size or its headers. So a large record, or one with many
+    // headers, gets a proposal of its own. In a shared proposal, an invalid record would fail the other appends too.
     const isSmall = bytes <= limits.recordRunBytesMax && !hasManyHeaders(record);
     if (!isSmall || append.batch || expectedOffset !== undefined || stamp !== undefined) {
       proposeRuns();

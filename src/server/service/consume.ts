@@ -89,7 +89,10 @@ export async function readRecord<T>(
   throw new ProglogError("OFFSET_OUT_OF_RANGE", message, { details });
 }
 
-/** Resolves with undefined if there is no record before the stable offset. Moves `at` past gaps. */
+/**
+ * Reads the first record at or after `at.offset`, and advances `at.offset` past any offsets that have no record.
+ * Resolves with undefined if it reaches the stable offset without finding a record.
+ */
 async function readStable<T>(
   source: PartitionTails,
   at: { offset: number; fetches: number },

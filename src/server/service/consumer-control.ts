@@ -17,7 +17,7 @@ import type {
   WorkResponse,
 } from "#base";
 
-/** The client of a call. The port has checked its permissions. */
+/** The client that sent a worker call. The gRPC or HTTP layer has already checked the client's permissions. */
 export interface WorkCaller {
   /**
    * The subject that is charged for the client's groups, lanes, polls and dead-letter topics. Empty if clients are
@@ -35,11 +35,11 @@ export interface WorkCaller {
 
 /** Handles the calls of workers. On the leader, `consumers` implements this; other servers forward the calls. */
 export interface WorkControl {
-  /** A call that failed can be retried with the same `requestId`, whatever its outcome was. */
+  /** It is safe to retry a failed call with the same `requestId`, whether or not the first attempt took effect. */
   work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse>;
   /**
-   * After a failure without `notAppended`, the changes may still have been applied. The request has passed
-   * `checkSchedule`.
+   * The caller must first validate the request with `checkSchedule`. If the promise rejects with an error that does not
+   * have `notAppended`, the request may still have been applied.
    */
   schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]>;
 }
@@ -72,7 +72,8 @@ export interface ConsumerReset extends ConsumerKey {
   /** Partitions that are missing here keep their progress. */
   readonly offsets: readonly { readonly partition: number; readonly offset: number }[];
   /**
-   * If this changes the group's order, the partitions missing from `offsets` resume at their lowest unfinished offset.
+   * The group's new ordering mode. If it differs from the current mode, each partition that is not listed in `offsets`
+   * resumes at its lowest unfinished offset.
    */
   readonly order?: ConsumerOrder | undefined;
 }
@@ -90,8 +91,9 @@ export interface ConsumerChange extends ConsumerKey, Omit<ChangeGroupRequest, "t
 }
 
 /**
- * The leader's view of the consumer groups. Changes resolve when they are committed. They reject with `UNKNOWN_GROUP`,
- * and with `NOT_LEADER` if another server leads. Callers check the permissions.
+ * The leader's view of the consumer groups. A method that changes a group resolves once the change is committed. It
+ * rejects with `UNKNOWN_GROUP` if the group does not exist, and with `NOT_LEADER` if this server is no longer the
+ * leader. The methods do not check permissions, so the calling code must.
  */
 export interface ConsumerTable {
   /** The distinct group names. */
@@ -105,17 +107,22 @@ export interface ConsumerTable {
    */
   progressIn(topic: TopicState, partition: number): GroupProgress[];
   /**
-   * Calls `read` once this table has no uncommitted changes, so that it sees only committed state. This needs no log
-   * entry.
+   * Waits until this table has no uncommitted changes and then calls `read`, so that `read` sees only committed state.
+   * Appends nothing to the log.
    */
   whenCommitted<T>(read: () => T | Promise<T>): Promise<T>;
   summary(key: ConsumerKey): ConsumerSummary | undefined;
   describe(key: ConsumerKey, lanesMax: number): ConsumerDescription | undefined;
   /** The beginning of each record's key; null if it has none, or cannot be read promptly. */
   keysAt(lanes: readonly LanePosition[], subject: string): Promise<(string | null)[]>;
-  /** Rejects with `GROUP_IN_USE` while the group has leases or polls, as `delete` does. */
+  /**
+   * Resets the group's offsets. Both `reset` and `delete` reject with `GROUP_IN_USE` while a worker of the group holds
+   * a lease or is polling.
+   */
   reset(request: ConsumerReset): Promise<void>;
-  /** The group's dead-letter topic remains, either indefinitely or for `deadKeptMs`. */
+  /**
+   * Deletes the group. Its dead-letter topic is kept for the group's `deadKeptMs`, or indefinitely if that is not set.
+   */
   delete(key: ConsumerKey): Promise<void>;
   /** Redelivers all of the group's current dead letters. Resolves with their count. */
   redrive(key: ConsumerKey): Promise<number>;

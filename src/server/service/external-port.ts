@@ -2,8 +2,8 @@ import { withFields } from "#base";
 import type { ServersInfo } from "#base";
 
 /**
- * A port for clients outside the network, which reach the servers at other addresses than those
- * inside. There is one for gRPC and HTTP, and one for Kafka's protocol.
+ * A listener for clients outside the cluster's network, who need different server addresses than internal clients do.
+ * gRPC and HTTP share one external port, and the Kafka protocol has another.
  */
 export interface ExternalPort<Address = string> {
   /** Whether a local port is the external port. */
@@ -16,8 +16,8 @@ export interface ExternalPort<Address = string> {
 }
 
 /**
- * The list of servers with the addresses for clients of this port. The external port serves both gRPC
- * and HTTP.
+ * Returns the server list for a client that connected to `port`. If that is the external port, each server's external
+ * address replaces both its gRPC and its HTTP address.
  */
 export function serversFrom(
   port: number | undefined,

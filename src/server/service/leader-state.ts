@@ -1,14 +1,17 @@
 /**
- * State that only the leader has in memory, and that it stores as records of an internal topic: Kafka's
- * groups, and consumers. Each new leader reads it. A leader also reads it again after a failure, because
- * its memory may then have changes that are not committed.
+ * Manages state that the leader keeps in memory and persists as records in an internal topic. Kafka groups and proglog
+ * consumer groups are stored this way. Each new leader loads the state from that topic. The leader also reloads it
+ * after a failure, because the in-memory state may then contain changes that were never committed.
  */
 import { batchEndOffset, onAbort, ProglogError, sleep, withFetches } from "#base";
 import type { Clock } from "#base";
 import * as limits from "./limits.ts";
 import type { PartitionReader, Topics } from "./topics.ts";
 
-/** One load of the state within a term, and the period in which that state is used. */
+/**
+ * A session begins when the leader starts to load the state, and ends on a failure or when leadership is lost. One Raft
+ * term can have several sessions.
+ */
 export interface LeaderSession<State> {
   readonly term: number;
   /** Aborted at the end of the session. */
@@ -19,7 +22,9 @@ export interface LeaderSession<State> {
   isLeading(): boolean;
   /** Completes the load, and passes the state to the waiting callers. */
   provide(state: State): void;
-  /** Ends the session, and begins the next one. Does nothing if it has ended. */
+  /**
+   * Ends this session because of an error, and starts a new session. Does nothing if this session has already ended.
+   */
   fail(caught: unknown): void;
 }
 
@@ -187,7 +192,7 @@ export class StateGrowth {
     this.#changes += 1;
   }
 
-  /** Whether the whole state should be written again, so that the changes can be deleted. */
+  /** Whether to write a full snapshot of the state now, so that the earlier change records can be deleted. */
   isRewriteDue(stateBytes: number): boolean {
     if (this.#bytes > this.#slackBytes + stateBytes) return true;
     return (

@@ -31,7 +31,7 @@ export const responseBytesMin: number = 64 * KiB;
 export const responsesForcedPerCheck = 8;
 /** After this many bytes of responses, a connection's further responses wait for the next event loop turn. */
 export const responseBytesPerTurn: number = 8 * MiB;
-/** While memory is short, large responses to workers are rejected, except for one per this interval. */
+/** When memory is low, the server lets one large response to a worker through per interval, and rejects the others. */
 export const workResponsePatienceMs = 1_000;
 /** After a permission is revoked, a stream whose client is not reading is closed after this delay. */
 export const revokedLingerMs = 500;
@@ -41,7 +41,7 @@ export const keepaliveTimeoutMs = 10_000;
 /** The time after SIGTERM until running calls are cancelled. */
 export const drainTimeoutMs = 10_000;
 
-/** Large batches of maximum size that a server holds for its readers. */
+/** The memory limit for the large batches that readers share, as a multiple of the largest batch size. */
 export const largeBatchesMax = 2;
 /**
  * Caps the free memory that a large batch or record waits for, as a fraction of `Meter.bytesMax`. A batch or record
@@ -87,15 +87,16 @@ export const kafkaSearchMs = 20_000;
 /** The read size for loading the stored state of groups or consumers. */
 export const stateReadBytes: number = 256 * KiB;
 /**
- * The stored state of groups or consumers is rewritten in full once the number of changes exceeds `stateChangesMin`
- * plus the state's size divided by `stateBytesPerChange`. That divisor is roughly the size of a small change on disk,
- * so rewrites add about as many bytes to the log as the changes do.
+ * The leader persists consumer group state as a series of change records. It replaces them with a full snapshot once
+ * their number exceeds `stateChangesMin + stateBytes / stateBytesPerChange`. `stateBytesPerChange` is roughly the size
+ * of a small change record on disk, so snapshots add about as many bytes to the log as the changes do.
  */
 export const stateChangesMin = 128;
 export const stateBytesPerChange = 256;
 /**
- * For this long after a rewrite, only the size of the changes can trigger another one. Their number is ignored, because
- * they are close together on disk.
+ * For this long after a full rewrite of the group state, only the total size of the change records can trigger another
+ * rewrite. Their count is ignored, because changes written in such a short time lie close together on disk and take few
+ * reads to replay.
  */
 export const stateRewritePauseMs = 5_000;
 /** Records that a search looks at in one turn of the event loop. */
@@ -108,14 +109,14 @@ export const searchPageBytesMax: number = 128 * MiB;
 export const searchResponseBytesMax: number = 1 * MiB;
 /** The bytes that a text search compares between two checks of the clock. */
 export const searchWindowBytes: number = 16 * KiB;
-/** Concurrent search pages per server and per subject, and queued pages per subject. */
+/** Limits on search requests: how many may run per server, how many per subject, and how many a subject may queue. */
 export const searchesMax = 4;
 export const searchesPerSubjectMax = 2;
 export const searchesWaitingPerSubjectMax = 64;
 
 /**
- * The maximum total size of single-record appends that share a Raft proposal. The log does not split them, so this
- * bounds their batch.
+ * The maximum total size of the single-record appends that are combined into one Raft proposal. The log stores all
+ * records of such a proposal in one batch, so this also limits the size of that batch.
  */
 export const recordRunBytesMax: number = 16 * KiB;
 /** When listing topics, the number of permission checks per event loop turn. */

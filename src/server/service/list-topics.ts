@@ -49,7 +49,10 @@ export async function listTopics(
   return { topics: found.map((topic) => describe(from, topic, ids)), more, ...from.reclaimStatus };
 }
 
-/** Like `listTopics`, but with sums in place of partitions, and with `default`. */
+/**
+ * Like `listTopics`, but reports each topic's totals instead of its individual partitions, and includes the `default`
+ * topic.
+ */
 export async function listTotals(
   from: Topics,
   query: GetTopicTotalsRequest,
@@ -72,7 +75,10 @@ export async function listTotals(
   return { topics: topics.slice(0, count), more: more || topics.length > count };
 }
 
-/** Builds a page that needs a scan of all topics. Yields to the event loop in between. */
+/**
+ * Builds one page of a filtered or sorted topic list. This scans all topics, so it yields to the event loop
+ * periodically.
+ */
 async function searchTotals(
   from: Topics,
   query: GetTopicTotalsRequest,
@@ -109,7 +115,8 @@ async function searchTotals(
       if (hidden !== undefined) hidden[at] = 1;
       continue;
     }
-    // The response must report the same sums that were used for sorting, because they are the cursor for the next page.
+    // Compute the topic's totals once, and use them for both sorting and the response. The reported value becomes the
+    // cursor for the next page, so it must equal the value by which the topic was sorted.
     const sums = sort === "name" ? undefined : sumsOf(from, topic);
     steps += sums?.partitions ?? 0;
     page.add({

@@ -16,9 +16,11 @@ import type { RegistryControl } from "./schema-registry.ts";
 import type { Topics } from "./topics.ts";
 
 /**
- * The methods that the leader handles, implemented by the agent. The permission is checked before the call, except for
- * consumer groups: only the leader knows their topics, and checks `access`. Methods that change something reject with
- * `NOT_LEADER` if no leader is reachable.
+ * The admin methods that the leader handles. The agent implements this interface. A method that changes state rejects
+ * with `NOT_LEADER` if no leader is reachable.
+ *
+ * Permissions are normally checked before `ask` is called. For consumer group methods, the leader checks them instead,
+ * using `access`, because only the leader knows which topics a group reads.
  */
 export interface ClusterControl {
   ask<Name extends LeaderMethodName>(

@@ -47,7 +47,10 @@ export async function compileNamePattern(text: string): Promise<NamePattern> {
   };
 }
 
-/** An upper bound for the work of compiling, which cannot be interrupted, in instructions. */
+/**
+ * Estimates an upper bound on the cost of compiling a pattern, in RE2 instructions. The cost must be checked in
+ * advance, because compilation cannot be interrupted.
+ */
 function costOf(text: string): number {
   let size = text.length;
   let factor = 1;

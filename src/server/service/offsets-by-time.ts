@@ -41,14 +41,15 @@ export interface TimeSearch {
   /** With `uncommitted`, the records of open and aborted transactions count too. */
   readonly isolation: Isolation;
   /**
-   * The deadline, as a `performance.now()` value. A search that still has to read after it rejects with
-   * `DEADLINE_EXCEEDED`. A retry resumes where the search stopped.
+   * The deadline, as a `performance.now()` value. If the search needs another read once the deadline has passed, it
+   * rejects with `DEADLINE_EXCEEDED`. A retry resumes where the search stopped.
    */
   readonly endMs: number;
   readonly signal?: AbortSignal | undefined;
   /**
-   * A mutex shared by all searches of one call, which makes them alternate step by step. Together they then use no more
-   * search slots than a single search. Partitions that are interleaved in the log are also read in one shared pass.
+   * A mutex that makes all searches of one request take turns, one read at a time. The whole request then occupies at
+   * most one search slot. The searches also move through the log together, so partitions whose records are interleaved
+   * on disk are read in a single pass.
    */
   readonly turns?: Semaphore | undefined;
   /** Notified if a limit rejects the search. */
@@ -58,7 +59,7 @@ export interface TimeSearch {
 /** The memory that one search step needs: the result of one read, plus one small decompressed batch. */
 const SEARCH_MEMORY_BYTES = baseLimits.batchBytesMax + baseLimits.smallInflatedBytesMax;
 
-// All servers of a process share these, as they share the meter.
+// These limits are process-wide, like the memory meter: all servers in one process share them.
 const budget = new SpanBudget();
 const slots = new SearchSlots(limits.timeSearchesWaitingPerSubjectMax);
 const largeLock = new Semaphore(1);
@@ -77,7 +78,10 @@ export async function firstAtTime(
   return firstBefore(endOf(log, search), log, timestampMs, search);
 }
 
-/** The first record with the largest timestamp; undefined if no record has one. */
+/**
+ * Finds the record with the largest timestamp, choosing the lowest offset in a tie. Returns undefined if no record has
+ * a timestamp.
+ */
 export async function newestRecord(
   log: PartitionReader,
   search: TimeSearch,
@@ -143,7 +147,8 @@ async function firstBefore(
 }
 
 function unfinished({ topic, partition }: PartitionReader, at: number): ProglogError {
-  // Callers retry the search as long as this text changes, so it must change only with progress.
+  // Callers keep retrying as long as `reached` differs from the previous attempt. So the text must stay the same unless
+  // the search has advanced, or they would retry forever.
   const reached = `offset ${at} in partition ${partition} of ${topic}`;
   const message = `the timestamp search timed out at ${reached}: try again to resume from there`;
   return new ProglogError("DEADLINE_EXCEEDED", message, {
@@ -194,7 +199,8 @@ class Step {
       if (reached === this.#end || this.bytes >= limits.timeStepInflatedBytesMax) break;
     }
     this.to = reached;
-    // The size of a gap batch does not reflect the bytes that were read for it, so assume a full read.
+    // A gap batch is a small placeholder for skipped records, so its size understates the bytes read from disk. Record
+    // the cost of a full-size read instead.
     if (reached < this.#end && batches.some(isGapBatch)) {
       this.bytes = Math.max(this.bytes, limits.timeSpanBytes);
     }
@@ -214,7 +220,8 @@ class Step {
       this.bytes += limits.timeSpanBytes;
     }
     if (this.to > this.#from) return;
-    // Limit the fetch to this span. A longer read-ahead would make the search scan records that it could skip.
+    // Download only up to the end of the current span. If later spans were downloaded too, the search would scan their
+    // records instead of skipping those spans by their timestamp bounds.
     const limit = spans.find(({ to }) => to > this.#from)?.to;
     throw new ColdRead((subject, signal) => cold.fetch(subject, signal, limit));
   }

@@ -46,7 +46,8 @@ export function targetOf(
   const { log, partition } = request;
   access?.check(log);
   checkNotInternal(log, topics);
-  // If a user's topic with a reserved name is deleted meanwhile, the append must not create the internal topic.
+  // A reserved name passes the check above only if a user's topic has that name. Drop the request's `create` flag in
+  // that case. Otherwise, if the user's topic were deleted in the meantime, this append would create an internal topic.
   return partitionIn(isInternalName(log) ? { log, partition } : request);
 }
 
@@ -73,7 +74,8 @@ export function tailsOf(
   access?.check(request.log);
   const of = partitionIn(request);
   checkReadable(tails.topics);
-  // A linearizable request skips the local lookup, because the topic may have been deleted and recreated.
+  // For a linearizable request, catch up with the leader before looking up the topic. This server may not know yet that
+  // the topic was deleted and recreated.
   const known = request.linearizable === true ? undefined : tails.topics.partition(of);
   const isMeant = known !== undefined && epochFits(known, request);
   return isMeant ? tails.of(known) : findTails(tails, of, request, signal);
@@ -97,8 +99,9 @@ export function isBehind(log: PartitionReader, request: Freshness): boolean {
 }
 
 /**
- * The end offset of a read that does not follow the log. The read stops before the first open transaction, unless the
- * request needs later records, in which case it waits for them.
+ * Returns the end offset for a read that does not wait for new appends. This is normally the stable offset. A request
+ * with `linearizable` or `minOffset` can need records beyond it, and the read then waits for the open transactions that
+ * block those records.
  */
 export function endOfRead(log: PartitionReader, request: Freshness): number {
   if (request.linearizable === true) return log.highWatermark;

@@ -1,10 +1,10 @@
 /**
- * An in-memory index that timestamp searches build as they read a partition. A committed record never changes its
- * timestamp, and no record is inserted before it. So the largest timestamp that a search has seen in a range of offsets
- * stays an upper bound after retention, compaction and erasure, and nothing needs to be invalidated.
+ * An in-memory index that timestamp searches build as they read a partition. It stores the largest timestamp seen in
+ * each range of offsets. That value never needs to be invalidated: committed timestamps do not change, and a range
+ * never gains records. Retention, compaction and erasure only remove records, so the value remains an upper bound.
  *
- * The maximum timestamp in a batch's header can be wrong, so an index on the disk would need a decompression for every
- * append. The drawback of the in-memory index is that the first search on each leader reads the partition.
+ * An on-disk index would require decompressing every batch on append, because the maximum timestamp in a batch header
+ * can be wrong. The drawback of an in-memory index is that the first search on each leader has to read the partition.
  */
 import { firstIndexWhere } from "#base";
 import * as limits from "./limits.ts";
@@ -62,7 +62,10 @@ export class TimestampIndex {
     return next < end ? Infinity : newestMs;
   }
 
-  /** Records the result of a read, replacing the spans from `from` to the end of `read`. */
+  /**
+   * Stores the timestamp bound that a search found for the offsets from `from` to `read.to`. It replaces the previous
+   * spans for those offsets.
+   */
   note(from: number, read: Span): void {
     const spans = this.#spans;
     if (read.to <= this.#from || from > (spans.at(-1)?.to ?? this.#from)) return;
@@ -92,7 +95,10 @@ export class TimestampIndex {
     }
   }
 
-  /** Joins spans. Search results stay exact, and the next search in a joined span divides it again. */
+  /**
+   * Merges adjacent spans until at most `countMax` remain. Searches may then read more, but still return exact results.
+   * A search that reads a merged span splits that span again.
+   */
   shrinkTo(countMax: number): void {
     if (this.spanCount <= countMax) return;
     const totalBytes = this.#spans.reduce((sum, { bytes }) => sum + bytes, 1);
@@ -122,8 +128,9 @@ function joined(spans: readonly Span[], bytesMax: number): Span[] {
 }
 
 /**
- * Keeps the spans of all indexes below a limit. The largest indexes become coarser, but none is evicted. With eviction,
- * a request for more partitions than the cache holds would reread all of them each time.
+ * Limits the total number of spans in all timestamp indexes, by merging spans in the largest indexes. It never evicts a
+ * whole index. If it did, a request that covers more partitions than fit in memory would reread all of those partitions
+ * every time.
  */
 export class SpanBudget {
   readonly #spansMax: number;
@@ -148,7 +155,10 @@ export class SpanBudget {
     this.#grow(Math.max(0, index.spanCount - before));
   }
 
-  /** Shrinks the indexes to half of the limit, which leaves the other half for growth until the next shrink. */
+  /**
+   * Counts newly added spans. Each time half of `#spansMax` has been added, shrinks the indexes to at most half of
+   * `#spansMax` in total. This keeps the total within the limit until the next shrink.
+   */
   #grow(count: number): void {
     const half = this.#spansMax / 2;
     this.#added += count;

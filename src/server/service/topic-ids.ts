@@ -17,8 +17,9 @@ interface ClusterIds {
 let last: ClusterIds | undefined;
 
 /**
- * The ids of topics for clients: the same on all servers, and different for each topic that was ever
- * created. The first half names the cluster, and the second half is the number of the topic, so no table is needed.
+ * Converts between internal topic ids and the topic UUIDs that clients see. A topic has the same UUID on all servers,
+ * and UUIDs are never reused. The first half of a UUID identifies the cluster, and the second half is the topic's
+ * numeric id, so the conversion needs no lookup table.
  */
 export class TopicIds {
   readonly #cluster: ClusterIds;

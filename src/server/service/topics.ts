@@ -21,10 +21,10 @@ import type {
 } from "#base";
 
 /**
- * The topics of the cluster, as every protocol uses them. `default` is one of them, with the id 0 and one partition.
- * `ClusterLog` implements this; the agent passes it to the protocols.
+ * The interface through which all protocols access the cluster's topics. This includes the `default` topic, which has
+ * id 0 and one partition. `ClusterLog` implements the interface, and the agent passes it to the protocols.
  *
- * Lookups see only the state that this server knows to be committed, and otherwise return undefined.
+ * A lookup returns undefined until this server knows that the topic's creation is committed.
  */
 export interface Topics {
   named(name: string): TopicState | undefined;
@@ -33,7 +33,10 @@ export interface Topics {
 
   readonly listed: TopicList;
 
-  /** The same object as long as the topic exists, so that its readers can share their work. */
+  /**
+   * Returns the same `PartitionReader` object for as long as the topic exists, so that clients that read the same
+   * partition can share disk reads and caches.
+   */
   partition(of: TopicPartition): PartitionReader | undefined;
 
   /**
@@ -54,8 +57,8 @@ export interface Topics {
   append(record: RecordInput, options: AppendOptions): Promise<AppendResponse>;
 
   /**
-   * Like `append` for each record, in their order, at little more than the cost of one. The records
-   * must be valid and fit into one batch. Resolves when all of them have an outcome.
+   * Equivalent to calling `append` for each record in order, but costs little more than a single `append`. The records
+   * must be valid, and must together fit into one batch. Resolves once every append has succeeded or failed.
    */
   appendEach(
     records: readonly RecordInput[],
@@ -63,15 +66,15 @@ export interface Topics {
   ): Promise<readonly AppendOutcome[]>;
 
   /**
-   * Appends one RecordBatch (magic 2) and validates it. The log takes ownership of the array and
-   * writes base offset and leader epoch into it, so the caller must not use it again. After a success,
-   * the caller may free it, unless the batch is compressed or for `default`.
+   * Validates and appends one RecordBatch (magic 2). The log takes ownership of `batch`, and writes the base offset and
+   * leader epoch into it, so the caller must not reuse the array. After a successful append, the caller may free the
+   * array's memory, unless the batch is compressed or was appended to the `default` topic.
    */
   appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendResponse>;
 
   /**
-   * Creates a producer that belongs to the authenticated client in `origin`. If there is none, any client may use the
-   * producer.
+   * Creates a producer that belongs to the authenticated client in `origin`. If `origin` names no authenticated client,
+   * any client may use the producer.
    */
   createProducer(
     name: string,
@@ -124,9 +127,9 @@ export interface Topics {
   readonly isPlacementAlwaysChecked?: boolean;
 
   /**
-   * Whether this leader has accepted a request to delete the topic or change its partitions, which `named` may not
-   * reflect yet. An append without an `origin` is processed after all such requests that were accepted before it, so it
-   * would see the changed topic.
+   * Whether this leader has a pending request to delete the topic or to change its partitions. If so, `named` may still
+   * return the old topic state. But a new append without an `origin` is queued behind the pending request, so that
+   * append would run against the changed topic.
    */
   isChanging?(topic: string): boolean;
 
@@ -245,14 +248,18 @@ export interface PartitionReader extends TopicPartition {
   /** Whether this or another server may have repacked the records into different batches. */
   readonly isCompacted?: boolean;
 
-  /** Whether a record was erased. In its batch, it looks like one that was appended without content. */
+  /**
+   * Whether the record at `offset` was erased. The batch alone does not show this, because an erased record looks the
+   * same as a record that was appended empty.
+   */
   isErased(offset: number): boolean;
 
   /** The number of erased offsets in a range. */
   erasedIn?(range: { readonly from: number; readonly to: number }): number;
 
   /**
-   * Replaces erased records with gaps in the batches of a read at `offset`. May return only the first of the batches.
+   * Takes the batches that were read at `offset`, and replaces their erased records with offset gaps. The result may
+   * cover only a prefix of `batches`.
    */
   skipErased?(batches: readonly Uint8Array[], offset: number): Promise<readonly Uint8Array[]>;
 
@@ -261,17 +268,20 @@ export interface PartitionReader extends TopicPartition {
 
   /** Present only on a decoded view (see `Tails.decoded`). Returns a view that decodes `other` in the same way. */
   viewOf?(other: PartitionReader): PartitionReader;
-  /** In a decoded view, returns the stored size of a record that was decoded. `batch` must come from `read`. */
+  /**
+   * Present only on a view that decodes records to JSON. Returns the size that the record had before decoding. `batch`
+   * must have been returned by this view's `read`.
+   */
   storedBytesOf?(batch: Uint8Array, offset: number): number | undefined;
 }
 
-/** The call for which records are read. Subjects are served round robin in fetches from the archive. */
+/** Identifies the client behind a read, so that downloads from the archive can be shared round robin among clients. */
 export interface ReadCaller {
   readonly subject: string;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The lowest and the next offset, and the stable one if it is below the next. */
+/** Returns the partition's lowest and next offsets. The stable offset is included only if it is lower than `next`. */
 export function offsetsOf(log: PartitionReader, next: number = log.highWatermark): Offsets {
   const { lowestOffset: lowest, stableOffset: stable } = log;
   const atTimestamp = undefined;
@@ -279,9 +289,10 @@ export function offsetsOf(log: PartitionReader, next: number = log.highWatermark
 }
 
 /**
- * Like `offsetsOf`, plus the first offset appended at or after a time. If there is none, `next` is the end of the log
- * before the search: records appended during the search are also newer than the time, and a client that continues from
- * `next` must get them.
+ * Like `offsetsOf`, but also finds the first offset that was appended at or after `timestampMs`.
+ *
+ * If there is no such offset, `next` is the high watermark from before the search began. With the current high
+ * watermark, a client that continues from `next` would miss the records that were appended during the search.
  */
 export async function offsetsSince(
   log: PartitionReader,
@@ -299,9 +310,11 @@ export async function offsetsSince(
 }
 
 /**
- * Whether batches must be read again, because their records may have been erased or compacted since `log.erasures` was
- * `erasures`. Comparing the counter is not enough, because it also changes for other records and topics. If `batches`
- * is empty, any change to the partition counts.
+ * Whether an erasure or compaction may have changed `batches` since they were read, so that they must be read again.
+ * `erasures` is the value that `log.erasures` had at the time of the read.
+ *
+ * That counter also changes for unrelated records and topics, so this function additionally checks whether the offsets
+ * of `batches` were affected. If `batches` is empty, it checks the whole partition.
  */
 export function isOutdated(
   log: PartitionReader,

@@ -18,23 +18,28 @@ import type {
 export type TransactionCall = Pick<AppendOptions, "origin" | "signal">;
 
 /**
- * The transactions of Kafka's producers. `ClusterLog.transactions` implements this.
+ * Manages the transactions of Kafka producers. `ClusterLog.transactions` implements this.
  *
- * Changes are decided in the order of the calls, together with appends, and only by the leader: other servers reject
- * them with `NOT_LEADER`. Each resolves when it is committed, and can be retried. `transactionRejectionOf` names the
- * reason for a rejection under the transaction protocol's rules. Other errors are those of an append: `UNAVAILABLE`,
- * `RESOURCE_EXHAUSTED`, `STORAGE_FAILED`, and those of the signal.
+ * Only the leader can change a transaction; other servers reject with `NOT_LEADER`. The leader processes these changes
+ * and appends in the order in which they were called. Each method resolves once its change is committed, and is safe to
+ * retry.
  *
- * Batches are appended by `Topics.appendBatch` with `AppendOptions.transaction`. The caller checks the permissions for
- * topics and groups.
+ * If a request violates the transaction protocol, `transactionRejectionOf` extracts the reason from the error. As with
+ * an append, a method can also reject with `UNAVAILABLE`, `RESOURCE_EXHAUSTED`, `STORAGE_FAILED` or the signal's abort
+ * reason.
+ *
+ * To append a batch in a transaction, call `Topics.appendBatch` with `AppendOptions.transaction`. The calling code must
+ * check the permissions for topics and groups.
  */
 export interface Transactions {
-  /** Creates the id, or aborts its open transaction and raises its epoch. */
+  /**
+   * Registers a transactional id. If the id already exists, aborts any open transaction and raises the producer epoch.
+   */
   init(request: InitTransactions, call: TransactionCall): Promise<ProducerIdentity>;
 
   /**
-   * Adds partitions to the transaction, opening it if needed. Besides the errors above, it can reject with
-   * `UNKNOWN_LOG`.
+   * Adds partitions to the transaction, and opens the transaction if needed. In addition to the errors listed for this
+   * interface, it can reject with `UNKNOWN_LOG`.
    */
   addPartitions(request: AddToTransaction, call: TransactionCall): Promise<void>;
 
@@ -59,9 +64,11 @@ export interface Transactions {
   pendingOffsets(transactionalId: string, producer: ProducerIdentity): readonly Uint8Array[];
 
   /**
-   * Returns the encoded group offsets that are pending in any transaction. They are included from when the leader
-   * accepts them until Raft has committed the entry that ends their transaction. Both the latest and the committed
-   * state are scanned, so the same offsets can appear twice. Each of the two arrays stays the same object across calls.
+   * Returns the encoded group offsets that are pending in any transaction. Offsets are pending from when the leader
+   * accepts them until Raft commits the entry that ends their transaction.
+   *
+   * The same offsets can appear twice: once from the leader's latest state, and once from the committed state. Each
+   * state yields the same `Uint8Array` objects on every call.
    */
   allPendingOffsets(): Iterable<Uint8Array>;
 

@@ -1,4 +1,4 @@
-/** Requests that name all partitions of a topic. Callers check the permission. */
+/** Helpers for requests that address a whole topic instead of one partition. The calling code checks permissions. */
 import type { RequestedTopic } from "#api/codecs";
 import { DEFAULT_TOPIC, encodeBatch, partitionOfKey, ProglogError, withFields } from "#base";
 import type { AppendOrigin, AppendTarget } from "#base";
@@ -19,7 +19,10 @@ export async function findPartitions(
   return partitionsFrom(tails.topics, log, 0);
 }
 
-/** The partitions of the same topic as `known`, from `first` on. Throws `UNKNOWN_LOG` after its deletion. */
+/**
+ * Returns the readers for a topic's partitions, starting at partition number `first`. Throws `UNKNOWN_LOG` if the topic
+ * has been deleted.
+ */
 export function partitionsFrom(
   topics: Topics,
   { topic, topicId }: Pick<PartitionReader, "topic" | "topicId">,
@@ -48,7 +51,10 @@ export function inPartition(error: ProglogError, partition: number): ProglogErro
   });
 }
 
-/** Counts the requests with keyless records for each topic, keyed by the topic's first partition. */
+/**
+ * A per-topic request counter, used to assign keyless records to partitions round robin. The reader of partition 0
+ * stands for the topic in this map.
+ */
 const keylessRequests = new WeakMap<PartitionReader | Topics, number>();
 
 /**
@@ -100,9 +106,11 @@ export function partitionerOf(
 }
 
 /**
- * Creates a topic if it does not exist, by sending an auto-creating append whose expected offset is impossible, so that
- * no record is written. An append is used because it tells the leader which client's quota the topic counts against. It
- * may also use the reserve beyond the cluster's topic limit (see `mayUseReserve`).
+ * Creates a topic if it does not exist. This sends an append with `create` set and an impossible expected offset, so
+ * the leader creates the topic but writes no record.
+ *
+ * An append is used because it identifies the client, so the leader can count the topic against that client's quota. An
+ * append may also use the spare capacity that is reserved above the cluster's topic limit (see `mayUseReserve`).
  */
 export async function createByAppend(
   topics: Topics,

@@ -53,7 +53,7 @@ export interface WorkCall<T> {
   readonly signal: () => AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
   readonly responseSlots: ResponseSlots | undefined;
-  /** Encodes the response, and counts it as held. */
+  /** Encodes the response, and charges its size to the connection's memory account. */
   readonly encode: (response: WorkResponse) => T;
 }
 
@@ -63,9 +63,11 @@ const OBJECT_BYTES = 200;
 let workLimit: ElementLimit | undefined;
 
 /**
- * Returns the limit on the elements decoded from one `Work` request. The default limit does not fit, because a worker's
- * outputs can have more headers than it allows. The limit is capped at the number of objects that fit into
- * `Meter.bytesMax`: the meter would close the connection of a larger request anyway, but only after it was decoded.
+ * Returns the limit on how many elements (such as results, outputs and headers) may be decoded from one `Work` request.
+ * The default limit is too low, because a worker's outputs can have very many headers.
+ *
+ * The limit never exceeds the number of objects that fit into `Meter.bytesMax`. A larger request would make the meter
+ * close the connection anyway, but only after decoding had already used the memory.
  */
 export function workBudget(): ElementBudget {
   workLimit ??= requestElementLimit(
@@ -258,7 +260,10 @@ export class WorkCalls {
   }
 }
 
-/** Turns each result with an output that the caller may not append into a failure. */
+/**
+ * Checks that the worker may produce to the topics of its output records. If any output of a result is denied, that
+ * result is replaced by one with the outcome `fail`.
+ */
 async function failDenied(
   request: WorkRequest,
   access: CallAccess,
@@ -306,8 +311,9 @@ function shownTo(
 }
 
 /**
- * Releases the leases of a response that is not sent. With a request id they stay until they expire: the worker may
- * have retried the call, possibly on another server, and be handling the records now.
+ * Releases the leases in a response that will not be sent to the worker. If the request has a `requestId`, the leases
+ * are left to expire instead. The worker may have retried that request, possibly on another server, and may now be
+ * processing the leased records.
  */
 function release(
   control: WorkControl,
@@ -324,7 +330,10 @@ function release(
   control.work(Object.assign({}, request, onlyResults), { subject }).catch(failureOf);
 }
 
-/** The memory of a request's decoded objects. The port counts only its bytes, and a few bytes can become an object. */
+/**
+ * Estimates the heap memory of a decoded request. The gRPC or HTTP layer accounts only for the encoded size, which can
+ * be far smaller, because a few encoded bytes can decode to a whole object.
+ */
 function objectBytesOf({ results }: WorkRequest): number {
   let count = results.length;
   for (const { outputs = [] } of results) {

@@ -25,14 +25,14 @@ const PLATFORMATIC = "platformatic-kafka";
 
 export const WORKAROUNDS = {
   /**
-   * Whether Metadata must list dead brokers too. `@platformatic/kafka` 1.x crashes with a TypeError if its previous
-   * coordinator is missing. Other clients must not get dead brokers: franz-go would keep dialing its old coordinator,
-   * and admin clients ask every listed broker for its groups.
+   * Whether Metadata must also list dead brokers. `@platformatic/kafka` 1.x crashes with a TypeError if its previous
+   * coordinator is missing from the list. Other clients must not see dead brokers: franz-go would keep dialing its old
+   * coordinator, and admin clients ask every listed broker for its groups.
    *
-   * This library sends its name only to the first server that it connects to. The other servers recognize it because it
-   * always asks for authorized operations. franz-go 1.18 also omits its name (twmb/franz-go#1298), but does not ask for
-   * them. Early releases of `@platformatic/kafka` 2.x do ask, so they also match on servers that have not seen their
-   * name.
+   * `@platformatic/kafka` sends its software name only to the first server that it connects to. So the workaround also
+   * applies to an unnamed client that requests authorized operations, as this library always does. That rule excludes
+   * franz-go 1.18, which omits its name (twmb/franz-go#1298) but does not request authorized operations. The rule does
+   * match unnamed connections from early `@platformatic/kafka` 2.x releases.
    */
   listDeadBrokers({ version, software }: KafkaClientTraits, asksForOperations: boolean): boolean {
     if (software === undefined) return asksForOperations && version >= 9 && version <= 12;
@@ -56,18 +56,21 @@ export const WORKAROUNDS = {
   },
 
   /**
-   * Whether to reject ApiVersions while this server knows no leader. kafkajs stays with the first bootstrap server that
-   * responds to ApiVersions, so it would not try the others. It is recognized by sending at most version 2.
+   * Whether to reject ApiVersions while this server knows no leader. kafkajs keeps using the first bootstrap server
+   * that responds to ApiVersions, so only a rejection makes it try the other servers. The server recognizes kafkajs by
+   * its ApiVersions version, which is at most 2.
    */
   rejectHandshakeWithoutLeader({ version }: KafkaClientTraits): boolean {
     return version <= 2;
   },
 
   /**
-   * Whether a Fetch response moves the client past an offset gap with a marker whose record lies before the fetch
-   * offset, so that the client skips it. kafka-go's Reader delivers ordinary transaction markers as messages. After a
-   * response with only an empty batch, it rewinds to offset 1 (`Batch.readMessage` in 0.4.51). It is recognized by
-   * opening each connection with ApiVersions 0.
+   * Whether a Fetch response must use a hidden transaction marker to move the client past an offset gap. The marker's
+   * record has an offset below the fetch offset, so the client skips that record.
+   *
+   * kafka-go's Reader needs this, because it delivers an ordinary marker as a message. An empty batch does not work
+   * either: if the response contains nothing else, the Reader rewinds to offset 1 (`Batch.readMessage` in 0.4.51). The
+   * server recognizes kafka-go because it opens each connection with ApiVersions version 0.
    */
   coverGapWithHiddenMarker({ version, handshakeVersion }: KafkaClientTraits): boolean {
     return version === 10 && handshakeVersion === 0;

@@ -360,7 +360,7 @@ export const DEFINITIONS: readonly Definition[] = [
 
 const BY_NAME = new Map(DEFINITIONS.map((definition) => [definition.name, definition]));
 
-/** Returns a default definition for a name that is not in the catalogue. */
+/** Looks up a metric's definition. If the metric is not in the catalogue, builds a default definition from its name. */
 export function definitionOf(name: string, kind: MetricKind): Definition {
   const known = BY_NAME.get(name);
   if (known !== undefined) return known;

@@ -13,8 +13,8 @@ export interface OtelVariables {
 }
 
 /**
- * Source: OpenTelemetry, "Environment variable specification". Throws `CONFIGURATION` for
- * unsupported values, which would otherwise be ignored.
+ * Parses the `OTEL_*` variables, as defined in OpenTelemetry's "Environment variable specification". Throws
+ * `CONFIGURATION` for an unsupported value instead of silently ignoring it.
  */
 export function readOtelVariables(
   env: Readonly<Record<string, string | undefined>>,

@@ -7,7 +7,7 @@ import * as baseLimits from "../../base/limits.ts";
 
 /** The values of one metric for one set of labels. */
 export interface Series {
-  /** Escaped, because clients choose some values. */
+  /** The label values are escaped, because some of them come from clients. */
   readonly labels: Labels;
   /** For counters and gauges. */
   value: number;
@@ -25,10 +25,12 @@ const NO_LABELS: Labels = Object.freeze({});
 const OTHER = "other";
 
 /**
- * All metrics since the start. Updates are far more frequent than collections, so an update costs
- * two look-ups and an addition, without an allocation. OpenTelemetry's instruments would look up
- * their attributes at each measurement, which costs microseconds where a whole call costs tens of
- * them. The price: no views, no exemplars and no push of metrics.
+ * Stores all metrics, accumulated since the server started. Updates are far more frequent than collections, so an
+ * update is just two map lookups and an addition, and allocates nothing.
+ *
+ * OpenTelemetry's instruments are not used, because they look up their attributes on every measurement. That takes
+ * microseconds, and a whole request takes only tens of microseconds. As a result, OpenTelemetry views, exemplars and
+ * pushing metrics are not supported.
  */
 export class Registry {
   readonly #metrics = new Map<string, SeriesOfMetric>();
@@ -112,8 +114,8 @@ class SeriesOfMetric {
       return this.#findOrAdd(Object.fromEntries(Object.keys(labels).map((name) => [name, OTHER])));
     }
     const series = this.#findOrAdd(labels);
-    // Some callers create a new label object each time, so this identity cache needs a limit. Their series are still
-    // found by text.
+    // `#byLabels` is keyed by object identity. Some callers create a new label object for every update, so this cache
+    // needs a size limit. Labels that are not cached are looked up in `#byText` instead.
     if (this.#byLabels.size < 2 * baseLimits.metricSeriesMax) this.#byLabels.set(labels, series);
     return series;
   }

@@ -25,8 +25,8 @@ export interface TelemetryOptions {
   /** Enables metrics and traces. */
   readonly measures: boolean;
   /**
-   * The share of traced calls, for callers without a sampling decision; `auto`: from the variables
-   * `OTEL_*`.
+   * The fraction of calls to trace when the client has sent no sampling decision. With `auto`, the fraction is read
+   * from the `OTEL_*` environment variables.
    */
   readonly traceSampling: number | "auto";
   /** A directory for files with metrics and traces; empty: none. */
@@ -43,13 +43,16 @@ export interface TelemetryOptions {
 
 /** The telemetry of one server. */
 export interface Telemetry {
-  /** For all parts of the server, including its services. */
+  /** The observer to which all server components report their events, metrics and calls. */
   readonly observer: CallObserver;
   /** Whether metrics, traces or the access log are enabled. If not, calls need not be reported to `observer`. */
   readonly observesCalls: boolean;
   /** Returns the content of `/metrics`; undefined without metrics. */
   readonly render: (() => string) | undefined;
-  /** The series of one metric, even if metrics are not exported. Gauges of `onCollect` may be outdated. */
+  /**
+   * Returns the series of one metric, even if metrics are not exported. It does not run the `onCollect` callbacks, so
+   * the gauges that they set may be stale.
+   */
   readonly read: Registry["read"];
   /** Continues a trace that another server has begun; undefined without tracing. */
   resumeTrace(traceparent: string, name: string): Span | undefined;
@@ -84,7 +87,10 @@ export function startTelemetry(options: TelemetryOptions): Telemetry {
   };
 }
 
-/** Exports metrics and traces. Without this, the registry still counts, for the status of the server. */
+/**
+ * Starts exporting metrics and traces. The registry records metrics even if exporting is disabled, because the server's
+ * status report uses them.
+ */
 function startExport(options: TelemetryOptions, registry: Registry, log: Observer["log"]) {
   const resource = resourceOf(options);
   const startTime = hrTime();
@@ -108,7 +114,7 @@ function loggerOf(options: TelemetryOptions, registry: Registry): Logger | undef
   return new Logger({ sink, level, format, onDropped });
 }
 
-/** Creates traces only if there is an exporter. */
+/** Sets up tracing. Returns undefined if no span exporter is configured. */
 function tracingOf(
   options: TelemetryOptions,
   resource: Resource,

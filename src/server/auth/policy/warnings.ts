@@ -23,9 +23,11 @@ interface Condition extends Pick<Term, "part" | "field"> {
 type Match = (requested: string, value: string) => unknown;
 
 /**
- * Finds lines that no request can match, such as those with an unknown action, and with `*` where the matcher compares
- * names. `objects` lists names that occur in requests even if no topic has them. Conditions that are not understood
- * count as met, so a line that can match is never reported. The work is spread over turns of the event loop.
+ * Finds policy lines that no request can match. Examples are a line with an unknown action, and a line that uses `*`
+ * although the matcher compares names literally. `objects` lists the names that requests can use besides topic names.
+ *
+ * A matcher condition that this function cannot analyze is assumed to be true, so a line that can match is never
+ * reported. Yields to the event loop periodically.
  */
 export async function findUnmatchedLines(
   model: PolicyModel,
@@ -73,7 +75,8 @@ async function conditionsOf(
       return by === "==" || isRole ? { part, field, canHold } : undefined;
     }
     if (part === 1 && !isRole) {
-      // A pattern could match some topic's name, so only `==` is checked.
+      // This condition is on the request's object, usually a topic. Analyze only exact comparisons (`==`), because a
+      // pattern might match the name of some topic.
       if (by !== "==") return undefined;
       return { part, field, canHold: (value) => isTopicName(value) || objects.includes(value) };
     }

@@ -22,7 +22,7 @@ export interface Caller {
   readonly subject: string;
   /** The client's `address:port`. */
   readonly peer: string;
-  /** The reason why the caller has none of these actions for a topic; undefined if it has one. */
+  /** Returns undefined if the caller may perform at least one of `actions` on the topic, and the error otherwise. */
   rejection(actions: readonly Action[], topic: string): ProglogError | undefined;
   /** Like `rejection`, but succeeds if the caller may perform one of the actions on at least one topic. */
   rejectionEverywhere(actions: readonly Action[], topic: string): ProglogError | undefined;
@@ -32,8 +32,11 @@ export interface Caller {
    */
   isAllowedByName(actions: readonly Action[], topic: string): boolean;
   /**
-   * Whether an ACL line denies one of the actions for this specific topic. A catch-all deny line does not count, unless
-   * it fails to match `derived`, a topic that holds copies of this topic's records.
+   * Whether an ACL line denies one of the actions for this specific topic. A catch-all deny line normally does not
+   * count.
+   *
+   * `derived` names a topic that holds copies of this topic's records, such as a dead-letter topic. A catch-all deny
+   * line does count if it matches `topic` but not `derived`.
    */
   isDeniedFor(actions: readonly Action[], topic: string, derived?: string): boolean;
 }
@@ -47,7 +50,10 @@ export interface GroupClaims {
   readonly topics: readonly Iterable<string>[];
   /** The authenticated client that owns the group; empty if unknown. */
   readonly owner: string;
-  /** Whether a group without topics is reserved for its owner. Otherwise, any consumer can take it. */
+  /**
+   * Matters only while the group has no topics. If true, the group is reserved for `owner`. If false, any consumer may
+   * take the group over.
+   */
   readonly isTaken: boolean;
 }
 
@@ -65,16 +71,18 @@ export interface Decision {
 export interface AccessContext {
   readonly auditAll: boolean;
   /**
-   * For each list in `GroupClaims.topics`, the subjects known to be allowed to consume all its topics. Without this
-   * cache, every heartbeat could recheck thousands of topics.
+   * Caches successful permission checks for groups. The key is a topic list from `GroupClaims.topics`, and the value is
+   * the set of subjects that may consume every topic in that list. Without this cache, each heartbeat could recheck
+   * thousands of topics.
    */
   consumers: WeakMap<Iterable<string>, Set<string>>;
   hidden: HiddenTopics;
   /** See `GateOptions.topics`. */
   readonly topics: TopicLookup | undefined;
   /**
-   * Returns the topics whose records are copied into this one, for example as dead letters (see `sourcesOf` in `base`).
-   * If the topic gets its first source later, the permissions of open calls are rechecked.
+   * Returns the source topics of `topic`: those whose records are copied into it, for example as dead letters (see
+   * `sourcesOf` in `base`). If `topic` has no source yet and gains one later, `Gate` rechecks the permissions of all
+   * open calls.
    */
   sourcesOf(topic: string): readonly string[];
   report(decision: Decision): void;
@@ -144,14 +152,14 @@ export class CallAccess {
    */
   rejectionAtStart(): ProglogError | undefined {
     const error = this.#rejectionEverywhere();
-    // Log an allowed call here only for cluster operations: health checks are too frequent, and other calls are logged
-    // once their topic or group is known.
+    // Denials are always reported here, but allowed calls only if they are cluster operations. Allowed health checks
+    // are too frequent to log, and other allowed calls are reported later, once their topic or group is known.
     if (this.#permission?.scope === "cluster") this.#report("denied", DEFAULT_TOPIC, error);
     else if (error !== undefined) this.#report("denied", ANY_TOPIC, error);
     return error;
   }
 
-  /** For a part of the same call that needs another permission. */
+  /** Returns a `CallAccess` for the same caller and method that checks a different permission. */
   withPermission(permission: Permission): CallAccess {
     return new CallAccess(this.#context, this.caller, permission, this.#method);
   }
@@ -287,12 +295,14 @@ export class CallAccess {
     if (scope === "none") return undefined;
     const error = this.#rejectionOfActions(actions, scope === "cluster" ? DEFAULT_TOPIC : topic);
     const isInternal = isInternalName(topic, this.#context.topics);
-    // Deleting an internal topic deletes all groups, so this requires the permission for the cluster.
+    // Administering an internal topic requires the permission for the whole cluster, because deleting that topic would
+    // delete all consumer groups stored in it.
     if (isInternal && permission === OPERATIONS.administerTopic) {
       return caller.rejection(actions, DEFAULT_TOPIC);
     }
-    // Delayed records are subject to the ACL of their destination topic, but the name of the internal topic that stores
-    // them does not contain that topic's name. So clients can read them only through `ListDelayed`.
+    // This internal topic stores delayed records. They must be protected by the ACL lines for their destination topic,
+    // but those lines cannot match here, because the internal topic's name does not contain the destination's name. So
+    // clients are denied direct reads, and must use `ListDelayed`.
     if (isInternal && sourceIdOfDelayed(topic) !== undefined) {
       if (scope !== "group" && this.#has(operators)) return undefined;
       return denied(

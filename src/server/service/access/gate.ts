@@ -60,9 +60,9 @@ export class Gate {
   /** Open calls, with the function that ends each. */
   readonly #open = new PendingMap<{ access: CallAccess; revoke: (error: ProglogError) => void }>();
   /**
-   * Derived topics (such as dead-letter topics) whose settings are watched for changes. Their names have the maximum
-   * length and may have been truncated, so only their settings identify the source topic whose deny rules apply to
-   * them.
+   * The derived topics (such as dead-letter topics) whose settings are being watched. A derived topic is subject to the
+   * deny rules of its source topic, which its name normally identifies. But a name of the maximum length may have been
+   * truncated. Only the topic's settings then identify the source, and settings can change.
    */
   readonly #watched = new Set<string>();
   readonly #topics: GateTopics | undefined;
@@ -96,8 +96,8 @@ export class Gate {
   }
 
   /**
-   * Whether the ACL lines for the topic itself let a subject produce. Used for records that the server writes on the
-   * subject's behalf.
+   * Whether `subject` may produce to `topic`, ignoring any deny rules of the topics that `topic` is derived from. The
+   * server checks this before it writes records on the subject's behalf.
    */
   mayProduce(subject: string, topic: string): boolean {
     return this.callerAt(subject, "").rejection(OPERATIONS.produce.actions, topic) === undefined;
@@ -111,7 +111,10 @@ export class Gate {
     return this.#authorizer.callerAt(subject, peer);
   }
 
-  /** Without a caller, or for a method that has no permission in the table, everything is denied. */
+  /**
+   * Creates the permission checker for one call. If `caller` or `permission` is undefined, the checker denies
+   * everything.
+   */
   accessOf(
     caller: Caller | undefined,
     permission: Permission | undefined,
@@ -135,9 +138,11 @@ export class Gate {
     if (log === undefined) return sources;
     this.#watched.add(topic);
     const settings = topics?.named(topic)?.settings;
-    // Recheck open calls when the topic's settings change, because it may have gained a source topic that they are
-    // denied. No copied record can reach a reader first: the log entry that sets the source precedes those records, and
-    // this listener runs before the readers' listeners.
+    // A settings change can give this topic a source topic, whose deny rules then apply here too. So recheck all open
+    // calls when the settings change.
+    //
+    // The recheck happens before any reader receives a record copied from that source. The settings change precedes
+    // such records in the log, and this commit listener runs before the readers' listeners.
     const unsubscribe = log.onCommit(() => {
       const isSame = topics?.partition?.(log) === log;
       if (isSame && topics.named(topic)?.settings === settings) return;

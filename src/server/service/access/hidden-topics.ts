@@ -17,7 +17,10 @@ export class HiddenTopics {
   /** In LRU order, with the most recently used subject last. */
   readonly #bySubject = new Map<string, Marked>();
 
-  /** A byte for each of `topics`, which the caller sets to 1 if the subject may not see the topic. */
+  /**
+   * Returns the subject's cached flags, one byte per element of `topics`. The calling code fills the cache: it sets a
+   * byte to 1 when it finds that the subject may not see that topic.
+   */
   marksOf(subject: string, topics: SortedTopics): Uint8Array {
     const all = this.#bySubject;
     const known = all.get(subject);

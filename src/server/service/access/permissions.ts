@@ -1,7 +1,7 @@
 /**
- * The permission that each operation requires, and the operation of each method, route and request. All ports use these
- * tables, and `Gate` applies them. Admin methods name their operation in their rows (`methods/table.ts`). No other code
- * decides this.
+ * These tables map each gRPC method, HTTP route and Kafka request to an operation, and each operation to the permission
+ * that it requires. `Gate` enforces them for all protocols. Admin methods declare their operation in `methods/table.ts`
+ * instead. No other code decides which permission a request needs.
  */
 import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
 import type { LogMethodName } from "#api/codecs";
@@ -66,7 +66,7 @@ export const OPERATIONS: Readonly<Record<Operation, Permission>> = {
   backup: { scope: "cluster", actions: ["backup"], operators: [] },
 };
 
-/** The types require an entry for each method. */
+/** The operation of each gRPC method of the log service. Omitting a method is a compile error. */
 const LOG: Readonly<Record<LogMethodName, Operation>> = {
   Produce: "produce",
   ProduceStream: "produce",

@@ -26,15 +26,16 @@ export interface MeterOptions {
 }
 
 /**
- * Counts the memory that servers hold for their callers, in two parts:
+ * Tracks the memory that servers use for their clients. There are two separate limits:
  *
- * - The initial cost of a call, for its objects and headers. It is known before the call is
- *   processed. Beyond the limit new calls are rejected, and running calls continue.
- * - The growth of calls: requests, and unsent responses. This cannot be rejected. Beyond the limit the meter closes the
- *   largest connections of the subject that holds the most.
+ * - `callsBytesMax` limits the initial cost of calls (their objects and headers), which is known before a call is
+ *   processed. At this limit, new calls are rejected, and running calls continue.
+ * - `bytesMax` limits request data and unsent responses. These belong to calls that were already accepted, so it is too
+ *   late to reject them. Above this limit, the meter closes connections of the subject that uses the most memory.
  *
- * Connections that do not read are closed before slow ones: among the connections that hold at least half as much as
- * the largest, the first to be closed is the one whose last response was sent the longest ago.
+ * A connection is a candidate for closing if it uses at least half as much memory as that subject's largest connection.
+ * The candidate that has gone longest without sending a response is closed first. So clients that have stopped reading
+ * are disconnected before clients that are merely slow.
  */
 export class Meter {
   readonly bytesMax: number;
@@ -44,7 +45,7 @@ export class Meter {
   readonly #calls = new Quota(limits.callsMax, baseLimits.clientShareOfFree);
   readonly #callsBytes: Quota;
   readonly #accounts = new Set<Account>();
-  /** The number of changes so far. `Account.movedAt` uses it as a logical clock. */
+  /** How often `change` has been called. This serves as the logical clock for `Account.movedAt`. */
   #changes = 0;
 
   constructor({ bytesMax, callsBytesMax, held = { bytes: 0 } }: MeterOptions = {}) {
@@ -56,8 +57,8 @@ export class Meter {
 
   /**
    * The bytes still available for requests and responses; can be negative. Memory that belongs to no connection
-   * (`heldEntries`) is subtracted too, so it can make calls wait. It never causes a connection to be closed, because
-   * that would not free it.
+   * (`heldEntries`) also reduces this value, and can therefore make calls wait. The meter ignores that memory when it
+   * decides whether to close connections, because closing a connection would not free any of it.
    */
   get free(): number {
     const ownBytes = Math.min(this.#held.bytes, limits.heldEntriesMeterFraction * this.bytesMax);
@@ -75,8 +76,8 @@ export class Meter {
   }
 
   /**
-   * Opens the account of a connection. `onCut` must close the connection; the account is already
-   * closed then.
+   * Opens the memory account of a connection. If the meter needs to reclaim the connection's memory, it closes the
+   * account and then calls `onCut`, which must close the connection.
    */
   open(onCut: (reason: string) => void, subject = ""): Account {
     const account = new Account(this, () => onCut(REASON), subject);
@@ -106,9 +107,10 @@ export class Meter {
   /**
    * Whether a connection may start a call that costs `bytes`, given that its open calls cost `callsBytes`.
    *
-   * Once less than `RESERVED_FRACTION` of the call memory is free, a connection's calls may total only that same
-   * fraction of what is still free. So one connection with very many calls cannot lock out the others. A subject could
-   * get around this by opening many connections, so each subject also has a quota.
+   * The last `RESERVED_FRACTION` of `callsBytesMax` is reserved for connections with few calls, so that one busy
+   * connection cannot lock out the others. A connection may use the reserve only if all its calls together cost at most
+   * `RESERVED_FRACTION` of the remaining free memory. A subject could evade this rule by opening many connections, so
+   * each subject also has a quota.
    */
   hasCapacityFor(bytes: number, callsBytes: number, subject = ""): boolean {
     if (!this.#calls.admits(subject, 1) || !this.#callsBytes.admits(subject, bytes)) return false;
@@ -162,7 +164,10 @@ export class Account {
   #held = 0;
   #unread = 0;
   #isClosed = false;
-  /** The value of `Meter.changes` when a response was last sent. */
+  /**
+   * The logical time (`Meter.changes`) at which this connection last sent a response. The meter uses it to close
+   * stalled connections first.
+   */
   movedAt: number;
   #onSent: (() => void) | undefined;
 
@@ -200,8 +205,8 @@ export class Account {
   }
 
   /**
-   * Counts the start of a call with this initial cost. Returns false, and counts nothing, if there
-   * is no memory for it.
+   * Charges a new call's initial cost to this account. Returns false, and charges nothing, if there is not enough
+   * memory for the call.
    */
   begin(bytes: number): boolean {
     if (this.#isClosed || !this.meter.hasCapacityFor(bytes, this.#callsBytes, this.subject)) {
@@ -228,7 +233,7 @@ export class Account {
     this.meter.change(bytes);
   }
 
-  /** Like `hold`, for a response: positive when it is created, negative when it is sent. */
+  /** Tracks a response's memory. Pass its size when it is built, and the negated size once it has been sent. */
   holdResponse(bytes: number): void {
     if (this.#isClosed || bytes === 0) return;
     this.#unread += bytes;
@@ -289,7 +294,7 @@ export class Holding {
     this.#account.hold(bytes);
   }
 
-  /** Like `hold`, for a response: positive when it is created, negative when it is sent. */
+  /** Tracks a response's memory. Pass its size when it is built, and the negated size once it has been sent. */
   holdResponse(bytes: number): void {
     if (this.#isOver) return;
     this.#unread += bytes;

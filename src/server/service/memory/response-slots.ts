@@ -19,7 +19,7 @@ import type { Account } from "./meter.ts";
 export class ResponseSlots {
   readonly #account: Account;
   readonly #waiting = new LinkedList<Waiter>();
-  /** Reserved slots whose responses are not counted yet. */
+  /** The number of responses that have reserved a slot, but have not been charged to the memory account yet. */
   #reservedCount = 0;
   /** The last observed value of the account's unsent bytes. */
   #unread = 0;
@@ -33,7 +33,8 @@ export class ResponseSlots {
   }
 
   /**
-   * Reserves a slot for one response; call `release` once the response is counted. If it returns false, call `wait`.
+   * Tries to reserve a slot for building one response. On success, call `release` after charging the response to the
+   * memory account. If the result is false, call `wait` to queue for a slot.
    */
   reserve(): boolean {
     if (!this.#waiting.empty || this.#isFull() || this.#isTurnOver()) return false;
@@ -41,7 +42,7 @@ export class ResponseSlots {
     return true;
   }
 
-  /** Calls back with a reserved slot. To stop waiting, unlink the result. */
+  /** Queues for a slot, and calls `onReserved` once one is reserved. To cancel, call `unlink()` on the result. */
   wait(onReserved: () => void): Linked {
     const waiter = new Waiter(onReserved);
     this.#waiting.push(waiter);

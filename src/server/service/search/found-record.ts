@@ -14,8 +14,8 @@ export interface SizedRecord {
 }
 
 /**
- * A copy of the record at the cursor, so that its batch can be freed. If the record is above `bytesMax`, the key and
- * the headers get up to a quarter each, and the value gets the rest.
+ * Copies the record at the cursor, so that its batch can be freed. A record larger than `bytesMax` is truncated: the
+ * key and the headers may each use a quarter of `bytesMax`, and the value may use the remaining bytes.
  */
 export function copyRecord(
   cursor: RecordCursor,

@@ -8,8 +8,8 @@ export class SearchRange {
   from: number;
   to: number;
   /**
-   * A lower bound for the rank (sort key) of the remaining records. It only increases, which preserves the partition's
-   * order.
+   * A lower bound on the rank (sort key) of the records left in this range. It never decreases, so the results from one
+   * partition stay in log order even if their timestamps are out of order.
    */
   rank: number = -Infinity;
   /**
@@ -40,7 +40,9 @@ export class SearchRange {
     return !this.isClosed && this.from < this.to;
   }
 
-  /** Marks the offsets up to this boundary as covered. */
+  /**
+   * Removes the searched offsets from the range, by moving its start (or in a backward search, its end) to `boundary`.
+   */
   advance(boundary: number): void {
     if (this.isClosed) return;
     if (this.#isBackward) this.to = Math.max(this.from, Math.min(this.to, boundary));
@@ -73,9 +75,11 @@ export class SearchRange {
   }
 
   /**
-   * Returns the next batches in search order, and the offset to pass to `advance` once they are searched. The log can
-   * only be read forward, so a backward search has to estimate a start offset. If the read then ends before `to`, it
-   * returns no batches, and the next call starts closer.
+   * Returns the next batches in search order, and the offset to pass to `advance` once they are searched.
+   *
+   * The log can only be read forward, so a backward search guesses how far before `to` it should start reading. If it
+   * starts too early, the read does not reach `to`. This method then returns no batches, and the next call starts
+   * closer to `to`.
    */
   async read(signal: AbortSignal): Promise<RangeRead> {
     const { log } = this;
@@ -92,7 +96,8 @@ export class SearchRange {
       return { batches: [], boundary: this.to, bytes };
     }
     const first = Math.min(start, batchBaseOffset(all[0] as Uint8Array));
-    // Step back by only half of the offsets that would fit into the next read, because record sizes vary.
+    // Estimate from this read how many offsets the next read can cover, and start only half that far back. Record sizes
+    // vary, and a read that does not reach `to` has to be repeated.
     this.#readOffsets = Math.ceil((((end - first) / bytes) * this.#readBytes) / 2);
     return { batches: batches.reverse(), boundary: first, bytes };
   }

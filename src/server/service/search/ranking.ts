@@ -16,7 +16,8 @@ export class Ranking {
   readonly #entries: Entry[] = [];
   #bytes = 0;
   /**
-   * The lowest rank that was dropped. A record that ranks later must not be added, even if it is small enough to fit.
+   * The lowest rank of any record that was dropped for lack of space. A record that sorts after it must be dropped too,
+   * even if it would fit. Otherwise the results would be out of order across pages.
    */
   #droppedRank = Infinity;
 
@@ -35,7 +36,10 @@ export class Ranking {
     return rank < (last?.rank ?? this.#droppedRank);
   }
 
-  /** Calls `onDropped` for each record that is not kept, starting with the last. */
+  /**
+   * Inserts a record in rank order. If the response then overflows, removes records from its end until it fits. Calls
+   * `onDropped` for each record that is rejected or removed.
+   */
   add({ record, bytes }: SizedRecord, rank: number): void {
     if (!this.wants(rank)) {
       this.#onDropped(record);

@@ -45,9 +45,9 @@ const STEP_MEMORY_BYTES =
 const RECORD_WORK_BYTES = 64;
 
 /**
- * Scans for one page of search results. It always continues in the range whose next record comes first in timestamp
- * order, until no range can improve the response. So it merges any number of partitions, and holds only one read and
- * the response in memory.
+ * Collects one page of search results by merging the partitions in timestamp order. Each step reads from the partition
+ * whose next record sorts first. The scan is complete when no partition has a record that sorts early enough to be on
+ * the page. Only one read and the response are in memory at a time, however many partitions there are.
  */
 export class SearchScan {
   readonly #host: ScanHost;
@@ -85,8 +85,10 @@ export class SearchScan {
   }
 
   /**
-   * Returns the limit that stopped the scan, which is meaningful only if the ranges have records left. Without
-   * `mayFetch`, it rejects with `ColdRead` at the first records in the archive, and the next call resumes there.
+   * Runs the scan, and returns which limit stopped it. Ignore that result if no records are left to search.
+   *
+   * If `mayFetch` is false and the scan reaches records that must be downloaded from the archive, it rejects with
+   * `ColdRead`. Calling `run` again resumes at those records.
    */
   async run(mayFetch: boolean): Promise<SearchLimit> {
     const { subject, signal } = this.#host;
@@ -156,7 +158,8 @@ export class SearchScan {
     for (const batch of batches) {
       const { baseTimestamp, maxTimestamp, recordCount } = readBatchHeader(batch);
       if (recordCount === 0) continue;
-      // A wrong timestamp in the header is harmless: it only moves the records to a later page.
+      // The timestamp in the batch header can be wrong. At worst, the batch's records then appear on a later page of
+      // the results.
       const bestRank = this.#rankOf(this.#query.newestFirst ? maxTimestamp : baseTimestamp);
       range.rank = Math.max(range.rank, bestRank);
       if (!this.#ranking.wants(range.rank)) return;

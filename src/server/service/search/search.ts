@@ -144,14 +144,17 @@ async function rangeOf(
   if (from > log.highWatermark) throw inPartition(offsetOutOfRange(from, log), log.partition);
   const asked = request.to === "end" ? Infinity : await resolve(request.to);
   const to = Math.max(from, Math.min(asked, log.stableOffset));
-  // Report the records that an open transaction keeps out of the search. A search from "end" asks for no existing
-  // records, so it has none to report.
+  // The search stops at the stable offset. If the client asked for more, tell it which offsets an open transaction is
+  // blocking. A search that starts at "end" asks for no existing records, so nothing is reported for it.
   const isShort = to < asked && request.from !== "end";
   const held = isShort ? heldRange(log.partition, partitionEnds(log), to) : [];
   return [new SearchRange(log, from, to, request.newestFirst), held];
 }
 
-/** The offset that a bound names for the searched partition with this index. */
+/**
+ * Returns the offset that `bound` specifies for the partition at position `at` among the searched partitions. Returns
+ * undefined if the bound is not given as an offset.
+ */
 function offsetIn(bound: SearchBound, at: number): number | undefined {
   if (typeof bound === "number") return bound;
   return isList(bound) ? bound[at] : undefined;

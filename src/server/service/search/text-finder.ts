@@ -107,7 +107,8 @@ export class TextFinder {
       this.#matchStart = match === null ? Infinity : this.#windowStart + match.index;
       this.#matchEnd = this.#matchStart + (match?.[0].length ?? 0);
     }
-    // All matches have the same number of characters, so a later one also ends later.
+    // Only the first match needs checking. All matches have the same number of characters, so if the first one extends
+    // past `end`, every later one does too.
     return this.#matchEnd <= end;
   }
 }

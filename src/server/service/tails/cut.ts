@@ -1,11 +1,13 @@
 /**
- * Splits (cuts) a batch at a stream's position. Compaction repacks records into new batches, so that position can fall
- * in the middle of a batch. If the whole batch were sent, the 0.2.0 client would deliver its earlier records a second
- * time.
+ * Splits ("cuts") a batch at a stream's read offset. Compaction repacks records into new batches, so that offset can
+ * fall in the middle of a batch. If the server sent the whole batch, a 0.2.0 client would deliver the records before
+ * that offset a second time.
  *
- * After a reconnect, a client requests the last offset that it already has. It drops the first batch if that batch ends
- * with this offset, so the split gives the offset a batch of its own. The client also compares that batch's checksum
- * with that of the last batch that it received. The split sets the `erased` attribute, which disables this comparison.
+ * After a reconnect, a client reads from the last offset that it has already received. It discards the first batch of
+ * the response if that batch ends with this offset. The split therefore puts this offset into a batch of its own.
+ *
+ * The client also expects the discarded batch to have the same checksum as the last batch that it received. A split
+ * batch would fail that check, so it gets the `erased` attribute, which makes the client skip the check.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
@@ -43,8 +45,9 @@ import type { Run } from "./page.ts";
 const largeLock = new Semaphore(1);
 
 /**
- * Returns the batches of a read at `offset`, with the first batch split in two: a batch for `offset` alone, and a batch
- * for its later offsets, if any. Both have the `erased` attribute.
+ * Takes the batches that were read at `offset`, and splits the first of them in two. One part contains only `offset`,
+ * and the other contains the rest of the batch, if any. Both parts get the `erased` attribute, so that the client skips
+ * its checksum comparison.
  */
 export async function cutRun(
   read: readonly Uint8Array[],
@@ -60,7 +63,7 @@ export async function cutRun(
 
 /**
  * Splits a batch as described at `cutRun`. The batch is returned unsplit if clients cannot decode it, or if its parts
- * would not fit into one message. Neither is the case for a multi-record batch written by compaction.
+ * would not fit into one message. A multi-record batch that compaction wrote can always be split.
  */
 async function cut(batch: Uint8Array, offset: number, subject?: string): Promise<Uint8Array[]> {
   if (isGapBatch(batch)) return [batch];

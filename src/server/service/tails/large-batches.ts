@@ -41,17 +41,17 @@ export interface Content {
 /** A large batch, shared by all of its readers. It is waiting for memory, loaded, or failed. */
 export class LargeBatch {
   readonly log: PartitionReader;
-  /** The offset of one of its records. */
+  /** Any offset within the batch. It is used to read the batch from the log. */
   readonly offset: number;
   readonly endOffset: number;
   /** Readers with the same key can share the batch. */
   readonly key: string;
   readonly readers: Set<LargeReader> = new Set<LargeReader>();
-  /** The subjects in whose queues the batch waits. */
+  /** The subjects that have requested this batch. The batch is queued for loading once per subject. */
   readonly subjects: Set<string> = new Set<string>();
   content: Content | undefined;
   failure: { readonly error: unknown } | undefined;
-  /** The log has replaced this batch by another batch. */
+  /** Set if `read` found a different batch at this offset, for example because compaction repacked the records. */
   #isGone = false;
   /** The value of `log.erasures` when the batch was last known to be current. */
   #erasures: number;
@@ -72,8 +72,8 @@ export class LargeBatch {
   get isOutdated(): boolean {
     const { log, content } = this;
     if (isOutdated(log, this.#erasures, content === undefined ? [] : [content.batch])) return true;
-    // The batch is still current. Save the counter so that the same erasure or compaction is not checked again, because
-    // this getter runs for every record.
+    // No erasure or compaction so far has affected this batch. Save the current `log.erasures` counter, so that later
+    // calls need not repeat the check. This getter runs for every record, so it must be cheap.
     this.#erasures = log.erasures;
     return false;
   }
@@ -84,7 +84,7 @@ export class LargeBatch {
     return this.#isGone || (content !== undefined && offset < batchBaseOffset(content.batch));
   }
 
-  /** Undefined if the batch is gone. */
+  /** Reads the batch from the log, decompressing it if needed. Returns undefined if the batch has been replaced. */
   async read(): Promise<Content | undefined> {
     const { log, offset, endOffset } = this;
     // The first records of the batch may have been deleted meanwhile.
@@ -103,14 +103,14 @@ export class LargeBatch {
 }
 
 /**
- * The batches that are too large for pages, for the readers of all partitions. A few KiB
- * on the disk can be 64 MiB in memory, so:
+ * Loads the batches that are too large for `PageCache`, for the readers of all partitions. A batch of a few KiB on disk
+ * can decompress to 64 MiB, so memory is limited as follows:
  *
- * - Readers of the same batch share one copy, which the meter counts.
- * - Batches are decompressed one after another, when the meter has capacity, and subjects are served round robin. A
- *   waiting batch holds no memory, because it is read from the log when it is next.
- * - While others wait, a batch stays only for a limited time, and only while it is read. Its remaining
- *   readers then wait for it again, so that a slow reader blocks no other one.
+ * - Readers of the same batch share one copy, which is charged to the memory meter.
+ * - Batches are decompressed one at a time, when enough memory is free. Subjects are served round robin. A queued batch
+ *   uses no memory, because it is not read from the log until it reaches the front of the queue.
+ * - If other batches are queued, a loaded batch is evicted after a time limit, or sooner if it is idle. Readers that
+ *   have not finished it must queue again. This keeps a slow reader from blocking the others.
  */
 export class LargeBatches {
   /** Lets only one single-record read resume per event loop turn. */
@@ -118,11 +118,17 @@ export class LargeBatches {
   readonly #clock: Clock;
   readonly #meter: Meter;
   readonly #onRejected: (subject: string) => void;
-  /** Caps the free memory that a batch or response waits for. A larger one proceeds once this much is free. */
+  /**
+   * The most free memory that a batch or response has to wait for. Even if it needs more, it may proceed once this many
+   * bytes are free.
+   */
   readonly #batchBytesMax: number;
   readonly #known = new WeakMap<PartitionReader, Map<string, LargeBatch>>();
   readonly #waiting = new Set<LargeBatch>();
-  /** The load order, with each batch once for each subject that reads it. Can include batches that no longer wait. */
+  /**
+   * The queue of batches to load. A batch appears once per subject that requested it. A batch that is no longer in
+   * `#waiting` is skipped when it reaches the front.
+   */
   readonly #order = new RoundRobinQueue<LargeBatch>();
   readonly #held = new Set<LargeBatch>();
   #loading: LargeBatch | undefined;
@@ -242,7 +248,10 @@ export class LargeBatches {
     void this.#load(large);
   }
 
-  /** The size of a batch is not known in advance, so it needs memory for the largest possible batch. */
+  /**
+   * Evicts batches as needed, and returns whether the next batch may be loaded. Its decompressed size is not known yet,
+   * so there must be room for the largest possible batch.
+   */
   #ensureCapacity(): boolean {
     const nowMs = this.#clock.monotonic();
     const hasCapacity = (): boolean =>

@@ -37,7 +37,7 @@ interface Unfinished<T> {
   /** The next chunk. It is encoded in advance, to detect which chunk is the last. */
   nextChunk: T;
   readonly offset: number;
-  /** The checksum of its batch. */
+  /** The checksum of the batch that contains the record. */
   readonly crc: number;
 }
 
@@ -47,8 +47,8 @@ export class LargeRead<T> implements LargeReader {
   readonly subject: string;
   readonly isRaw: boolean;
   /**
-   * Set if compaction has replaced the batch. The last step did not advance, and the reader must look up its batch
-   * again.
+   * Set if compaction has replaced the batch. `next` then returns without advancing, and the caller must read the log
+   * again to find the batch that now contains its offset.
    */
   isReplaced = false;
   readonly #all: LargeBatches;
@@ -79,8 +79,9 @@ export class LargeRead<T> implements LargeReader {
   }
 
   /**
-   * The output for the first record at or after `offset`. `offset` must not decrease between calls. If the result is
-   * undefined, `onReady` is called when the reader should ask again. Throws if the batch cannot be read.
+   * Returns the next encoded chunk, for the first record at or after `offset`. `offset` must not decrease between
+   * calls. Returns undefined if the reader has to wait, and calls `onReady` when it should try again. Throws if the
+   * batch cannot be read.
    */
   next(offset: number): Step<T> | undefined {
     const content = this.#open(offset);
@@ -178,7 +179,10 @@ function changedWhileSent(offset: number): ProglogError {
   return new ProglogError("UNAVAILABLE", message);
 }
 
-/** The first record of a large batch at or after an offset, or else the offset at which to continue. */
+/**
+ * Reads and encodes the first record at or after `range.offset` in a large batch. If the batch has no such record, the
+ * result has no `chunk`, and the caller should continue reading at `nextOffset`.
+ */
 export async function readLargeRecord<T>(
   source: { readonly large: LargeBatches; readonly log: PartitionReader },
   range: { readonly offset: number; readonly endOffset: number },
@@ -206,8 +210,9 @@ export async function readLargeRecord<T>(
 }
 
 /**
- * Runs `work` on a whole large batch, when it is in memory. If the batch is evicted before `work` ends, its memory is
- * charged to the caller from then on. Resolves with false if compaction has replaced the batch.
+ * Waits until a large batch is loaded, and then runs `work` on it. If the batch is evicted while `work` is still using
+ * it, the batch's memory is charged to `caller.holding` from then on. Resolves with false if compaction has replaced
+ * the batch.
  */
 export async function withLargeBatch(
   { large: all, log }: { readonly large: LargeBatches; readonly log: PartitionReader },

@@ -36,7 +36,7 @@ export interface Run {
   readonly inflated: ReadonlyMap<Uint8Array, Uint8Array> | undefined;
   /** Set if the run is a single batch that is too large for a page, and is not decompressed. See `LargeBatches`. */
   readonly isLarge?: boolean;
-  /** Set if `cutRun` produced this run. */
+  /** Set if the batches have passed through `cutRun`, which splits the first batch at the stream's read offset. */
   readonly isCut?: boolean;
 }
 
@@ -224,8 +224,8 @@ export class KeptPages {
 }
 
 /**
- * The most recently used pages of a partition by first offset. The pages of all caches together have
- * at most `pageCacheBytes`, except for a single larger one.
+ * An LRU cache of one partition's pages, keyed by their first offset. All caches share a total limit of
+ * `pageCacheBytes`. The limit is exceeded only if a single page is larger than that.
  */
 export class PageCache {
   readonly #pages = new Map<number, KeptPage>();
@@ -233,7 +233,7 @@ export class PageCache {
   readonly #version: () => unknown;
   #seen: unknown;
 
-  /** All pages are dropped when the result of `version` changes, which means that batches were replaced. */
+  /** `version` must return a new value whenever the log replaces stored batches. The cache then drops all its pages. */
   constructor(kept: KeptPages, version: () => unknown = () => undefined) {
     this.#kept = kept;
     this.#version = version;

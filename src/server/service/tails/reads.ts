@@ -42,7 +42,10 @@ export type ReadKind = TailFormat["kind"] | "cut";
 
 export interface TailReader {
   readonly subject: string;
-  /** Called when the result is available. The reader calls `TailReads.release` when it is served next. */
+  /**
+   * Called when the disk read has finished. The reader must call `TailReads.release` the next time that the scheduler
+   * runs it.
+   */
   onRead(): void;
 }
 

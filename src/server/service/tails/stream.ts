@@ -24,16 +24,19 @@ export abstract class TailEntry extends Linked {
   }
 
   abstract serve(): void;
-  /** Ends the entry with an error, for example at shutdown. */
+  /** Ends this stream or call with an error, for example at shutdown. */
   abstract fail(error: ProglogError): void;
 }
 
-/** `PartitionTails` as its entries see it. Each call moves the entry to another queue. */
+/**
+ * The part of `PartitionTails` that a stream or waiting call (a `TailEntry`) uses. `wait`, `ready` and `hold` each move
+ * the entry to the corresponding scheduler queue.
+ */
 export interface TailHost {
   readonly log: PartitionReader;
   readonly reads: Readonly<Record<ReadKind, TailReads>>;
   readonly large: LargeBatches;
-  /** Parks an entry that has caught up until the next commit. */
+  /** Parks a stream or call until the next commit, because it has no more records to read. */
   wait(entry: TailEntry): void;
   /** Queues an entry that has work to do. */
   ready(entry: TailEntry): void;
@@ -57,9 +60,10 @@ export interface TailSink {
   /** Releases the memory that `hasCapacity` reserved. Called instead of `write` if there turns out to be no chunk. */
   releaseCapacity?(): void;
   /**
-   * Writes a chunk. Other streams share the buffer, so it must not be modified. If it returns
-   * false, the sink is full, and gets nothing more before it calls `TailStream.resume()`.
-   * `isPartial`: the next chunk continues the same record; only for formats with `encodeInChunks`.
+   * Writes a chunk. The sink must not modify the buffer, because other streams share it. Returns false if the sink is
+   * now full. The stream then pauses until the sink calls `TailStream.resume()`.
+   *
+   * `isPartial` means that the next chunk continues the same record. Only formats with `encodeInChunks` split records.
    */
   write(chunk: Buffer, isPartial?: boolean): boolean;
   /**
@@ -97,16 +101,20 @@ export interface TailOptions {
   /** Ends the stream after its first page or large batch, so that it reads the log at most once. */
   readonly isOneRead?: boolean;
   /**
-   * Whether the client may be resuming, in which case it compares the stream's first batch with the last batch that it
-   * received. On a compacted topic, that first batch must then be split: see `cutRun`. Defaults to true.
+   * Whether the client may be resuming an earlier stream. A resuming client expects the first batch to repeat the last
+   * batch that it received. Compaction may have changed the batch boundaries since then, so on a compacted topic the
+   * server must split the first batch (see `cutRun`). Defaults to true.
    */
   readonly mayRepeat?: boolean;
 }
 
 /**
- * One stream that follows the log: it sends the committed records from its offset on, then waits
- * for new ones. While it is not served, it is in exactly one list of `Tails`: waiting (for a commit),
- * ready, or held (by a full sink, a read or a fetch).
+ * A stream that sends the committed records from a start offset, and then waits for new records. Whenever it is not
+ * running, the stream is in exactly one scheduler queue:
+ *
+ * - waiting: it has caught up, and waits for the next commit.
+ * - ready: it has work to do.
+ * - held: it is blocked by a full sink, a disk read or a download from the archive.
  */
 export class TailStream extends TailEntry implements TailReader {
   readonly format: TailFormat;
@@ -194,7 +202,8 @@ export class TailStream extends TailEntry implements TailReader {
     this.#large?.close();
     this.#sink.releaseCapacity?.();
     try {
-      // Do not hand the fetch to the sink within a large batch, because a record may be partly written.
+      // The sink may close this stream and do the download itself. Do not offer that in the middle of a large batch,
+      // because the stream may have sent only part of a record.
       if (this.#large === undefined && this.#sink.takesFetch?.(cold) === true) return;
       await cold.fetch(this.subject, this.#fetching.signal);
       this.#fetching = undefined;
@@ -241,13 +250,14 @@ export class TailStream extends TailEntry implements TailReader {
         if (!this.#deliver(chunk, nextOffset, isPartial)) return;
       }
     } finally {
-      // The cache is discarded with its last stream, so that stream must not add a page after it has ended.
+      // The page cache is discarded when the last stream that uses it ends. If this stream was the last one and has
+      // just ended, do not add a page to the discarded cache.
       if (page !== undefined && (shared || !this.#ended)) this.#keep(page);
     }
     this.#tails.ready(this);
   }
 
-  /** Undefined if the stream has to wait. */
+  /** Returns the next chunk of the current large batch, or undefined if the stream has to wait for it. */
   #largeStep(): Step<Buffer> | undefined {
     const large = this.#large;
     const step = large?.next(this.#offset);
@@ -315,7 +325,10 @@ export class TailStream extends TailEntry implements TailReader {
     return undefined;
   }
 
-  /** Returns the page for a run. For a large batch, it starts a queued `LargeRead` instead, and returns undefined. */
+  /**
+   * Builds a page from the batches that were read. If the first batch is too large for a page, starts a `LargeRead` for
+   * that batch instead, and returns undefined.
+   */
   #open(run: Run): Page | undefined {
     const first = run.batches[0] as Uint8Array;
     if (run.isLarge !== true && !isStoredLarge(first)) return this.#enter(this.#pageOf(run));

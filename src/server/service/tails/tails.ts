@@ -104,12 +104,12 @@ export class Tails {
     return this.#entries.total;
   }
 
-  /** Ends all entries that wait for new records with this error. New ones are still accepted. */
+  /** Fails every stream and call that is waiting for new records. Unlike `close`, this still allows new readers. */
   dismiss(error: ProglogError): void {
     for (const partition of [...this.active]) partition.endWaiting(error);
   }
 
-  /** Ends all entries with this error, and rejects new ones with it. */
+  /** Fails all streams and waiting calls with `error`. Later attempts to start one throw the same error. */
   close(error: ProglogError): void {
     if (this.#closed !== undefined) return;
     this.#closed = error;
@@ -129,9 +129,12 @@ export class Tails {
     this.#wholeTopics.add(subject, -slots);
   }
 
-  // For `PartitionTails` and `WholeTopicStream`.
+  // The following methods are meant only for `PartitionTails` and `WholeTopicStream`.
 
-  /** Counts a new entry. Throws `RESOURCE_EXHAUSTED`, or the error that was passed to `close`. */
+  /**
+   * Counts a new stream or waiting call against the subject's quota. Throws `RESOURCE_EXHAUSTED` if the quota is used
+   * up. After `close(error)`, throws that error.
+   */
   admit(subject = ""): void {
     if (this.#closed !== undefined) throw this.#closed;
     this.#take(this.#entries, subject, 1, "are following the log");
@@ -281,7 +284,7 @@ export class PartitionTails implements TailHost {
     return watch;
   }
 
-  /** Ends the entries that wait for new records with this error. */
+  /** Fails every stream and call that is waiting for new records in this partition. */
   endWaiting(error: ProglogError): void {
     for (const list of [...this.#waiting.values()]) endAll(list, error);
   }
@@ -291,7 +294,7 @@ export class PartitionTails implements TailHost {
     for (const list of [...this.#waiting.values(), this.#held]) endAll(list, error);
   }
 
-  // The methods of `TailHost`, for the entries.
+  // The following methods implement `TailHost`.
 
   wait(entry: TailEntry): void {
     let list = this.#waiting.get(entry.subject);

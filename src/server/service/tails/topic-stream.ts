@@ -65,7 +65,10 @@ export class WholeTopicStream implements ChangeListener {
   readonly #offsets: number[] = [];
   /** The partitions that have records, in the order of their visits. */
   readonly #queue = new Set<number>();
-  /** The partitions that have not reached their ends. An open transaction can keep them waiting. */
+  /**
+   * The number of partitions that have not been read up to their end offset. This includes partitions that an open
+   * transaction is blocking.
+   */
   #unfinishedCount = 0;
   #visit: { readonly partition: number; readonly stream: TailStream } | undefined;
   /**
@@ -74,20 +77,27 @@ export class WholeTopicStream implements ChangeListener {
    */
   readonly #cold = new Map<number, ColdRead>();
   /**
-   * The current download from the archive. The next download starts only after the stream has read from this partition.
-   * Otherwise, with a slow client, downloaded data would expire before it is read.
+   * The current download from the archive, which is for one partition. The next download starts only after the stream
+   * has read from that partition. If downloads ran ahead of a slow client, their data would expire before it is read.
    */
   #fetch:
     { readonly partition: number; readonly stop: AbortController; isDone: boolean } | undefined;
   #recordsLeft: number;
-  /** The partition visits left in this round, and the share of the record limit that each visit gets. */
+  /**
+   * The stream works in rounds, and reads each partition that has records once per round. `#roundVisits` is the number
+   * of reads left in this round. `#roundRecords` is the record limit for each read, which divides the stream's
+   * remaining limit evenly among the partitions.
+   */
   #roundVisits = 0;
   #roundRecords = 0;
-  /** The slots taken from the quota for whole-topic streams: one for reading, plus one for each watched partition. */
+  /**
+   * How many slots this stream holds in the quota for whole-topic streams. It needs one slot for reading, plus one for
+   * each partition that it watches for new records.
+   */
   #shareSlots = 0;
   /**
-   * The stream keeps its slot between partition visits, so that it can continue even if the server reaches its stream
-   * limit.
+   * Whether this object holds a slot in the server's stream limit (see `Tails.admit`). It holds one between the reads
+   * of two partitions, so that the next read is not rejected if the server reaches the limit in the meantime.
    */
   #keepsSlot = false;
   #isFull = false;
@@ -185,7 +195,7 @@ export class WholeTopicStream implements ChangeListener {
     }
   }
 
-  /** Partitions without an offset begin at their start. */
+  /** Adds partitions to the stream. A partition that is missing from `offsets` is read from its lowest offset. */
   #add(partitions: readonly PartitionReader[], offsets: readonly number[]): void {
     const count = this.#sources.length + partitions.length;
     if (this.#follows) this.#takeShare(partitions.length);
@@ -256,8 +266,11 @@ export class WholeTopicStream implements ChangeListener {
   }
 
   /**
-   * Ends a visit that needs the archive, so that other partitions send their new records meanwhile. If the visit after
-   * the fetch needs another fetch, it waits instead of being postponed again, which bounds the attempts.
+   * Stops reading the current partition because its next records must be downloaded from the archive. Other partitions
+   * can then send their new records during the download. Returns whether the read was postponed.
+   *
+   * A read is postponed only once, so that it cannot be retried forever. If the retried read needs another download,
+   * the whole stream waits for that download.
    */
   #postpone(cold: ColdRead): boolean {
     if (!this.#follows || this.#visit === undefined) return false;
@@ -303,7 +316,7 @@ export class WholeTopicStream implements ChangeListener {
   }
 
   readonly #visitSink: TailSink = {
-    // The sink may still be full from the last record of the previous visit.
+    // Check `#isFull` too, because the previous partition's last record may have filled the sink.
     hasCapacity: () => !this.#isFull && this.#sink.hasCapacity?.() !== false,
     releaseCapacity: () => this.#sink.releaseCapacity?.(),
     write: (chunk, isPartial = false) => {

@@ -33,8 +33,8 @@ export interface CatalogPorts extends SpoolOptions {
   readonly retry: Retry;
   readonly pageRowsMax?: number | undefined;
   /**
-   * Whether tiering is on. The writer may then set `isOnlyCopy` at any time, even between uploading a pack and listing
-   * it.
+   * Whether tiered storage is enabled. If so, the writer may set `isOnlyCopy` at any time, even between uploading a
+   * pack and adding that pack to the catalog.
    */
   readonly tiers?: boolean | undefined;
 }
@@ -122,7 +122,7 @@ export function deposed({ location }: Pick<ObjectStore, "location">): ProglogErr
  */
 export class Catalog {
   readonly ports: CatalogPorts;
-  /** The store may have packs or pages that `head` does not list. */
+  /** Whether the store may contain packs or pages that `head` does not reference, which a sweep should delete. */
   hasGarbage = true;
   readonly #lock = new Semaphore(1);
   /** The keys of uploaded or uploading packs that may yet be added to `head`. A sweep must not delete them. */
@@ -223,7 +223,7 @@ export class Catalog {
     });
   }
 
-  /** Completes an `update` whose outcome is unknown. */
+  /** If the last write of `head` has an unknown outcome, resends that write to determine whether it took effect. */
   settle(): Promise<void> {
     return this.#lock.run(() => this.#settle());
   }
@@ -294,7 +294,10 @@ export class Catalog {
     return name;
   }
 
-  /** Ends all reservations, which is safe because only a `PackRun` reserves names, and an archive has one at a time. */
+  /**
+   * Releases all pack names that `reserveName` has reserved. This cannot affect another task: only a `PackRun` reserves
+   * names, and only one `PackRun` is active per archive.
+   */
   endReservations(): void {
     this.#reserved.clear();
   }

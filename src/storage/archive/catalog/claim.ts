@@ -40,7 +40,7 @@ import type { TailChain } from "./tail.ts";
 import { noArchive, readArchive, withListing } from "./view.ts";
 import type { ArchiveView, Listing } from "./view.ts";
 
-/** The log that is to continue an archive. */
+/** The log whose entries will be appended to the archive. A claim first compares this log with the archive. */
 export type ComparedLog = Pick<BackupSource, "barrier" | "cursorAt">;
 
 export interface ClaimRequest {
@@ -51,7 +51,7 @@ export interface ClaimRequest {
   readonly log?: ComparedLog | undefined;
   /** Allows the claim even if the log has already deleted entries that were never archived, which leaves a gap. */
   readonly allowsGap: boolean;
-  /** Whether the archive may have another owner. If so, the archive must already exist. */
+  /** Allows the claim even if another cluster owns the archive. A take-over requires an existing archive. */
   readonly isTakeOver?: boolean;
   /** Allows a take-over even if the archive holds the only copy of some of the current owner's records. */
   readonly isForced?: boolean | undefined;
@@ -62,7 +62,9 @@ export interface ClaimRequest {
    * reserved, or that its owner was not responding. That finding is valid only for this epoch.
    */
   readonly start?: { readonly vacantEpoch: number };
-  /** For a server that may have cold segments. */
+  /**
+   * Set by a server that may have cold segments, whose entries it has evicted from disk and reads from this archive.
+   */
   readonly reliance?: Reliance | undefined;
   /**
    * Allows the claim to create a new archive after an operator has emptied the location, even if uploads that were in
@@ -73,13 +75,16 @@ export interface ClaimRequest {
 
 export interface Claimed {
   readonly catalog: Catalog;
-  /** The tail objects of the previous writers. The chain may have a missing object. */
+  /** The tail objects that previous writers uploaded. The sequence can have a gap where an object is missing. */
   readonly chain: TailChain;
   /** The position after the last entry that could be read; undefined in an archive without any. */
   readonly end: Cursor | undefined;
 }
 
-/** Why a log may not continue an archive: it has another owner, or other entries. */
+/**
+ * Returns why a claim was rejected: `foreign` if another cluster owns the archive, or `diverged` if the archive's
+ * entries do not match the log. Returns undefined for any other error.
+ */
 export function rejectionOf(error: ProglogError): "foreign" | "diverged" | undefined {
   const { reason } = error.details;
   return reason === "foreign" || reason === "diverged" ? reason : undefined;
@@ -201,7 +206,10 @@ interface Inspected {
   readonly commitIndex: number;
 }
 
-/** `lastExact` is the last index that can be restored, if one is known. */
+/**
+ * Builds the error for an archive whose initial upload has not finished. `lastExact` is the last log index that can be
+ * restored, if known. The message then suggests restoring up to that index.
+ */
 export function firstUploadUnfinished(
   store: NamedStore,
   { head, nextIndex }: Pick<ArchiveView, "head" | "nextIndex">,
@@ -220,7 +228,8 @@ export function firstUploadUnfinished(
 export function checkOwner(store: NamedStore, head: HeadSummary, request: ClaimRequest): void {
   const { location } = store;
   if (request.start !== undefined && head.isReserved) {
-    // Since the startup check, the owner may have claimed the archive again or enabled tiering.
+    // The starting server found earlier that it may take over this archive. That finding no longer holds if the owner
+    // has since claimed the archive again (which raises the epoch) or enabled tiered storage.
     const isVacant = head.epoch === request.start.vacantEpoch && !head.isOnlyCopy;
     if (!isVacant) throw reservedArchive(store, head);
   }
@@ -256,7 +265,7 @@ export function checkOwner(store: NamedStore, head: HeadSummary, request: ClaimR
   );
 }
 
-/** Checks that the log continues the archive. Returns its commit index. */
+/** Checks that the log matches the end of the archive, so it can append there. Returns the log's commit index. */
 async function compare(
   { store, signal }: CatalogPorts,
   { log, allowsGap, reliance, isTakeOver = false }: ClaimRequest,
@@ -308,19 +317,20 @@ async function compare(
 export interface TakeOverOptions extends CommandOptions {
   /** The cluster id of the new owner. */
   readonly owner: string;
-  /** The new owner's log, unless it will be restored from the result. */
+  /** The new owner's log. Absent if that log will be restored from the archive after the take-over. */
   readonly log?: ComparedLog | undefined;
   readonly isForced?: ClaimRequest["isForced"];
   readonly reliance?: ClaimRequest["reliance"];
 }
 
 /**
- * Transfers a continuous archive to another cluster, and returns its contents, to which the previous owner can no
- * longer add. The log of the new owner must begin with exactly these entries.
+ * Transfers a continuous archive to another cluster, and returns the archive's contents. From then on, the previous
+ * owner cannot add entries. The new owner's log must begin with exactly the returned entries.
  */
 export function takeOver(options: TakeOverOptions): Promise<ArchiveView> {
-  // Set `isReserved`, which stops a starting server from simply taking the archive over. The new owner's server may run
-  // without `archive-restore`, and it sets the flag from its own configuration only when it first claims the archive.
+  // Set `isReserved`, so that a starting server cannot simply take the archive over. The new owner needs this
+  // protection if it runs without `archive-restore`, but it cannot set the flag itself until its first claim. That
+  // claim overwrites the flag according to the owner's configuration.
   return takeOverWith(options, { isReserved: true });
 }
 
@@ -361,8 +371,8 @@ export async function takeOverForStart(options: StartOptions): Promise<ArchiveVi
   if (found.nextIndex > 0) await options.check?.(found);
   const { head } = found;
   if (head.isReserved) {
-    // An owner that does not respond may just be restarting. A take-over is acceptable only if the owner's disk still
-    // has all records.
+    // Never take over automatically if the archive holds the only copy of some records. An owner that does not respond
+    // may just be restarting, and would still need those records.
     if (head.isOnlyCopy) throw reservedArchive(store, head);
     options.onAsking?.(head.owner, limits.ownerResponseMsMax);
     if (await isOwnerRunning(ports, options.clock ?? systemClock)) {
@@ -374,7 +384,7 @@ export async function takeOverForStart(options: StartOptions): Promise<ArchiveVi
   return view.nextIndex > 0 ? view : undefined;
 }
 
-/** The archive as this process wrote it last. */
+/** The catalog state that this process last wrote, before the archive's location was emptied. */
 export type PreviousArchive = Pick<CatalogState, "head" | "packs">;
 
 /**
@@ -391,7 +401,8 @@ async function epochOfRemains(
   previous: PreviousArchive | undefined,
   reliance: Reliance | undefined,
 ): Promise<number> {
-  // Check the store too: followers may have cold segments even if the leader has none.
+  // Find out whether any server depends on the archive for evicted entries. `reliance` covers only this leader, and
+  // followers may have cold segments even if the leader has none. So also look for the id that `markOnlyCopy` stores.
   const isOnlyCopy =
     (reliance?.archiveId ?? (await readOnlyCopyId({ store, signal }))) !== undefined;
   const rejection = (what: string, advice: string): ProglogError =>

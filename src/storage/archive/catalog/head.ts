@@ -24,7 +24,10 @@ import type { CallOptions, ReadableStore } from "../stores/object-store.ts";
 
 export const HEAD_KEY = "head";
 
-/** The owner of a rebuilt `head`. The first log that has the archive's last entry becomes its owner. */
+/**
+ * The placeholder owner in a `head` that was rebuilt. The first cluster to claim the archive becomes the owner,
+ * provided that its log contains the archive's last entry.
+ */
 export const NO_OWNER = "";
 
 export type ArchiveKind = "backup" | "continuous";
@@ -44,12 +47,18 @@ export interface HeadSummary {
   readonly kind: ArchiveKind;
   /** The id of the cluster that owns the archive, or `NO_OWNER`. */
   readonly owner: string;
-  /** Whether servers may have evicted entries. Releases without tiering reject such a `head`. */
+  /**
+   * Whether the archive may hold the only copy of some entries, because servers may have evicted them from their disks.
+   * Releases without tiered storage reject a `head` that has this flag.
+   */
   readonly isOnlyCopy: boolean;
   /**
-   * Whether the archive is protected from automatic take-over by a starting server (see `presence.ts`). An owner sets
-   * this if it runs without `archive-restore`. Releases up to 0.4.0 do not respond to the liveness probe, but they also
-   * ignore this flag and write false, so it is never set while one of them is the writer.
+   * Whether the archive is protected from automatic take-over by a starting server. The starting server must then first
+   * probe whether the owner is still running (see `presence.ts`). An owner sets this flag if it runs without
+   * `archive-restore`.
+   *
+   * Releases up to 0.4.0 do not respond to the probe. They are never probed, however, because they always write this
+   * flag as false.
    */
   readonly isReserved: boolean;
 }
@@ -57,18 +66,30 @@ export interface HeadSummary {
 export interface Head extends HeadSummary {
   /** The log's commit index at the last claim. If the archive ends before it, a backup or upload is unfinished. */
   readonly goalIndex: number;
-  /** Whether the archive had never reached a `goalIndex` before the last claim. */
+  /**
+   * Whether the initial upload of the log was still unfinished at the last claim. The initial upload is finished once
+   * the archive first reaches `goalIndex`.
+   */
   readonly isFirstUpload: boolean;
-  /** Packs that end at or before this index have been downloaded and verified after upload. 0 unless `isOnlyCopy`. */
+  /**
+   * All packs that end at or before this log index have been read back from the store and verified. Always 0 if
+   * `isOnlyCopy` is false.
+   */
   readonly verifiedEnd: number;
-  /** With `isOnlyCopy`: the first index of each missing or damaged pack. No server evicts its entries. */
+  /**
+   * The missing or damaged packs, each identified by its first log index. Servers must not evict the entries of these
+   * packs from their disks. Used only if `isOnlyCopy` is set.
+   */
   readonly lostPacks: readonly number[];
   /**
    * The catalog has one row per pack. Older rows are in separate page objects, linked here. The newest are in `rows`.
    */
   readonly pages: readonly PageLink[];
   readonly rows: readonly Row[];
-  /** The writer epochs that have valid tail objects, oldest first. Readers ignore tail objects of any other epoch. */
+  /**
+   * The writer epochs whose tail objects are part of the archive, oldest first. Readers ignore a tail object that was
+   * uploaded in any other epoch.
+   */
   readonly tails: readonly TailEpoch[];
   /** Erasures whose records can still be in packs. */
   readonly erasures: readonly KnownErasure[];
@@ -94,15 +115,20 @@ export interface StoredHead {
   readonly version: string;
 }
 
-/** Whether an archive whose entries end before `nextIndex` lacks some that were committed at its last claim. */
+/**
+ * Whether the archive is still missing entries that were already committed when it was last claimed. `nextIndex` is the
+ * index after the last archived entry.
+ */
 export function isUnfinished({ goalIndex }: Head, nextIndex: number): boolean {
   return Math.max(0, nextIndex - 1) < goalIndex;
 }
 
 /**
- * Whether the archive is not a complete copy of the log: it ends in an interrupted backup, or in an unfinished first
- * upload, whose entries can be of any age. A continuous archive that has caught up once is complete even if it lags, as
- * it does after every append.
+ * Whether the archive is an incomplete copy of the log. That is the case if the last backup was interrupted, or if the
+ * initial upload has not finished. The newest archived entry can then be arbitrarily old.
+ *
+ * A continuous archive counts as complete once it has caught up for the first time. Later lag is ignored, because the
+ * archive lags after every append.
  */
 export function isIncomplete(head: Head, nextIndex: number): boolean {
   return isUnfinished(head, nextIndex) && (head.kind === "backup" || head.isFirstUpload);
@@ -130,7 +156,7 @@ const AT = {
   owner: 56,
 } as const;
 
-/** Throws `RESOURCE_EXHAUSTED` above `headBytesMax`. */
+/** Throws `RESOURCE_EXHAUSTED` if the encoded `head` would be larger than `headBytesMax`. */
 export function encodeHead(head: Head): Uint8Array {
   const rest = encodeRest(head);
   const owner = new TextEncoder().encode(head.owner);

@@ -11,7 +11,10 @@ import type { Catalog, CommandOptions } from "./catalog.ts";
 import { NO_OWNER, readHeadSummary } from "./head.ts";
 import type { HeadSummary } from "./head.ts";
 
-/** The key of a second copy of the archive's id. Servers would reject a rebuilt `head` with a different id. */
+/**
+ * The key of an object that stores a backup of the archive id. If `head` is lost, it must be rebuilt with the same id,
+ * or servers would reject the archive.
+ */
 const ID_KEY = "tiering";
 /** Sixteen digits, plus a line ending if an operator wrote the object by hand. */
 const ID_BYTES_MAX = 18;
@@ -21,7 +24,9 @@ export interface Reliance {
   /** The id of the archive that holds the cold entries; undefined while no segment is cold. */
   readonly archiveId: string | undefined;
   isCold(fromIndex: number, toIndex: number): boolean;
-  /** The indexes of the entries that a server has failed to find in the archive since the last call. */
+  /**
+   * Returns and clears the log indexes of the entries that a server tried to read from the archive but could not find.
+   */
   takeSuspectIndexes(): readonly number[];
 }
 
@@ -111,8 +116,9 @@ export function beforeLeaving(reliance: Reliance | undefined): string {
  * Returns advice for the operator of a recovered cluster whose log is behind its archive. The text continues a
  * sentence, so it begins in lower case.
  *
- * It offers two options, and neither deletes the packs that the cluster's cold segments depend on. Restoring from the
- * archive appends to those packs. Keeping the recovered log only downloads them.
+ * The operator can either restore from the archive and keep appending to it, or keep the recovered log and download its
+ * evicted records before switching archives. Neither option deletes the packs that the cluster's cold segments depend
+ * on.
  */
 export function stepsIfBehind(
   store: NamedStore,
@@ -131,7 +137,10 @@ export function stepsIfBehind(
   );
 }
 
-/** Throws `CONFIGURATION` if a take-over could destroy the records of a cluster that still runs. */
+/**
+ * Throws `CONFIGURATION` if the archive may hold the only copy of some records, unless `isForced` is set. The current
+ * owner may still be running and need those records, and the new owner's retention policy could delete them.
+ */
 export function checkTakeOver({ location }: NamedStore, head: HeadSummary, isForced = false): void {
   if (!head.isOnlyCopy || isForced) return;
   throw misconfigured(

@@ -1,10 +1,11 @@
 /**
- * Prevents a server that starts with an empty directory from taking over the archive of a server that expects no
- * successor.
+ * Prevents a server that starts with an empty data directory from taking over a reserved archive (see
+ * `HeadSummary.isReserved`) whose owner is still running.
  *
- * An idle owner writes nothing, so the archive does not show whether it still runs. The new server therefore stores a
- * probe object (the *question*), and a running owner responds by deleting it. This needs no common clock, and does not
- * interrupt the owner's uploads, however often a supervisor repeats the rejected start.
+ * An idle owner writes nothing, so the archive alone does not show whether the owner is running. The starting server
+ * therefore stores a probe object (`QUESTION_KEY`), and a running owner responds by deleting that object. This needs no
+ * synchronized clocks. Probing never interrupts the owner's uploads, even if a supervisor keeps restarting the rejected
+ * server.
  */
 import { misconfigured, printable, sleep } from "#base";
 import type { Clock, ProglogError } from "#base";
