@@ -12,8 +12,8 @@ export type EncodedCodec = "gzip" | "lz4";
 const gzipInPool = promisify(gzip);
 
 /**
- * A plain batch with its records compressed, or the same batch if that is not smaller. gzip runs in the
- * thread pool, lz4 in a later turn of the event loop.
+ * Compresses the records of an uncompressed batch. Returns the original batch if compression does not make it smaller.
+ * gzip runs in the thread pool, and lz4 runs in a later event loop iteration.
  */
 export async function compressBatch(batch: Uint8Array, codec: EncodedCodec): Promise<Uint8Array> {
   assert(batch.length <= baseLimits.largeBatchBytesMax, "servers accept the decompressed size");

@@ -101,7 +101,8 @@ async function decode(
   }
   const output = new LzOutput(bytesMax);
   if (codec === BATCH_CODEC.gzip) {
-    // The size in the trailer usually avoids copies. If it is too small, the array grows.
+    // Preallocate the decompressed size that the gzip trailer declares, which usually avoids reallocating the output.
+    // If the declared size is too small, the output buffer still grows as needed.
     output.reserve(Math.min(claimedInflatedBytes(block), bytesMax));
     await gunzipInPool(block, bytesMax, (chunk) => output.append(chunk, 0, chunk.length));
   } else {

@@ -1,6 +1,6 @@
 import { tooLarge } from "./failures.ts";
 
-/** Shorter runs are copied faster byte by byte. */
+/** For byte ranges up to about this length, a byte-by-byte loop is faster than a bulk copy. */
 const SHORT_BYTES_MAX = 24;
 /**
  * Beyond this size, the output grows straight to its limit, because repeated copying would block the event loop. The OS
@@ -75,26 +75,29 @@ export class LzOutput {
   }
 }
 
-/** The output between two pauses: at most about 1 ms of work. */
+/** A decoder yields after producing this many bytes of output, which takes at most about 1 ms. */
 const STEP_BYTES = 64 * 1024;
 
 /**
- * Decompresses the records of a batch and pauses after each `STEP_BYTES` of output. Throws
- * `CORRUPT_BATCH`, or `BATCH_TOO_LARGE` from the output.
+ * A generator that decompresses a batch's records, and yields after every `STEP_BYTES` of output. Throws
+ * `CORRUPT_BATCH` for invalid input, or `BATCH_TOO_LARGE` if the output exceeds its size limit.
  */
 export type LzDecoder = (block: Uint8Array, output: LzOutput) => Generator<void, void, undefined>;
 
 /** A decoder also pauses after this many blocks, because empty blocks would never reach `STEP_BYTES`. */
 export const BLOCKS_PER_STEP = 1_024;
 
-/** Compressed bytes with the position of the next one. */
+/** A decoder's compressed input. `at` is the position of the next byte to read. */
 export interface LzInput {
   readonly bytes: Uint8Array;
   at: number;
   readonly end: number;
 }
 
-/** Calls `read` until the input is used up. Each call reads until the output has the given length. */
+/**
+ * Decodes all of `input` by calling `read` repeatedly, and yields between the calls. `read` must decode until the
+ * output is at least `untilLength` bytes long, or the input ends.
+ */
 export function* inSteps(
   input: LzInput,
   output: LzOutput,

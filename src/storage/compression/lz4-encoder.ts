@@ -4,19 +4,25 @@
  */
 import { concatBytes, putU32 } from "#base";
 
-/** Magic; independent blocks without checksums; blocks of 4 MiB; the checksum of these two bytes. */
+/**
+ * The lz4 frame header: the magic number (4 bytes), the flags (independent blocks, no checksums), the maximum block
+ * size (4 MiB), and the header checksum.
+ */
 const HEAD = Uint8Array.of(0x04, 0x22, 0x4d, 0x18, 0x60, 0x70, 0x73);
 const BLOCK_BYTES = 4 * 1024 * 1024;
 const SIZE_BYTES = 4;
 const PLAIN_BLOCK = 0x80000000;
 const REPEATED_BYTES_MIN = 4;
 const DISTANCE_MAX = 65_535;
-/** The last match of a block must begin, and must end, at least this far before the end of the block. */
+/**
+ * The lz4 format requires a block's last match to start at least 12 bytes before the end of the block, and to end at
+ * least 5 bytes before it.
+ */
 const START_MARGIN_BYTES = 12;
 const END_MARGIN_BYTES = 5;
 const HASH_BITS = 16;
 
-/** Blocks the event loop, so servers do not use it. */
+/** Compresses `bytes` into one lz4 frame. Servers do not use this function, because it blocks the event loop. */
 export function encodeLz4(bytes: Uint8Array): Uint8Array {
   const parts: Uint8Array[] = [HEAD];
   for (let at = 0; at < bytes.length; at += BLOCK_BYTES) {

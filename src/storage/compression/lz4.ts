@@ -67,7 +67,10 @@ function readSequences(input: LzInput, output: LzOutput, untilLength: number): v
   }
 }
 
-/** A length of 15 continues in the next bytes, up to the first one below 255. */
+/**
+ * Decodes a literal or match length, whose 4-bit field is `first`. If that field is 15, the following input bytes are
+ * added to the length, up to and including the first byte that is not 255.
+ */
 function readLength(input: LzInput, first: number): number {
   if (first < 15) return first;
   let length = first;

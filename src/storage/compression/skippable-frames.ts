@@ -3,8 +3,8 @@ const MAGIC = 0x184d2a5;
 const HEAD_BYTES = 8;
 
 /**
- * The position after the skippable frames at `start`, which lz4 and zstd define alike (RFC 8878,
- * section 3.1.2). It is beyond the end if the last one is truncated.
+ * Returns the position after any skippable frames that begin at `start`. lz4 and zstd use the same format for these
+ * frames (RFC 8878, section 3.1.2). If the last frame is truncated, the returned position is past the end of `view`.
  */
 export function afterSkippableFrames(view: DataView, start: number): number {
   let at = start;

@@ -1,13 +1,13 @@
 /**
- * Snappy, as Kafka's clients send it: one raw block (google/snappy, `format_description.txt`), or the
- * frames of the Java library snappy-java: the magic, two versions of 4 bytes, and raw blocks, each
- * after its length of 4 bytes, big-endian. Several such streams may follow each other.
+ * Decodes the two Snappy formats that Kafka clients send. The first is a single raw block (google/snappy,
+ * `format_description.txt`). The second is a snappy-java stream: a magic number, two 4-byte version fields, and then
+ * raw blocks, each prefixed with a 4-byte big-endian length. Several such streams may be concatenated.
  */
 import { damaged } from "./failures.ts";
 import { BLOCKS_PER_STEP, inSteps } from "./lz-output.ts";
 import type { LzInput, LzOutput } from "./lz-output.ts";
 
-/** `\x82SNAPPY\0`. A raw block cannot begin like this. */
+/** The magic number of a snappy-java stream, `\x82SNAPPY\0`. No valid raw Snappy block starts with these bytes. */
 const XERIAL_MAGIC = [0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0] as const;
 const XERIAL_HEAD_BYTES = 16;
 

@@ -1,6 +1,6 @@
 /**
- * Reads compressed batches of a log. Their records may never have been validated, so a batch is
- * checked as a whole before any of them is used: it is readable for all readers, or for none.
+ * Reads the compressed batches stored in a log. Such a batch may have been stored without validating its records, so
+ * all its records are validated before any is returned. All readers therefore agree on whether a batch is readable.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
@@ -16,7 +16,10 @@ import { inflateWhole } from "./inflate.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
-/** The errors that the content of a batch causes. Others, such as a lack of memory, may be transient. */
+/**
+ * Error codes which mean that the batch itself is unreadable. Other errors, such as running out of memory, may be
+ * transient.
+ */
 const UNREADABLE: ReadonlySet<string> = new Set([
   "BATCH_TOO_LARGE",
   "CORRUPT_BATCH",
@@ -30,8 +33,9 @@ export interface InflatedBatch {
 }
 
 /**
- * Decompresses and checks a batch without blocking the event loop. Rejects with an error for which
- * `isUnreadable` is true; its details `from_offset` and `to_offset` are the offsets of the batch.
+ * Decompresses and validates a batch without blocking the event loop. If the batch is corrupt, too large or in an
+ * unsupported codec, rejects with an error that satisfies `isUnreadable`. That error's details `from_offset` and
+ * `to_offset` give the batch's offset range.
  */
 export async function inflateBatch(
   batch: Uint8Array,
@@ -55,7 +59,7 @@ export async function inflateBatch(
   }
 }
 
-/** Like `inflateBatch`, but undefined for a batch beyond `baseLimits.smallInflatedBytesMax`. */
+/** Like `inflateBatch`, but returns undefined if the decompressed size exceeds `baseLimits.smallInflatedBytesMax`. */
 export async function inflateSmallBatch(
   batch: Uint8Array,
   subject?: string,

@@ -2,7 +2,7 @@ import { damaged } from "./failures.ts";
 import { afterSkippableFrames } from "./skippable-frames.ts";
 
 const MAGIC = 0xfd2fb528;
-/** The sizes of the optional fields in the header, by their flags. */
+/** The sizes of the optional frame header fields, indexed by the value of each field's two-bit flag. */
 const DICTIONARY_ID_BYTES = [0, 1, 2, 4] as const;
 const CONTENT_SIZE_BYTES = [0, 2, 4, 8] as const;
 /** The format adds this offset to a two-byte content size. */
@@ -15,15 +15,15 @@ const RESERVED = 3;
 /** The maximum decompressed size of a block. */
 const BLOCK_BYTES_MAX = 128 * 1024;
 
-/** The size of the content of zstd frames is in this range, if they are valid. */
+/** Lower and upper bounds on the decompressed size of zstd frames. The bounds hold only if the frames are valid. */
 export interface ContentSize {
   bytesMin: number;
   bytesMax: number;
 }
 
 /**
- * Reads the headers of all frames and blocks (RFC 8878, section 3.1). Throws `CORRUPT_BATCH` unless
- * the block consists of whole frames.
+ * Computes bounds on the decompressed size from the zstd frame and block headers alone (RFC 8878, section 3.1). Throws
+ * `CORRUPT_BATCH` unless the input consists of complete frames.
  */
 export function measureZstdFrames(block: Uint8Array): ContentSize {
   const view = new DataView(block.buffer, block.byteOffset, block.length);

@@ -1,7 +1,7 @@
 /**
- * Decodes zstd with `zstddec`, the reference decoder compiled to WebAssembly, on every version of Node. It decodes into
- * one buffer of a given size, which is also its window, so the header of a frame cannot make it allocate more. This
- * file is imported when the first zstd batch is read.
+ * Decodes zstd with `zstddec`, the reference decoder compiled to WebAssembly, on every version of Node. The decoder
+ * writes into a fixed-size output buffer, and uses that buffer as its history window too. A frame header that declares
+ * a huge window therefore cannot cause a larger allocation. This file is imported when the first zstd batch is read.
  */
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
@@ -20,8 +20,8 @@ import { measureZstdFrames } from "./zstd-frame.ts";
 const LAST_FRAME = Uint8Array.of(0x28, 0xb5, 0x2f, 0xfd, 0x20, 1, 9, 0, 0, 0);
 
 /**
- * Does what `ZSTDDecoder.decode` does, with the compiled WebAssembly. The thread cannot import the
- * library, which has no file of its own in the bundle of an application.
+ * The worker thread's source code. It reimplements `ZSTDDecoder.decode` by calling the compiled WebAssembly module
+ * directly. The worker cannot import `zstddec`, because in a bundled application that library is not a separate file.
  */
 const WORKER_SOURCE = `
   import("node:worker_threads").then(({ parentPort, workerData }) => {
@@ -50,7 +50,10 @@ let loaded: Promise<Library> | undefined;
 const workerLock = new Semaphore(1);
 let idle: { readonly worker: Worker; readonly timer: NodeJS.Timeout } | undefined;
 
-/** Rejects with `BATCH_TOO_LARGE` beyond `bytesMax`, and with `CORRUPT_BATCH`. */
+/**
+ * Decompresses zstd frames. Rejects with `BATCH_TOO_LARGE` if the output would exceed `bytesMax`, or with
+ * `CORRUPT_BATCH` if the input is invalid.
+ */
 export async function inflateZstd(
   block: Uint8Array,
   bytesMax: number,
@@ -74,7 +77,10 @@ export async function inflateZstd(
   throw size.bytesMax > bytesMax ? tooLarge(bytesMax) : damaged("zstd");
 }
 
-/** After a failure, the next call tries again: the process may only have run out of file descriptors. */
+/**
+ * Loads the decoder once and caches it. A failed load is not cached, because the cause may be temporary, such as
+ * running out of file descriptors.
+ */
 function loadedLibrary(): Promise<Library> {
   return (loaded ??= load().catch((error: unknown) => {
     loaded = undefined;

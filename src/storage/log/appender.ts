@@ -21,8 +21,8 @@ import { ZerosAhead } from "./zeros-ahead.ts";
 import type { ZerosAheadDeps } from "./zeros-ahead.ts";
 
 /**
- * Queued between entries when a segment is full: the state at this point, for the next segment's
- * `.side`.
+ * An item in the write queue that tells the appender to start a new segment. `roll` is the log state at that point in
+ * the queue, which is written to the new segment's `.side` file.
  */
 interface Roll {
   readonly roll: PrefixMarker;
@@ -58,8 +58,8 @@ export interface AppenderDeps {
  *
  * Each group is one write and one fsync, and starts with a fence that records what was durable
  * before it. Entries that arrive during an fsync share the next group. When a segment is full, the
- * current state is queued with the entries; the next segment is created when everything before it
- * is durable.
+ * appender queues a snapshot of the log state (`Roll`) behind the pending entries. Once those entries
+ * are durable, the appender creates the next segment from that snapshot.
  *
  * Invariants: writes never overlap; a group is written only after the previous one was fsynced
  * (unless fsync is relaxed); `written` never exceeds the content of the file; after a failure,
@@ -275,14 +275,15 @@ export class Appender {
   /** Waits for any running truncation, writes all queued entries and a final fence, then closes the file. */
   async close(): Promise<void> {
     this.#cancelFence?.();
-    // Loop, because the caller of a truncation may append or truncate again as soon as the truncation finishes.
+    // Repeat until no work is left. As soon as a running truncation finishes, its caller may append more entries or
+    // start another truncation.
     let fenced: Cursor;
     const isIdle = (): boolean => !this.#hasWork() && this.#running === undefined;
     do {
       await this.#exclusiveEnded;
       await this.#settle();
-      // With relaxed fsync, it is the final fence that triggers the fsync. Note the current position, so that the loop
-      // writes another fence if more entries are written in the meantime.
+      // With relaxed fsync, the last entries are fsynced only when the final fence is written. Save the position that
+      // this fence covers, so that the loop can detect later writes and add another fence for them.
       fenced = this.#written;
       if (this.#failure === undefined && this.#unfenced && !this.#exclusive) {
         this.#fenceWanted = true;
@@ -296,8 +297,8 @@ export class Appender {
   }
 
   /**
-   * Stops all acknowledgements after a failed write or fsync. The page cache may then differ from
-   * the disk.
+   * Puts the appender into a permanent failed state after a write or fsync error. No further append is acknowledged,
+   * because the page cache may no longer match what is on disk.
    */
   fail(what: string, cause: unknown): ProglogError {
     if (this.#failure !== undefined) return this.#failure;
@@ -566,9 +567,10 @@ export class Appender {
       // Entries reported as not appended must not reappear after a power failure.
       await durably(this.#file.sync());
       this.#queue.clear();
-      // Rebuild the in-memory state only if entries were dropped. The state is incomplete during the replay, so the
-      // leader must not act on it. If entries were dropped, their pending `sync` makes the leader wait. If only the
-      // creation of a segment failed, nothing would make it wait, but the state is then still correct.
+      // Rebuild the in-memory state only if the failed write dropped entries. The state is incomplete during a rebuild,
+      // so the leader must not use it. When entries were dropped, that is guaranteed, because the leader is still
+      // waiting for their `sync`. When only the creation of a segment failed, the leader is not waiting, but the state
+      // is still correct and needs no rebuild.
       if (this.#appended.index > this.#written.index) {
         await this.#replay((control) => (this.#control = control));
       }

@@ -63,8 +63,8 @@ export class SpaceGuard {
   }
 
   /**
-   * The error for new data while space is short; undefined otherwise. Refreshes the free space in
-   * the background.
+   * Returns the error with which to reject an append if free space is below the reserve, and otherwise undefined. Also
+   * starts a background refresh if the last free-space measurement is out of date.
    */
   admission(): ProglogError | undefined {
     const now = this.#options.clock.monotonic();
@@ -94,7 +94,7 @@ export class SpaceGuard {
       this.#freeBytes = Math.max(foundBytes, Math.min(this.#freeBytes, foundBytes + lentBytes));
       this.#logFullnessChange();
     } catch (error) {
-      // Accept appends; on a full disk, the write itself fails.
+      // The free space is unknown, so keep accepting appends. If the disk really is full, the write itself will fail.
       this.#freeBytes = Number.POSITIVE_INFINITY;
       this.#options.observer.log("warn", "log.free-space-unknown", { reason: errorText(error) });
     }
@@ -149,7 +149,8 @@ export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
     syncDirectory: (directory) => below.syncDirectory(directory),
     free: async (directory) => {
       const freeBytes = await below.free(directory);
-      // The log reads the free space when it is opened, and once a second while it is written to.
+      // Refill the spare file if there is room. This needs no timer, because the log calls `free` at startup and once a
+      // second during appends.
       if (freeBytes >= limits.freeBytesMin) await spare.fill();
       const isExhausted = freeBytes < limits.spareChunkBytes / 2;
       const hasFreed = isExhausted && (await spare.free(limits.spareKeptBytes));
@@ -170,7 +171,7 @@ class SpareFile {
     this.#path = path;
   }
 
-  /** Extends the file to its full size. After a failure, the next call tries again. */
+  /** Grows the spare file to `spareBytes`. Errors are ignored, and the next call tries again. */
   fill(): Promise<void> {
     if (this.#isFull) return Promise.resolve();
     return this.#exclusively(async () => {
@@ -190,7 +191,7 @@ class SpareFile {
     });
   }
 
-  /** Frees one chunk. Returns false if only `keptBytes` are left. */
+  /** Shrinks the spare file by one chunk. Returns false if that fails, or if the file is no larger than `keptBytes`. */
   free(keptBytes: number = 0): Promise<boolean> {
     return this.#exclusively(async () => {
       this.#isFull = false;

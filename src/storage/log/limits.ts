@@ -21,13 +21,14 @@ export const forgettingBusyPauseMs = 500;
  */
 export const forgottenFractionMin = 0.1;
 /**
- * If the erasure table is full, a new erasure waits up to this long for the archive to finish earlier ones, so that
- * their ranges can be dropped. This is below the 30 s timeout of version 0.3.0 clients.
+ * How long a new erasure waits for room in a full erasure table. Room becomes available once the archive has applied
+ * earlier erasures, whose ranges can then be dropped. The wait is shorter than the 30 s timeout of version 0.3.0
+ * clients.
  */
 export const forgettingWaitMsMax = 20_000;
 /**
- * The recent erasures and compaction rounds that a log keeps, to check whether they affect a running read. If more than
- * this happen during a read, the read is retried.
+ * How many recent erasures and compactions the log tracks, so that a read can check whether one of them changed its
+ * records while it was running. If more than this many occur during one read, the read is retried.
  */
 export const recentChangesMax = 4_096;
 /** The largest damaged range that recovery parses to find out which partitions the lost entries belonged to. */
@@ -66,9 +67,15 @@ export const zerosGroupBytesMax: number = 64 * KiB;
 export const zerosBytesMin: number = 64 * KiB;
 export const zerosBytesMax: number = 1 * MiB;
 
-/** The offset index also gets a row after this many entries, because thousands of emptied entries fit into 4 KiB. */
+/**
+ * The maximum number of entries between two rows of the offset index. Spacing rows only by bytes is not enough, because
+ * thousands of emptied entries (whose records were removed) fit into 4 KiB.
+ */
 export const indexIntervalEntries = 1_000;
-/** The time budget of a partition read. After it, a read that has found a batch starts no further disk call. */
+/**
+ * The time limit for reading a partition. Once the limit has passed and the read has found at least one batch, it
+ * returns its batches instead of starting another disk read.
+ */
 export const partitionReadMs = 250;
 /**
  * The size of a window: the range of a segment that is loaded once for all readers of interleaved partitions. The last
@@ -78,40 +85,46 @@ export const windowBytes: number = 4 * MiB;
 export const windowBytesMax: number = windowBytes + 1 * MiB;
 /** A shared window is read and verified in steps of this size, so that each step's data fits into the CPU cache. */
 export const windowStepBytes: number = 256 * KiB;
-/** Windows below this size are scanned on the event loop, because they do not justify a worker thread's overhead. */
+/**
+ * A shared read window (see `windowBytes`) smaller than this is scanned on the event loop. For so little data,
+ * dispatching to a worker thread is not worth the overhead.
+ */
 export const windowThreadBytesMin: number = 1 * MiB;
-/** The maximum number of windows that a log loads concurrently, and the maximum that one read loads in total. */
+/** Limits on loading shared read windows (see `windowBytes`): concurrent loads per log, and total loads per read. */
 export const windowLoadsMax = 2;
 export const windowsPerReadMax = 16;
 /**
- * A read that caches batches for all partitions of its topic stops once it has scanned this fraction of the window
- * cache's capacity. Otherwise the first reader could get so far ahead that batches are evicted before the readers of
- * the other partitions reach them.
+ * While a read is filling the window cache for all partitions of its topic, it may scan at most this fraction of the
+ * cache's capacity. If one reader got further ahead, the cached batches could be evicted before the readers of the
+ * other partitions reached them.
  */
 export const windowFirstReadFraction: number = 1 / 4;
 /** The number of cached windows, and the idle time after which a window is dropped. */
 export const windowsMax = 1_024;
 export const windowIdleMs = 2_000;
-/** The break-even point for windows: loading this many bytes costs as much as reading one batch through the index. */
+/**
+ * Loading this many bytes of a shared read window costs as much as reading one batch through the index. A window is
+ * therefore worth loading only if it serves at least one batch per this many bytes.
+ */
 export const windowBytesPerBatchMax: number = 128 * KiB;
 /** Batches above this size are not cached in shared windows. Reading them through the index avoids a memory copy. */
 export const windowBatchBytesMax: number = 16 * KiB;
 /** A read below this size is treated as a point lookup, and does not load a shared window (see `windowBytes`). */
 export const windowReadBytesMin: number = 1 * KiB;
 /**
- * A window is worth loading only if enough readers share it, and a partition's first read cannot tell how many will. It
- * assumes this many readers, or one per partition of the topic if that is more.
+ * A shared read window is worth loading only if enough readers use it. On a partition's first read, the number of
+ * readers is still unknown. The log then assumes this many readers, or the topic's partition count if that is larger.
  */
 export const windowReadersExpected = 16;
 /**
- * For a partition's first reads, up to this many, a loaded window caches the batches of the whole topic, because
- * readers of the other partitions often start slightly later. After that, it caches only partitions that are being
- * read.
+ * The first few reads of a partition cache the batches of all partitions of its topic, because readers of the other
+ * partitions often start slightly later. After this many reads, batches are cached only for partitions that have a
+ * reader.
  */
 export const windowWholeTopicReadsMax = 4;
 /**
- * A window also caches batches for readers of other topics if they will reach it soon, which means that they have at
- * most about this many bytes left to read before it.
+ * When a shared read window is loaded for one topic, it also caches batches that readers of other topics will need
+ * soon. "Soon" means that the reader is at most about this many bytes behind those batches.
  */
 export const windowNearBytes: number = 2 * MiB;
 /**
@@ -136,7 +149,10 @@ export const placesThreadRowsMin = 16;
 export const sortedRunBytes: number = 32 * KiB;
 /** Batches above this size are cheap to read wherever they are, so they do not justify sorting a segment. */
 export const sortedBatchBytesMax: number = 8 * KiB;
-/** Entries are sorted only if that saves readers at least one disk read or archive request per this many bytes. */
+/**
+ * Sorting batches by partition reduces the disk reads or archive requests that readers need. This is the most data that
+ * is worth sorting to save one such read.
+ */
 export const sortedBytesPerGatheredBatchMax: number = 128 * KiB;
 /**
  * The decision to sort a segment considers only partitions that would benefit. The distance between their batches must
@@ -204,8 +220,8 @@ export const segmentsAheadMax = 12;
 /** Reads up to this size use a separate I/O queue, so that they do not wait behind bulk reads of the same topic. */
 export const lookupBytesMax: number = 128 * KiB;
 /**
- * The maximum number of large entries that a process loads concurrently, to bound their memory. This needs a separate
- * limit, because the size of the entries is not known yet when a read begins.
+ * The maximum number of large entries that a process loads concurrently, to bound memory use. This cannot be enforced
+ * when a read begins, because the sizes of its entries are not known yet.
  */
 export const largeEntryReadsMax = 2;
 /** Bytes per read when a whole segment is scanned. */
@@ -224,7 +240,7 @@ export const sideFileBytesMax: number = 64 * MiB;
  * (an *idle fence*), and updates the synced mark in `raft.state`.
  */
 export const idleFenceMs = 20;
-/** The maximum age of the synced mark during appends. */
+/** While appends continue, how often the log records its durable position (the synced mark) in `raft.state`. */
 export const syncedMarkIntervalMs = 1_000;
 /** The read rate of the scrub, which verifies sealed segments in the background. */
 export const scrubBytesPerSecond: number = 8 * MiB;
@@ -282,15 +298,18 @@ export const retentionFractionMax = 0.1;
  * The period is several times the interval between passes, so retention can delete faster than the log grows.
  */
 export const retentionCatchUpMs = 30_000;
-/** The uncompressed size of a run of emptied entries, which a segment stores as a single frame. */
+/**
+ * A segment compresses consecutive emptied entries (whose records were removed) into a single frame. This limits the
+ * uncompressed size of such a run.
+ */
 export const emptiedRunBytesMax: number = 128 * KiB;
 /** The target size of a run of emptied entries. It is small because compressing a run blocks the event loop. */
 export const emptiedRunBytesWanted: number = 16 * KiB;
 /** A segment is rewritten if it has at least this fraction of removed records. */
 export const reclaimFractionMin = 0.25;
 /**
- * These replace `reclaimFractionMin` while the disk is filling up, and while appends are rejected
- * (`reclaim/shortage.ts`).
+ * Lower thresholds for rewriting a segment, used instead of `reclaimFractionMin` when disk space is low. The first
+ * applies while the disk is filling up, and the second once appends are being rejected (`reclaim/shortage.ts`).
  */
 export const reclaimShortFractionMin = 0.05;
 export const reclaimFullFractionMin = 0.001;
@@ -299,11 +318,14 @@ export const reclaimFullFractionMin = 0.001;
  * appends are rejected. The rest is left for appends in flight.
  */
 export const reserveLentFractionMax: number = 7 / 8;
-/** Added to the space that an operator is asked to free for a rewrite, because its size is an estimate. */
+/**
+ * If the disk has no room for a segment rewrite, the server reports how much space the operator must free. This margin
+ * is added to that amount, because the size of the rewritten file is only an estimate.
+ */
 export const rewriteMarginBytes: number = 1 * MiB;
 /**
- * On a full disk, the active segment is sealed early if it is at least this large, and this much space is free for its
- * indexes.
+ * When the disk is nearly full, the log seals the active segment early so that it can be rewritten. The segment must be
+ * at least this large, and the disk must have this much free space for the segment's index files.
  */
 export const earlySealBytesMin: number = 1 * MiB;
 /**
@@ -317,15 +339,18 @@ export const mergeFreeSpaceFractionMax = 0.5;
  */
 export const reclaimPauseMs = 10_000;
 export const reclaimBusyPauseMs = 1_000;
-/** The time for which a rewrite waits if the next pass of retention may make it unnecessary. */
+/** How long a segment rewrite is postponed if the next retention pass may make the rewrite unnecessary. */
 export const reclaimWaitMs = 15_000;
 /**
- * Searches that find nothing to rewrite may take this fraction of the elapsed time. The pause between them is extended
- * accordingly, up to `reclaimSearchPauseMsMax`.
+ * The maximum fraction of time spent on unsuccessful searches for segments to rewrite. After a slow search, the next
+ * one is delayed to stay within this fraction, but by no more than `reclaimSearchPauseMsMax`.
  */
 export const reclaimSearchTimeRatioMax = 0.05;
 export const reclaimSearchPauseMsMax = 60_000;
-/** A cold segment is merged on its own only if that frees this fraction of it, because the merge needs a download. */
+/**
+ * A merge whose only input is one cold segment must shrink that segment by at least this fraction. The threshold is
+ * higher than for local segments, because the merge has to download entries from the archive.
+ */
 export const mergeColdFractionMin = 0.5;
 /** The maximum number of input segments per merge, limited because readers wait while the inputs' files are deleted. */
 export const mergeInputsMax = 64;
@@ -335,7 +360,7 @@ export const mergeInputsMax = 64;
  */
 export const mergeSmallBytes: number = 1 * MiB;
 export const mergeGrowthMin = 4;
-/** The lower growth factor that suffices if the merged segment is full, so that no further input would fit into it. */
+/** Used instead of `mergeGrowthMin` if the merged segment would be full, with no room for another input segment. */
 export const mergeFullGrowthMin = 1.5;
 /**
  * With tiered storage, limits the time between the oldest and the newest record of a merged segment to this fraction of
@@ -395,7 +420,10 @@ export const threadStepAtRest: StepLimit = { entries: 8_192, bytes: 4 * MiB };
 export const threadStepMax: StepLimit = { entries: 16_384, bytes: 8 * MiB };
 /** Chunks below this size are processed on the event loop, because they do not justify starting a worker thread. */
 export const threadChunkBytesMin: number = 64 * KiB;
-/** A merge reads through a gap of removed entries up to this size, which is cheaper than starting another chunk. */
+/**
+ * If at most this many bytes of removed entries lie between two live entries, a merge loads both in one chunk. Reading
+ * the unneeded bytes is cheaper than starting another chunk.
+ */
 export const chunkGapBytesMax: number = 256 * KiB;
 /**
  * A merge loads nearby ranges of live entries with a single disk read. This limits the ranges per read, because each
@@ -412,7 +440,10 @@ export interface StepLimit {
  */
 export const erasingPauseMs = 600_000;
 export const erasingBurstRounds = 30;
-/** For the file that replaces a segment: the size of one read or write, and the bytes written between fsyncs. */
+/**
+ * When a segment is rewritten into a new file, the data is copied in steps of at least `replacementStepBytes`. The new
+ * file is fsynced after every `replacementSyncBytes`.
+ */
 export const replacementStepBytes: number = 32 * KiB;
 export const replacementSyncBytes: number = 4 * MiB;
 /**
@@ -429,13 +460,15 @@ export const heldFilePauseMs = 20;
 export const socketPathBytesMax = 103;
 
 /**
- * The size of the spare file in each data directory, which is freed if a full disk has no space to overwrite a file. It
- * is freed in chunks, because other programs may take the free space. Overwriting `raft.state` needs 12 KiB.
+ * The size of the spare file, which reserves disk space in each data directory. If overwriting a file fails on a full
+ * disk, the spare file is shrunk to make room. It shrinks by one chunk at a time, because other programs may take
+ * whatever is freed. For comparison, overwriting `raft.state` needs 12 KiB.
  */
 export const spareBytes: number = 1024 * 1024;
 export const spareChunkBytes: number = 128 * 1024;
 /**
- * The part of the spare file that is reserved for overwrites. The rest can be freed for entries that delete records.
+ * On a full disk, the spare file may be shrunk to this size to make room for appending entries that delete records. The
+ * remaining bytes stay reserved for overwriting existing files.
  */
 export const spareKeptBytes: number = spareBytes - 2 * spareChunkBytes;
 
@@ -449,9 +482,8 @@ export const spareDescriptorsIntervalMs = 1_000;
 /** A clock reading before this time is certainly wrong. Machines without a clock battery often boot in 1970. */
 export const clockMsMin: number = Date.UTC(2026, 0, 1);
 /**
- * If two consecutive timestamps in a log differ by more than this, a clock was wrong, and the time
- * has not really passed. If a segment really took longer to fill, it is deleted later than
- * necessary, never earlier.
+ * A gap larger than this between consecutive timestamps in a log is treated as a clock error, not as elapsed time. If
+ * the gap was real, retention deletes the segment later than necessary, but never too early.
  */
 export const clockErrorMsMin: number = 365 * DAY_MS;
 /** If the wall clock moves by more than this relative to the monotonic clock, it is considered to have jumped. */
@@ -530,7 +562,10 @@ export const hurriedEvictionRatio = 1.5;
 export const unevictedSegmentsMin = 2;
 /** The maximum number of cold segments per log, limited because each eviction rewrites the whole `cold.list`. */
 export const coldSegmentsMax = 100_000;
-/** Delayed records of cold segments stay on the disk up to this fraction of `localBytes`. */
+/**
+ * When a segment is evicted, its records for delayed delivery are kept on the local disk, in its `.kept` file. This
+ * stops once all `.kept` files together reach this fraction of `localBytes`.
+ */
 export const keptDelayedFractionMax = 0.5;
 /** The time for which fetched entries stay in memory without a read. */
 export const fetchedIdleMs = 30_000;
@@ -547,7 +582,7 @@ export const readerAheadFraction: number = 1 / 3;
 export const aheadClaimMs = 500;
 /** After a reader has been idle this long, its prefetched entries can be freed like entries that were already read. */
 export const coldReaderIdleMs = 5_000;
-/** The size of a request for consecutive entries, unless one entry is larger. */
+/** Bounds on the target size of one archive download. A download can be larger if a single entry exceeds the target. */
 export const fetchBytesMin: number = 256 * KiB;
 export const fetchBytesMax: number = 4 * MiB;
 /**
@@ -571,7 +606,7 @@ export const subjectFetchesMax = 16;
 export const waitingFetchesMax = 2_048;
 /** An archive request times out after this long in the queue, or without receiving data. */
 export const fetchMsMax = 30_000;
-/** The interval at which the archive is asked again for entries that it has lost. */
+/** How often the log tries again to download entries that were found to be missing from the archive. */
 export const lostRetryMs = 10_000;
 /** How often a log checks which entries the archive has lost, and tries to copy them from other replicas. */
 export const lostPollMs = 30_000;

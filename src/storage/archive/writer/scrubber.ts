@@ -39,7 +39,7 @@ export interface ScrubberOptions {
   readonly roundMs: number;
   /** The rate that `pause` enforces in `readNext`. A worker thread cannot call `pause`, so it throttles itself. */
   readonly bytesPerSecond?: number;
-  /** Called with losses that were not known. */
+  /** Called when the scrubber finds newly lost objects. Losses that it has already reported are not included. */
   readonly onLost: (losses: readonly Loss[]) => void;
 }
 
@@ -76,7 +76,10 @@ export class Scrubber {
     return [...this.#losses.values()];
   }
 
-  /** Compares the listings with `head`. Throws `DATA_LOSS` if `head` itself is damaged. */
+  /**
+   * Finds lost objects by listing the store, and checking that every object that the archive needs is there with the
+   * expected size. Throws `DATA_LOSS` if the archive's `head` object is damaged.
+   */
   async compare(): Promise<void> {
     const { catalog } = this.#options;
     const { store, signal } = catalog.ports;
@@ -112,7 +115,10 @@ export class Scrubber {
     }
   }
 
-  /** Reads the next object that is due, at the rate that `pause` allows. Returns whether more are due. */
+  /**
+   * Reads and verifies the next object that is due for scrubbing, calling `pause` to limit the read rate. Returns true
+   * if more objects are due.
+   */
   async readNext(pause: (bytes: number) => Promise<void>): Promise<boolean> {
     const { catalog, clock, roundMs } = this.#options;
     this.#schedule ??= await ScrubSchedule.load({ catalog, clock, roundMs }, this.#inherited);
@@ -127,8 +133,8 @@ export class Scrubber {
       try {
         schedule.pass(object, { isIntact: await this.#scrub(object, pause) });
       } catch (error) {
-        // Advance anyway, so that one rejected read does not stop this leader or the next from scrubbing the other
-        // objects.
+        // Advance the schedule past this object although the read failed. Otherwise this leader, or its successor,
+        // could keep retrying one unreadable object and never scrub the others.
         schedule.pass(object, { isIntact: false });
         if (error instanceof ProglogError && isLasting(error)) {
           await schedule.store({ isLast: true });
@@ -142,8 +148,8 @@ export class Scrubber {
 
   /** Returns false if the object is lost. */
   async #scrub(object: Needed, pause: (bytes: number) => Promise<void>): Promise<boolean> {
-    // Check that the object is still needed. Cleanup may have replaced it since it was scheduled, and one merge
-    // replaces many packs.
+    // Skip the object if the archive no longer needs it. The cleaner may have replaced the object since it was
+    // scheduled. A single merge can make many scheduled packs obsolete.
     if (this.#isNeeded(object)) await pause(limits.scrubRequestBytes);
     if (this.#isNeeded(object)) await this.#examine([object], () => this.#readAll(object, pause));
     return !this.#losses.has(object.key);
@@ -223,7 +229,10 @@ export class Scrubber {
   }
 }
 
-/** Describes the losses as one error. `lasting` has the losses that the leader cannot repair. */
+/**
+ * Builds one error that summarizes the lost objects. `lasting` is the subset of `all` that the leader cannot repair. If
+ * that subset is not empty, the error describes only the subset.
+ */
 export function damageOf(
   { ports, head, packs }: Catalog,
   all: readonly Loss[],

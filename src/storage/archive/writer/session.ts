@@ -164,8 +164,9 @@ export interface SessionOptions {
 }
 
 /**
- * A session's tasks run concurrently, so that a large pack, a rewrite or a check never delays the tail. Each has one
- * step at a time, and they change `head` only through the lock of `Catalog`.
+ * Runs the background tasks that write the archive. The tasks run concurrently, so that tail uploads never wait for a
+ * large pack, a rewrite or a check. Each task runs its own steps sequentially, and must hold the `Catalog` lock to
+ * update the `head` object.
  */
 export class Session {
   /** Resolves when all tasks have ended. */
@@ -214,8 +215,9 @@ export class Session {
   /** Whether the last tail upload was skipped because its entries go directly into a pack (see `#requestEarlyPack`). */
   #isTailSkipped = false;
   /**
-   * A large pack competes with the tail for CPU and network, so uploads of the tail take longer. They are then begun
-   * twice as often, to keep the archive's lag near one interval.
+   * True while a pack upload has been running for longer than `slowPackMs`. The pack competes for CPU and network,
+   * which slows down tail uploads. To keep the archive's lag near one upload interval, the session starts tail uploads
+   * twice as often during that time.
    */
   #isPackSlow = false;
   #arePacksFailing = false;
@@ -227,11 +229,12 @@ export class Session {
    */
   #nextMaintenanceAtMs = -Infinity;
   /**
-   * `asked` counts the calls of `check`. `done` is that count at the beginning of the last complete
-   * comparison, because one that was already running may have missed a new loss.
+   * Tracks requests to check the store for missing objects. `asked` counts the calls of `check`, and `done` counts
+   * those that have been served. A request is served only by a check that starts after it, because a check that was
+   * already running may miss a new loss.
    */
   readonly #checks = { asked: 0, done: 0 };
-  /** The number of possible repairs at the last step of `verify`. */
+  /** How many pack repairs were possible when the `verify` task last ran. An increase wakes the maintenance task. */
   #repairCount = 0;
 
   constructor(options: SessionOptions) {
@@ -293,7 +296,7 @@ export class Session {
     this.ended = Promise.all(tasks.map(({ ended }) => ended));
   }
 
-  /** Uploads what is committed without waiting for the interval or a backoff. */
+  /** Wakes the upload tasks, so that committed entries do not wait for the next upload interval or a retry backoff. */
   hurry(): void {
     this.#tasks.tail.wake();
     this.#tasks.packs.wake();
@@ -327,7 +330,10 @@ export class Session {
     return (first?.after ?? this.#options.claimed.end)?.appendedAt;
   }
 
-  /** Begins the regular maintenance now, unless the last one has failed. */
+  /**
+   * Starts the next scheduled maintenance pass now, so that pending erasures are applied sooner. Does nothing if the
+   * previous pass failed.
+   */
   hurryErasures(): void {
     if (this.#isMaintenanceFailing) return;
     this.#nextMaintenanceAtMs = -Infinity;
@@ -348,7 +354,7 @@ export class Session {
     return damageOf(this.#catalog, losses, lasting);
   }
 
-  /** Compares the listings with `head` immediately. */
+  /** Requests an immediate check that the store still contains every object that the archive needs. */
   check(): void {
     this.#checks.asked += 1;
     this.#tasks.check.wake();
@@ -370,8 +376,8 @@ export class Session {
       if (name === "maintenance") this.#isMaintenanceFailing = error !== undefined;
       if (name === "packs") this.#arePacksFailing = error !== undefined;
       if (name === "packs" && this.#arePacksFailing && this.#isTailSkipped) this.#tasks.tail.wake();
-      // These tasks download whole packs. An error such as damage lasts until a repair, so the
-      // usual short backoff would only download the same pack again and again.
+      // The maintenance and scrub tasks download whole packs. After a persistent error, such as a damaged pack, wait a
+      // full maintenance interval. With the usual short backoff, the task would download that pack over and over.
       const downloads = name === "maintenance" || name === "scrub";
       const waitsForRound = downloads && error !== undefined && isLasting(error);
       return waitsForRound ? limits.maintenanceIntervalMs : undefined;
@@ -397,7 +403,9 @@ export class Session {
     assert(this.#tailErasuresEnd <= this.#tailEnd, "the erasures of the tail end within it");
   }
 
-  /** The end of the packs in the last `head` that is known to be stored. */
+  /**
+   * The index after the last entry of the last pack, according to the latest confirmed version of the `head` object.
+   */
   get #packsEnd(): number {
     return this.#catalog.head.packsEnd;
   }
@@ -407,7 +415,10 @@ export class Session {
     return Math.max(this.#tailEnd, this.#packsEnd);
   }
 
-  /** Reads `head`, so that an idle leader also notices a successor or an outage of the store. */
+  /**
+   * Polls the `head` object, so that a leader with nothing to upload still detects that another leader has taken over
+   * the archive, or that the store is down.
+   */
   async #pollHead(): Promise<number> {
     const { head, ports } = this.#catalog;
     await this.#catalog.confirm();
@@ -440,7 +451,8 @@ export class Session {
     this.#tailEnd = row.after.index;
     this.#tail.push(neededFor(row));
     if (row.erasureCount > 0) this.#tailErasuresEnd = row.after.index;
-    // If a pack has overtaken this upload, sweep again: the pack's sweep may have run before the object existed.
+    // If a pack with these entries was added during the upload, the new tail object is already obsolete. Schedule
+    // another sweep to delete it, because the sweep that followed the pack may have run before the object existed.
     if (row.after.index <= this.#packsEnd) this.#isTailSweepDue = true;
     this.#countUpload(row);
     onArchived(row.after.index - 1, row.after.appendedAt);
@@ -529,7 +541,10 @@ export class Session {
     return limits.packIntervalMs;
   }
 
-  /** The last index that should be packed now; less than `packsEnd` if no pack is due. */
+  /**
+   * Returns the index up to which (inclusive) entries should be packed now. A result below `packsEnd` means that no
+   * pack is needed yet.
+   */
   #lastIndexDue(): number {
     const { source, clock, limits } = this.#options;
     const { packs, head } = this.#catalog;
@@ -548,7 +563,8 @@ export class Session {
     const isLastFrozen =
       ageMs >= limits.checkIntervalMs &&
       this.losses.some(({ row, error }) => row === last && isFrozen(error));
-    // In both cases, pack all entries up to `#tailEnd`, so that every tail object can be deleted.
+    // If the tail is too long or the last pack is frozen, pack all entries up to `#tailEnd`, so that every tail object
+    // can be deleted.
     const replacesTail = isTailLong || isLastFrozen;
     const forcedEnd = Math.max(
       this.#earlyPackEnd,
@@ -603,8 +619,9 @@ export class Session {
     if (hasPassedTail && !this.#isTailSkipped) this.#tasks.tail.wake();
     const hasForced = this.#forcedPackEnd > 0 && this.#forcedPackEnd <= head.packsEnd;
     if (hasForced) this.#forcedPackEnd = 0;
-    // Run maintenance now if a forced pack was added, because it may bring the erasures that maintenance is waiting for
-    // (see `#requestPackForErasures`). Also run it if too many erasures are pending in `head`.
+    // Wake the maintenance task if the packs have reached `#forcedPackEnd`. That task may have requested the new pack
+    // in order to apply the erasures in it (see `#requestPackForErasures`). Also wake the task if too many erasures are
+    // pending in `head`.
     if (hasForced || head.erasures.length >= limits.pendingErasuresMax) {
       this.#tasks.maintenance.wake();
     }
@@ -688,18 +705,22 @@ export class Session {
     this.#tasks.maintenance.wake();
   }
 
-  /** Asks for a pack with the entries of the whole tail. The log still has them (invariant 5). */
+  /**
+   * Recovers from a lost tail object by requesting a pack that replaces all tail objects. The local log still has the
+   * entries needed to build that pack (invariant 5).
+   */
   #replaceTail(): void {
     this.#forcedPackEnd = this.#brokenTailEnd = this.#tailEnd;
     this.#tasks.packs.wake();
   }
 
   #repairs(): Repair[] {
-    // Do not repair a frozen pack (one in an offline storage class). It is intact and may contain entries that the log
-    // has deleted, and the repair would delete it.
+    // Do not repair a frozen pack (one in an offline storage class). A repair would delete the frozen pack, which is
+    // intact and may contain entries that the local log no longer has.
     const lost = new Set(this.losses.flatMap(({ key, error }) => (isFrozen(error) ? [] : key)));
     const { source, reliance } = this.#options;
-    // Cold entries are read from the archive, so they cannot repair it.
+    // A repair rebuilds a pack from the local log. Skip repairs that need cold entries, because the log would have to
+    // read those entries from the damaged archive.
     return repairsOf(this.#catalog.packs, lost, source).filter(
       ({ fromIndex, end }) => reliance?.isCold(fromIndex, end.index - 1) !== true,
     );

@@ -7,11 +7,14 @@ export interface TaskOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly signal: AbortSignal;
-  /** Does what is due, and returns the time until it is called again. */
+  /** Runs one iteration of the task, and returns the delay in milliseconds before the next iteration. */
   readonly step: (loop: BackgroundLoop) => Promise<number>;
   /** An additional upper limit on the backoff after a failed step. */
   readonly backoffMsMax?: number | undefined;
-  /** Called after each step, with its error. It can return a wait that replaces the backoff. */
+  /**
+   * Called after each step with the step's error, or with undefined on success. After a failure, the callback can
+   * return a delay in milliseconds to use instead of the normal backoff.
+   */
   readonly onOutcome: (error: ProglogError | undefined) => number | undefined;
 }
 
@@ -24,7 +27,7 @@ export function startTask(options: TaskOptions): BackgroundLoop {
   let failures = 0;
   const step = async (): Promise<number> => {
     const outcome = await options.step(loop).catch(problemOf);
-    // A step that was cancelled says nothing about the store.
+    // Do not report the outcome of a cancelled step, because its failure does not mean that the store is unhealthy.
     if (signal.aborted) return Infinity;
     if (typeof outcome === "number") {
       failures = 0;

@@ -15,7 +15,7 @@ import type { Segment } from "../segment/segment.ts";
 /** The maximum number of blocks that one call of `blocksOf` returns. */
 const BLOCKS_MAX = 256;
 
-/** A segment, or a pack of the archive, which has the same indexes. */
+/** Access to the indexes of a local segment or of an archive pack. Both have the same kinds of indexes. */
 export interface Indexed extends Pick<
   Segment,
   "start" | "end" | "sizeBytes" | "reading" | "partRows" | "abortedRanges"
@@ -29,10 +29,13 @@ export interface Block {
   readonly to: number;
   /** `to`, or one less if the last entry is large and probably belongs to another partition. */
   readonly likelyTo: number;
-  /** The position of the entries up to `likelyTo` in the evicted `.log` file. */
+  /** The byte range that the entries in [`from`, `likelyTo`) occupied in the `.log` file before it was evicted. */
   readonly position: number;
   readonly bytes: number;
-  /** Where a reader continues after the block: an offset, or an index for a reader of entries. Infinite if unknown. */
+  /**
+   * The position at which reading continues after this block, or `Infinity` if unknown. It is a record offset when
+   * reading a partition, and an entry index when reading entries.
+   */
   readonly end: number;
   /** Whether the block consists of one skip entry. `skipAt` can rebuild that entry without reading the archive. */
   readonly isSkip?: boolean;

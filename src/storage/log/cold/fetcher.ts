@@ -19,7 +19,10 @@ export interface Span {
   bytes: number;
 }
 
-/** The reader for which entries are fetched, and how far ahead of it: in bytes, and up to which offset. */
+/**
+ * One reader's prefetch state. `subject` identifies the client, `aheadBytes` is how much to prefetch, and `limit` is
+ * the offset at which prefetching stops.
+ */
 export interface Demand {
   readonly subject: string;
   readonly aheadBytes: number;
@@ -68,7 +71,7 @@ export class Fetcher {
   readonly #dropRemoved: DropRemoved;
   readonly #slots = new Semaphore(limits.fetchesMax, { perSubjectMax: limits.subjectFetchesMax });
   readonly #running = new Set<AbortController>();
-  /** In order, and without overlaps. */
+  /** The cached and currently downloading chunks, sorted by entry index. Their index ranges do not overlap. */
   #chunks: Chunk[] = [];
   /**
    * The index ranges that neither the archive nor a replica has, keyed by their end. `atMs` is when the loss was last
@@ -131,9 +134,9 @@ export class Fetcher {
     const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
     const own = this.#chunks.filter(({ subject }) => subject === demand.subject);
     const others = this.#chunks.filter(({ subject }) => subject !== demand.subject);
-    // Prefetching has a total limit and a per-client limit. A paused reader's chunks soon stop counting toward both,
-    // with one exception: this client's own chunks count toward the total for longer. Otherwise the client's readers
-    // would evict each other's unread chunks.
+    // Unread prefetched chunks count against a total budget and a per-client budget. They normally stop counting once
+    // their reader has been idle for `aheadClaimMs`. The requesting client's own chunks count against the total budget
+    // for longer (`coldReaderIdleMs`). Otherwise that client's readers would evict each other's unread chunks.
     let availableBytes = Math.min(
       memoryPlan().coldCacheBytes * limits.aheadFraction -
         bytesOf(own.filter(isAwaited)) -
@@ -171,12 +174,12 @@ export class Fetcher {
     }
   }
 
-  /** The memory of the entries that are loaded. */
+  /** The memory used by the downloaded entries in the cache, in bytes. */
   get loadedBytes(): number {
     return this.#countedBytes;
   }
 
-  /** Whether a further request of the subject may wait for a slot. */
+  /** Whether the download queue has room for another request from this client (`subject`). */
   mayRequest(subject: string): boolean {
     return this.#slots.mayWait(limitedSubject(subject), limits.waitingFetchesMax);
   }
@@ -199,8 +202,9 @@ export class Fetcher {
   }
 
   /**
-   * Runs a request for data other than entries, in one of the subject's slots. `download` resolves with the downloaded
-   * size. It runs only if `isStillNeeded` returns true once a slot is free.
+   * Runs the caller's `download` function under the same per-client concurrency limit as entry downloads. `download`
+   * must resolve with the number of bytes fetched. It is skipped if `isStillNeeded` returns false when the request
+   * reaches the front of the queue.
    */
   request(
     subject: string,
@@ -265,7 +269,8 @@ export class Fetcher {
       for (const entry of entries) {
         this.totals.fetchedBytes += frameBytes(entry.payload.length);
         next = indexAfter(entry);
-        // Another replica does not send `requiredCommitIndex` and `isSparse`, so they are derived from its skips.
+        // Entries fetched from another replica arrive without `requiredCommitIndex` and `isSparse`. Derive both values
+        // from the skip entries in the response.
         if (isSkip(entry)) {
           [requiredCommitIndex, isSparse] = [
             Math.max(requiredCommitIndex, decodeSkip(entry).requiredCommitIndex),
@@ -331,7 +336,10 @@ export class Fetcher {
     }
   }
 
-  /** Starts fetching a span from `from` up to the next chunk. Returns undefined if too many requests are queued. */
+  /**
+   * Starts downloading the span's entries from the index `from`. The download stops before any entries that another
+   * chunk already covers. Returns undefined if too many requests are queued.
+   */
   #begin(span: Span, demand: Demand, from = span.from): Chunk | undefined {
     const { subject, aheadBytes, limit, active } = demand;
     if (!this.mayRequest(subject)) return undefined;
@@ -388,7 +396,8 @@ export class Fetcher {
       if (last === undefined) {
         this.#chunks = this.#chunks.filter((each) => each !== chunk);
         if (this.lostEnd(chunk.from) !== undefined) return;
-        // Clients must not learn the location of the archive. The server's log has the reason.
+        // Give the client a generic message, because the original error could reveal the archive's location. Operators
+        // can find the cause in the server's log output.
         const message =
           frozenRangeOf(error) === undefined
             ? "the records are only in the archive, which cannot be read at the moment: try again"
@@ -419,9 +428,10 @@ export class Fetcher {
     if (excessBytes <= 0) return;
     const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
     loaded.sort((a, b) => Number(isAwaited(a)) - Number(isAwaited(b)) || a.usedAtMs - b.usedAtMs);
-    // Free more than necessary, so that many small chunks do not each cause a sort.
+    // Free some extra space. Otherwise every small download would trigger another eviction and repeat the sort above.
     excessBytes += slotBytes();
-    // An entry can be larger than the cache. Smaller downloads must not displace it before its reader gets to it.
+    // A chunk with one huge entry can be larger than the whole cache. Keep such a chunk while its reader is active, or
+    // any small download would evict the chunk before it has been read.
     const isClaimed = this.#isAwaited(limits.aheadClaimMs);
     const largeBytes = Math.max(bytes, memoryPlan().coldCacheBytes / 2);
     const spared = loaded.findLast((chunk) => chunk.bytes > largeBytes && isClaimed(chunk));
@@ -464,8 +474,9 @@ function bytesOf(chunks: readonly Chunk[]): number {
 }
 
 /**
- * The server's own reads have the empty subject, which a semaphore exempts from its per-subject limit. The prefix makes
- * the limit apply to them too.
+ * Returns the semaphore key for a subject (client identity). The server's own reads use the subject "", which the
+ * semaphore exempts from its per-subject limit. Adding a prefix makes the key non-empty, so those reads are limited
+ * too.
  */
 function limitedSubject(subject: string): string {
   return `:${subject}`;

@@ -54,12 +54,13 @@ async function writeCold(
     const { side, sizeBytes, index, time, parts } = isLost ? await standInFor(pack) : pack;
     const indexes = Indexes.decode({ index, time }, side.previousTerm, sizeBytes);
     assert(indexes !== undefined, "the archive has checked the indexes");
-    // If the archive was merged during the download, this pack can overlap packs that are already staged. Drop those
-    // from the list. Recovery deletes the files of cold segments that are not in `cold.list`.
+    // If the archive merged packs during this download, the current pack can overlap packs that are already staged.
+    // Remove the overlapped packs from `rows`. Their files can stay for now, because recovery deletes the files of cold
+    // segments that are not in `cold.list`.
     while ((rows.at(-1)?.head.firstIndex ?? 0) >= side.firstIndex) rows.pop();
     const head = { ...side, salt, ...linkTo(rows.at(-1)) };
-    // If the state is lost, write only the head of the `.side` file. The file then counts as damaged, so no reader or
-    // follower gets a made-up state.
+    // If the archive has lost the log state before this pack, `side` is only a placeholder. Write just the header of
+    // the `.side` file, so that the file counts as damaged and no reader or follower receives the placeholder.
     const sideBytes = pack.side === undefined ? SIDE_HEAD_BYTES : undefined;
     const files = { side: encodeSide(head).subarray(0, sideBytes), index, time, parts };
     let indexBytes = 0;
@@ -79,12 +80,12 @@ async function writeCold(
 }
 
 /**
- * Builds a placeholder for lost packs. Its indexes list no batches, and state that any entry may have aborted a
- * transaction.
+ * Builds a placeholder for lost packs. The placeholder's indexes list no batches. They also record that any of the lost
+ * entries may have aborted a transaction.
  *
- * The terms of the entries are unknown too, and so all get the last entry's term. This cannot cause a false log match
- * in Raft. If a follower has an entry of that term at one of these indexes, that entry came from the leader that wrote
- * the last entry, so the logs match up to that index.
+ * The Raft terms of the lost entries are unknown, so every entry is given the last entry's term. This cannot cause a
+ * false log match. If a follower has an entry of that term at one of these indexes, that entry came from the leader
+ * that wrote the last entry, so the logs match up to that index.
  */
 async function standInFor({ start, side, next, sizeBytes }: LostPack): Promise<ColdPack> {
   const { offsets, times } = new Indexes(start.term);

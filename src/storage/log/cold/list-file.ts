@@ -64,7 +64,7 @@ async function readColdList({ disk, directory }: LogDirectory): Promise<ColdList
   }
 }
 
-/** Whether the file exists, and both halves are intact. */
+/** Whether `cold.list` exists, and both copies of the list in that file are intact. */
 export async function isListIntact({ disk, directory }: LogDirectory): Promise<boolean> {
   const bytes = await readReplaceable(disk, join(directory, COLD_FILE));
   if (bytes === undefined) return false;
@@ -120,8 +120,8 @@ async function rebuildRow(
   const hasParts = head.featureLevel >= TOPICS_LEVEL;
   const stored = await readStoredIndexes(disk, { path }, { head, sizeBytes, hasParts });
   if ("damagedFile" in stored) return undefined;
-  // It is unknown whether the segment needs a `.kept` file. As in `join-segments.ts`, `keptBytes: 1` makes `Tiering`
-  // check, and rebuild the file if necessary.
+  // It is not known here whether the segment needs a `.kept` file (its local copy of internal topics' batches). Setting
+  // `keptBytes` to 1 makes `Tiering` look for that file, and rebuild it if necessary.
   const sizes = stored.lacksEntries
     ? { indexBytes: 0, keptBytes: 0 }
     : { indexBytes: stored.bytes + side.length, keptBytes: 1 };
@@ -160,8 +160,8 @@ export async function findCold(where: LogDirectory, files: FoundFiles): Promise<
     if (local.has(firstIndex) || firstIndex > lastLocal) continue;
     if (found.length === 0 && firstIndex < firstLocal) {
       if (!names.has(segmentPath("", firstIndex, "side"))) continue;
-      // A truncation clears the first segment's link to its deleted predecessor. It does so in the
-      // `.side` file only, so that file is newer than the row.
+      // Prefer the first segment's `.side` header to the copy in `cold.list`, which can be stale. When a truncation
+      // clears this segment's link to its deleted predecessor, it updates only the `.side` file.
       head = (await readSideHead()) ?? head;
     } else if (!describesPrevious(head, found.at(-1))) {
       // Version 0.5.0 could store a stale segment header in `cold.list`, from before the previous segment was merged.
@@ -187,9 +187,9 @@ function describesPrevious(head: SideHead, previous: FoundSegment | undefined): 
 }
 
 /**
- * Returns the cold segments before `first` that the log still needs, according to `logStartIndex`. `findCold` assumes
- * that retention deleted any leading segments without a `.side` file. It cannot verify that, because the log start is
- * known only after recovery has read the active segment.
+ * Returns the cold segments before `first` that still have entries at or after `logStartIndex`. `findCold` omits the
+ * oldest segments if their `.side` files are missing, assuming that retention deleted them. This function checks that
+ * assumption later, because the log start is known only after recovery has read the active segment.
  */
 export async function findLeadingCold(
   where: LogDirectory,

@@ -70,12 +70,13 @@ interface ColdReadsDeps {
  * store can hang for a long time. Instead, the read throws `ColdRead`. Its caller releases the slot, calls the error's
  * `fetch`, and reads again. No download begins without that call.
  *
- * Segments and packs are merged at different times. So the archive can return a skip where the indexes have entries,
- * and it can have entries where the indexes have a skip. In the latter case, the skip is rebuilt from the indexes.
+ * Local segments and archive packs are merged at different times, so they can differ in which entries were dropped. The
+ * archive may return a skip entry for entries that the local indexes still list. Conversely, the local indexes may list
+ * a skip entry for entries that the archive still has. The read then rebuilds that skip entry from the local indexes.
  */
 export class ColdReads {
   readonly #deps: ColdReadsDeps;
-  /** When partitions were last read, oldest first. */
+  /** The time of each partition's last read, ordered from least to most recently read. */
   readonly #readAtMs = new Map<string, number>();
   /** Segments with indexes in memory, least recently used first. */
   readonly #indexed = new Set<Segment>();
@@ -277,7 +278,10 @@ export class ColdReads {
     return { ...previous, aheadBytes };
   }
 
-  /** Divides the read-ahead memory among the partitions being read, because each needs its own runs. */
+  /**
+   * Caps a reader's read-ahead at an equal share of the per-client budget. The budget is split among all partitions
+   * being read, because batches prefetched for one partition are of no use to the others.
+   */
   #shared(demand: Demand): Demand {
     const allBytes = memoryPlan().coldCacheBytes * limits.subjectAheadFraction;
     const shareBytes = allBytes / Math.max(1, this.#readAtMs.size);
@@ -353,8 +357,9 @@ export class ColdReads {
   }
 
   /**
-   * The largest gap worth downloading. It grows with the number of partitions being read, because one of them is then
-   * more likely to need the entries in the gap.
+   * Returns how many unwanted bytes may lie between two blocks that are downloaded with one request. The limit grows
+   * with the number of partitions being read, because another partition's reader is then more likely to need those
+   * bytes.
    */
   #gapBytes(blockBytes: number): number {
     const sharedBytes = 2 * blockBytes * (this.#readAtMs.size - 1);
@@ -401,7 +406,7 @@ export class ColdReads {
   }
 }
 
-/** The entries and skips of a chunk that overlap a range. */
+/** Returns the entries in the index range [`from`, `to`), including skip entries that only partly overlap it. */
 function entriesBetween(entries: readonly Entry[], from: number, to: number): Entry[] {
   const first = firstIndexWhere(entries.length, (at) => indexAfter(entries[at] as Entry) > from);
   let end = first;

@@ -11,18 +11,21 @@ const BLOCK_BYTES = 200;
 const LIST_BYTES = 300;
 
 interface Known {
-  /** A strong reference would keep the indexes of deleted segments in memory. */
+  /** Held weakly, so that this cache does not keep a deleted segment and its indexes in memory. */
   readonly segment: WeakRef<Source>;
   readonly generation: number;
-  /** The lowest offset for which the list is valid. */
+  /** The cached `blocks` can serve reads that start at this offset or later. */
   readonly from: number;
   readonly blocks: Block[];
 }
 
 /**
- * An LRU cache of the blocks of topics. A replay needs the same blocks for many reads and for their read-ahead, and a
- * compaction round needs them for each pass. Each use would otherwise read the segment's index files. The limit is in
- * bytes, so a small partition fits even if it is spread over thousands of segments.
+ * An LRU cache of index lookups (`blocksOf`), per segment and partition. Without it, every lookup would read the
+ * segment's index files. The same lookup is repeated often: by a consumer's successive reads, by their read-ahead, and
+ * by each pass of a compaction.
+ *
+ * The cache is limited by bytes rather than by segment count, so a small partition fits even if it is spread over
+ * thousands of segments.
  */
 export class RecentBlocks {
   /** The least recently used first. */
@@ -45,8 +48,8 @@ export class RecentBlocks {
     const { blocks, from } = known;
     const first = firstIndexWhere(blocks.length, (at) => (blocks[at] as Block).end > next);
     const hasMore = next < Infinity && (blocks.at(-1)?.end ?? Infinity) < Infinity;
-    // Also report a miss if fewer than two cached blocks remain and the segment has more. The reader compares the
-    // positions of consecutive blocks to tell whether its partition is interleaved with others.
+    // Also treat it as a cache miss if fewer than two cached blocks remain, although the segment has more. The reader
+    // needs two consecutive blocks, because their distance shows whether its partition is interleaved with others.
     if (next < from || (hasMore && blocks.length - first < 2)) return undefined;
     this.#note(key, known);
     return blocks.slice(first);

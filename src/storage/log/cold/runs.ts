@@ -42,7 +42,7 @@ export class ColdRuns {
   source: RunSource | undefined;
   readonly #fetcher: Fetcher;
   readonly #clock: Clock;
-  /** In the order of their offsets, and without overlaps. */
+  /** Each partition's cached and requested runs, sorted by offset. Their offset ranges do not overlap. */
   readonly #byPartition = new PartitionMap<FetchedRun[]>();
   /** The least recently used first. */
   readonly #loaded = new Set<FetchedRun>();
@@ -69,7 +69,10 @@ export class ColdRuns {
     return { run, isFresh };
   }
 
-  /** Resolves with true when the run with the offset is in memory, and with false if there is no such run. */
+  /**
+   * Downloads the run that contains `request.offset`, unless it is cached. Resolves with true once the run is in
+   * memory, or with false if no run contains that offset or the download fails.
+   */
   async fetch(request: RunRequest, demand: Demand): Promise<boolean> {
     const { id, offset } = request;
     if (this.#runWith(id, offset) === undefined) await this.fetchAhead(request, demand, true);
@@ -112,8 +115,8 @@ export class ColdRuns {
   }
 
   /**
-   * Frees runs after `fetchedIdleMs`. After the shorter `coldReaderIdleMs`, a run counts as read, so that a paused
-   * reader releases its part of the read-ahead budget.
+   * Evicts runs that have been unused for `fetchedIdleMs`. Runs unused for the shorter `coldReaderIdleMs` stay cached,
+   * but are marked as read. A paused reader's prefetched runs then stop counting against the read-ahead budget.
    */
   tidy(): void {
     const nowMs = this.#clock.monotonic();
@@ -191,7 +194,8 @@ export class ColdRuns {
     } catch (error) {
       ignoreUnlessBug(error);
     } finally {
-      // If the request failed while waiting for its slot, its runs are still queued and must be released too.
+      // If the request failed before its download started, its runs are still in `waiting`. Dequeue them, so that the
+      // loop below drops them and wakes their readers.
       if (waiting.has(run)) takeNeighbours();
       for (const each of taken) {
         if (each.bytes === undefined) this.#drop(each);
@@ -200,7 +204,10 @@ export class ColdRuns {
     }
   }
 
-  /** Removes a run and its neighbours from `waiting`, and returns them ordered by position. */
+  /**
+   * Selects the runs to download in one request: `run`, and the queued runs stored close to it in the pack. Removes
+   * them from `waiting`, and returns them sorted by their position in the pack.
+   */
   #takeAround(run: FetchedRun, waiting: Set<FetchedRun>): FetchedRun[] {
     if (!waiting.has(run)) return [];
     const near = [...waiting]

@@ -7,7 +7,7 @@ import type { Run } from "../sorted/chunk-format.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 
 export interface ColdSource {
-  /** Whether all entries between two positions are in packs that the archive's catalog lists and that were verified. */
+  /** Whether every entry between `from` and `to` is in a pack that is both in the archive's catalog and verified. */
   covers(from: Cursor, to: Cursor): Promise<boolean>;
   /**
    * Durably records whether the archive holds the only copy of some entries. Set before a segment is evicted, and
@@ -52,7 +52,10 @@ export interface ColdSource {
    * Returns the ranges of entries already known to be missing from the archive. Reads no packs. Throws `UNAVAILABLE`.
    */
   missing(): Promise<IndexRange[]>;
-  /** The state before the first pack, if retention has deleted the pack that contained the entry `index`. */
+  /**
+   * If the archive's retention has deleted the pack with the entry `index`, returns a snapshot of the log state at the
+   * start of the oldest remaining pack. Otherwise returns undefined.
+   */
   startAfter(index: number, signal: AbortSignal): Promise<PrefixMarker | undefined>;
 }
 
@@ -112,8 +115,8 @@ export function frozenRangeOf(error: unknown): IndexRange | undefined {
 }
 
 /**
- * The entries that an error of `ColdSource.read` names as absent, because the location has no archive with them. They
- * may be in another location.
+ * If `ColdSource.read` failed because the configured location has no archive with the requested entries, returns their
+ * range. The entries are not necessarily lost, because their archive may be in another location.
  */
 export function absentRangeOf(error: unknown): IndexRange | undefined {
   return hasCode(error, "UNAVAILABLE") && "absent" in error.details ? rangeIn(error) : undefined;
@@ -125,10 +128,10 @@ function rangeIn({ details }: ProglogError): IndexRange | undefined {
   return from < to ? { from, to } : undefined;
 }
 
-/** A pack without its entries, from which a new log makes a cold segment. */
+/** A pack's log state and indexes. A new log can create a cold segment from these without downloading the entries. */
 export interface ColdPack {
   readonly side: PrefixMarker;
-  /** The size of its entries. */
+  /** The total size of the pack's entries. */
   readonly sizeBytes: number;
   readonly index: Uint8Array;
   readonly time: Uint8Array;
@@ -156,7 +159,9 @@ export interface TieringStatus {
   readonly indexBytes: number;
   readonly coldBytes: number;
   readonly coldSegments: number;
-  /** Cold segments with entries that a download has found neither in the archive nor on another replica. */
+  /**
+   * The number of cold segments with lost entries: entries that neither the archive nor another replica could supply.
+   */
   readonly lostSegments: number;
   readonly fetches: number;
   readonly failedFetches: number;

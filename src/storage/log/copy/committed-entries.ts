@@ -36,9 +36,9 @@ interface Sorting {
 }
 
 /**
- * Reads the committed entries of a log, for backups and archives. Each step reads by index, so a segment may be
- * rewritten or merged meanwhile. Reads throw `OFFSET_OUT_OF_RANGE` for entries that retention has deleted, and
- * `DATA_LOSS` for damaged ones.
+ * Reads the committed entries of a log, for backups and archives. Reads address entries by index rather than by file
+ * position, so segments can safely be rewritten or merged between reads. Reads throw `OFFSET_OUT_OF_RANGE` for entries
+ * that retention has deleted, and `DATA_LOSS` for damaged ones.
  */
 export class CommittedEntries {
   readonly #deps: LogParts;
@@ -66,7 +66,7 @@ export class CommittedEntries {
     this.#deps.hold.set(index);
   }
 
-  /** The last index of each closed, committed segment with entries from `fromIndex` on. */
+  /** Returns the last entry index of each sealed, fully committed segment that ends at or after `fromIndex`. */
   segmentEnds(fromIndex: number): number[] {
     const { lastIndex } = this;
     const ends = this.#deps.segments.sealed.map(({ end }) => end.index - 1);
@@ -134,11 +134,12 @@ export class CommittedEntries {
   }
 
   /**
-   * Checks whether `entries`, just read from `index`, come from a sparse segment. Replaying such entries cannot rebuild
-   * the log state, so this returns the stored state at the end of that segment. Otherwise returns undefined.
+   * If `entries`, just read from `index`, come from a sparse segment, returns the stored log state at the end of that
+   * segment. The caller cannot compute that state by replay, because a sparse segment omits entries. Returns undefined
+   * for other segments.
    *
-   * Local metadata is not enough for this check: if the archive has merged the packs of a cold segment, only the skip
-   * entries in the downloaded data show it.
+   * The method also looks for skip entries in `entries`. A cold segment becomes sparse when the archive merges its
+   * packs, and the local metadata does not reflect that change.
    */
   stateAfterSparse(index: number, entries: readonly Entry[]): Promise<PrefixMarker | undefined> {
     return retryAfterEdits(async () => {
@@ -254,10 +255,14 @@ export class CommittedEntries {
     throw new ProglogError("DATA_LOSS", `entry ${from} is damaged on this server's disk`);
   }
 
-  /** A damaged follower can truncate committed entries during a copy (`LogTruncation.giveUpFrom`). */
+  /**
+   * Throws `UNAVAILABLE` if this server does not have the committed entry `index`. That can happen in the middle of a
+   * backup or upload, because a follower with a damaged log may truncate committed entries
+   * (`LogTruncation.giveUpFrom`).
+   */
   #throwIfTruncated(index: number): void {
-    // An embedded log makes entries visible by advancing `committed.index`, without raising the Raft commit index. It
-    // must be able to replay those entries to repair a `.side` file, so accept them too.
+    // Also accept synced entries up to `committed.index`. An embedded log advances that index without raising the Raft
+    // commit index, and must be able to replay those entries to repair a `.side` file.
     const { appender, committed } = this.#deps;
     if (index <= Math.max(this.lastIndex, Math.min(committed.index, appender.syncedIndex))) return;
     const message = `this server is catching up and does not have committed entry ${index} yet: try again, or use another server`;

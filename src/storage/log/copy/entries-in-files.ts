@@ -12,7 +12,9 @@ import type { Cursor, ScanOptions } from "../segment/scan.ts";
 import { ChunkCache } from "../sorted/chunk-cache.ts";
 import { SortedFile } from "../sorted/sorted-file.ts";
 
-/** The entries from `fromIndex` to `toIndex`, as plain data. */
+/**
+ * Describes where the entries from `fromIndex` to `toIndex` are stored, in a form that can be sent to a worker thread.
+ */
 export interface EntriesInFiles {
   readonly fromIndex: number;
   readonly toIndex: number;
@@ -32,7 +34,7 @@ export interface FilePart {
 
 export interface ReadInFilesOptions {
   readonly stepBytes: number;
-  /** Whether payloads are valid only until the next step. See `reusedMemory`. */
+  /** If true, the reader reuses one buffer, so each yielded payload is valid only until the next iteration. */
   readonly reusesMemory: boolean;
   readonly signal: AbortSignal | undefined;
 }
@@ -53,7 +55,8 @@ export async function* readInFiles(
         throwIfAborted(signal);
         const entries = found.filter(({ index }) => index >= fromIndex);
         if (entries[0] === undefined) continue;
-        // Check for skips too, because a merge replaces a file with a sparse file that has the same name and salt.
+        // A skip entry means that a merge has replaced the file with a sparse one. The file's name and salt do not
+        // reveal this, because the merge keeps both.
         if (entries[0].index !== next || found.some(isSkip)) throw notInFiles(next);
         next += entries.length;
         yield entries;

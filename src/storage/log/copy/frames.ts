@@ -17,7 +17,7 @@ import * as limits from "../limits.ts";
 import { continues, cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
 
-/** Whole frames with at least one entry. */
+/** One or more complete entry frames, both as encoded bytes and as decoded entries. */
 export interface Frames {
   readonly bytes: Uint8Array;
   readonly entries: readonly Entry[];
@@ -63,7 +63,10 @@ export function framesInSteps(entries: readonly Entry[]): Frames[] {
   return steps;
 }
 
-/** The frame of a large entry, if its header is in the memory before its payload. */
+/**
+ * Returns a large entry's encoded frame as a view of the buffer that holds its payload, which avoids a copy. Returns
+ * undefined unless the entry's header directly precedes the payload in that buffer.
+ */
 function frameAround(entry: Entry): Uint8Array | undefined {
   const { buffer, byteOffset, length } = entry.payload;
   if (length < limits.reusedFrameBytesMin || byteOffset < ENTRY_HEADER_BYTES) return undefined;
@@ -75,8 +78,8 @@ function frameAround(entry: Entry): Uint8Array | undefined {
 }
 
 /**
- * Returns the exclusive end of the consecutive emptied entries, starting at `from`, that can share one frame. Returns
- * `from` if that entry needs a normal frame.
+ * Counts how many emptied entries, starting at `entries[from]`, can be packed into one frame. Returns the array
+ * position after the last of them, or `from` if `entries[from]` needs a frame of its own.
  */
 function endOfRun(entries: readonly Entry[], from: number): number {
   const { term } = entries[from] as Entry;
@@ -129,7 +132,10 @@ export class FrameReader {
     return this.#cursor;
   }
 
-  /** The frames that the chunk completes, in steps of about `copyStepBytes`. The frames are views of the chunk. */
+  /**
+   * Consumes the next chunk of input, and yields all frames that are now complete, in groups of about `copyStepBytes`.
+   * The yielded frames can share memory with `chunk`.
+   */
   *take(chunk: Uint8Array): Generator<Frames, void, undefined> {
     let rest = chunk;
     while (rest.length > 0) {
@@ -157,7 +163,7 @@ export class FrameReader {
     }
   }
 
-  /** Returns the frame if this chunk completes it. */
+  /** Buffers a piece of a frame that spans several input chunks. Returns the whole frame once it is complete. */
   #collect(fragment: Uint8Array): Uint8Array | undefined {
     this.#fragments.push(fragment);
     this.#fragmentBytes += fragment.length;
@@ -173,7 +179,7 @@ export class FrameReader {
     return bytes;
   }
 
-  /** The size of the frame at `at`; 0 if the bytes end before it does. */
+  /** Returns the size of the frame at `at`, or 0 if `bytes` does not contain the whole frame. */
   #wholeBytesAt(bytes: Uint8Array, at: number): number {
     if (at + LENGTH_BYTES > bytes.length) return 0;
     const total = this.#claimedBytesAt(bytes, at);

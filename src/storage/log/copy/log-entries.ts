@@ -76,7 +76,10 @@ export class LogEntries {
     return this.#appender.isTruncating ? undefined : this.#appendedTopics.conflictWith(entry);
   }
 
-  /** Reads written entries from `fromIndex`, downloading them if they are cold. See `Reader.entries` for skips. */
+  /**
+   * Reads written entries from `fromIndex`, downloading them if they are cold. The result can include skip entries, as
+   * described at `Reader.entries`.
+   */
   async read(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
     const lowestOffset = (): number => this.#start.lowestOffset;
     return readTwice(lowestOffset(), lowestOffset, () =>
@@ -125,8 +128,9 @@ export class LogEntries {
   }
 
   /**
-   * The last configuration set by an entry in (`afterIndex`, `upToIndex`]. Reads backwards and stops
-   * early, because the `.side` file of a segment has the configuration before it.
+   * Returns the last Raft configuration set by an entry in (`afterIndex`, `upToIndex`]. Segments are searched from
+   * newest to oldest. The search can stop at an intact `.side` file, which stores the configuration in effect at the
+   * start of its segment.
    */
   lastConfiguration(afterIndex: number, upToIndex: number): Promise<ConfigurationAt | undefined> {
     return retryAfterEdits(() => this.#lastConfiguration(afterIndex, upToIndex));
@@ -138,8 +142,8 @@ export class LogEntries {
   ): Promise<ConfigurationAt | undefined> {
     const segments = this.#segments;
     for (const segment of [...segments.all].reverse()) {
-      // If `upToIndex` ends a segment, the next segment's `.side` file has the state at that index. For a cold or
-      // sparse segment, that file is the only source.
+      // Also visit a segment that starts right after `upToIndex`, because its `.side` file has the configuration at
+      // `upToIndex`. If the previous segment is cold or sparse, that file is the only source of the configuration.
       if (segment.firstIndex > upToIndex + 1) continue;
       let found: ConfigurationAt | undefined;
       await segment.scan({
@@ -165,7 +169,7 @@ export class LogEntries {
     return undefined;
   }
 
-  /** The state before the first entry; undefined if its file is damaged. */
+  /** Returns a snapshot of the log state before the first entry, or undefined if the first `.side` file is damaged. */
   async prefixMarker(): Promise<PrefixMarker | undefined> {
     const side = await retryAfterEdits(() => this.#segments.first.readSide());
     return side && markerOf(side);
@@ -178,9 +182,10 @@ export class LogEntries {
   }
 
   /**
-   * Returns the log state with which a sparse snapshot that includes the entry `index` can end. It is taken from the
-   * first later `.side` file that is intact, reflects only committed entries, and has a complete topic table. Returns
-   * undefined if the entry has been deleted. Throws `DATA_LOSS` if there is no such file.
+   * Returns the log state at a segment boundary after the entry `index`, for use as the final state of a sparse
+   * snapshot. The state comes from the first later `.side` file that is intact, reflects only committed entries, and
+   * has a complete topic table. Throws `DATA_LOSS` if there is no such file. Returns undefined if the entry `index` has
+   * been deleted.
    */
   markerAfter(index: number): Promise<PrefixMarker | undefined> {
     return retryAfterEdits(async () => {

@@ -109,7 +109,10 @@ async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<Store
   }
 }
 
-/** Each step finds its position by offset, so the segment may be rewritten between steps. */
+/**
+ * Yields the segment's batches of partition `id` below `endOffset`. Each iteration looks up its file position again by
+ * offset, so the segment can safely be rewritten between iterations.
+ */
 async function* batchesIn(
   segment: Segment,
   id: PartitionId,

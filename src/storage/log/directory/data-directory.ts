@@ -82,7 +82,10 @@ export interface DataDirectory extends AsyncDisposable {
   readonly fresh: boolean;
   /** The disk for the logs. */
   readonly disk: Disk;
-  /** False for a reader without write permission: a server may start while it reads. */
+  /**
+   * Whether this process holds the directory's lock. A read-only process without write permission cannot take the lock,
+   * so a server may start in the directory while that process is reading.
+   */
   readonly isLocked: boolean;
   /** The path of a log's directory. The directory of the log "default" always exists. */
   logDirectory(name: string): string;
@@ -102,9 +105,15 @@ export interface DataDirectory extends AsyncDisposable {
    * restored log uses for this server.
    */
   name(names: Names): Promise<void>;
-  /** Stores the archive on which cold segments depend. Earlier releases reject the directory while this is set. */
+  /**
+   * Records in `meta.json` the id of the archive that holds the cold segments' entries. While an id is recorded,
+   * releases without tiered storage refuse to open the directory.
+   */
   setColdArchive(id: string | undefined): Promise<void>;
-  /** Call this once the log is durable. After that, a missing log is a data loss. */
+  /**
+   * Marks the directory as initialized. Call this only once the new log is durable, because later startups treat a
+   * missing log as data loss.
+   */
   finishFirstStart(): Promise<void>;
   /** Deletes the files that an incomplete restore has written. */
   emptyLogs(): Promise<void>;
@@ -189,7 +198,7 @@ export async function directoryState(
   }
 }
 
-/** Spare descriptors are used only for the disk of this machine. */
+/** Wraps the disk as the options require. `spares` is set only for the real disk, not for one passed in the options. */
 function diskFor(
   directory: string,
   { disk, readOnly = false, offline = false, observer }: DataDirectoryOptions,
@@ -208,8 +217,8 @@ function diskFor(
 const CANNOT_WRITE: readonly unknown[] = ["EROFS", "EACCES", "ENOSPC", "EDQUOT"];
 
 /**
- * Readers without write permission work without a lock, but never on a directory that a server
- * uses.
+ * Locks the directory. If a read-only caller cannot write to the directory, returns undefined so that the caller can
+ * proceed without a lock. Even then, throws `LOCKED` if another process is using the directory.
  */
 async function take(directory: string, readOnly: boolean): Promise<DirectoryLock | undefined> {
   try {
@@ -223,7 +232,8 @@ async function take(directory: string, readOnly: boolean): Promise<DirectoryLock
 }
 
 /**
- * Creates a directory with its parents. Each name is durable before anything is created below it.
+ * Creates a directory and any missing parents. After creating each level, fsyncs that level's parent, so that a
+ * directory is durable before anything is created inside it.
  */
 async function makeDurably(disk: Disk, directory: string): Promise<void> {
   const missing: string[] = [];
@@ -389,7 +399,10 @@ async function writeDurably(
   }
 }
 
-/** Rejects a log without `meta.json`: with a new identity, its records would belong to another replica. */
+/**
+ * Throws if the directory has log files but no `meta.json`. Creating a new `meta.json` would assign a new replica id to
+ * records that another replica wrote.
+ */
 async function rejectLogsWithoutMeta(disk: Disk, directory: string): Promise<void> {
   for (const log of await disk.list(join(directory, LOGS))) {
     if (!LOG_NAME.test(log)) continue;
@@ -521,7 +534,8 @@ class HeldDirectory implements DataDirectory {
     if (this.#lock !== undefined) await unlinkIfThere(this.disk, join(this.path, SPARE_FILE));
     await this.disk.syncDirectory(this.path);
     await this.close();
-    // Without a lock, this is not the real disk, so there are no real directories to remove.
+    // `#lock` is undefined if the caller supplied its own `Disk`. Skip `rmdir` then, as it acts on the real file
+    // system.
     if (this.#lock === undefined) return;
     for (const empty of [...directories, logs, this.path]) {
       await rmdir(empty).catch(() => undefined);

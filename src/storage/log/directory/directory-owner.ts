@@ -81,7 +81,10 @@ function unescaped(path: string): string {
   );
 }
 
-/** Whether a new file gets the directory's owner and permissions, whatever was requested. */
+/**
+ * Detects a file system that ignores owners and modes. Creates a test file with mode 0600, and returns true if the file
+ * has the same owner and world-writable bit as the directory (`found`).
+ */
 export async function hasFixedOwners(
   directory: string,
   found: Pick<Stats, "uid" | "mode">,

@@ -33,7 +33,7 @@ export interface DirectoryLock extends AsyncDisposable {
   release(): Promise<void>;
 }
 
-/** The process behind another claim, according to its response. */
+/** Another process that holds or wants the lock, as described by the response on its lock socket. */
 interface Rival {
   readonly name: string;
   readonly pid: number | undefined;
@@ -93,9 +93,9 @@ async function lockBySocketFile(directory: string): Promise<DirectoryLock> {
 }
 
 /**
- * For readers without write permission, which cannot create a claim. Rejects with `LOCKED` if
- * another process has or requests the lock. A process that starts later is not prevented from
- * taking it.
+ * Rejects with `LOCKED` if another process holds the lock or is trying to acquire it. Readers without write permission
+ * call this instead of locking, because they cannot create a lock socket. The check does not stop another process from
+ * taking the lock afterwards.
  */
 export async function rejectIfLocked(directory: string): Promise<void> {
   try {
@@ -118,7 +118,10 @@ async function claimsIn(folder: LockFolder): Promise<string[]> {
   return names.filter((name) => CLAIM_FILE.test(name) && !folder.links.has(name));
 }
 
-/** Returns when this claim is the only one. */
+/**
+ * Waits until all competing processes have withdrawn their lock sockets. Throws `LOCKED` if a competitor holds the
+ * lock, wins the tie-break by name, or does not withdraw in time.
+ */
 async function settle(claim: Claim, folder: LockFolder): Promise<void> {
   for (let round = 1; ; round++) {
     const names = await claimsIn(folder);
@@ -156,9 +159,10 @@ async function ask(folder: LockFolder, name: string): Promise<Rival | undefined>
 }
 
 /**
- * macOS and the BSDs also return `ECONNREFUSED` if the socket's accept queue is full, which happens when its process is
- * stopped; Linux returns `EAGAIN`. On those systems, a claim therefore counts as alive while a process with its pid
- * exists, unless the claim predates the last boot.
+ * Whether a lock socket that refused a connection may belong to a suspended process rather than a dead one. A suspended
+ * process's accept queue fills up. Linux then returns `EAGAIN`, but macOS and the BSDs return `ECONNREFUSED`, as they
+ * do for a dead socket. Outside Linux, the owner therefore counts as alive if its pid exists and the socket was created
+ * after the last boot.
  */
 async function mayBeStopped(folder: LockFolder, name: string): Promise<boolean> {
   if (process.platform === "linux") return false;
@@ -167,7 +171,8 @@ async function mayBeStopped(folder: LockFolder, name: string): Promise<boolean> 
     if (mtimeMs < Date.now() - uptime() * 1_000) return false;
     return process.kill(Number(CLAIM_FILE.exec(name)?.[1]), 0);
   } catch (error) {
-    // An unreadable claim, or that of another user's process (`EPERM`), may still be alive.
+    // Only a missing socket file (`ENOENT`) or a missing process (`ESRCH`) shows that the owner is gone. After other
+    // system errors, such as `EPERM` for another user's process, the owner may still be alive.
     const { code } = error as NodeJS.ErrnoException;
     return isDiskError(error) && code !== "ENOENT" && code !== "ESRCH";
   }
@@ -250,8 +255,8 @@ class Claim {
         resolve();
       });
     });
-    // Ignore accept errors. If the process is out of descriptors, the connection gets no response, which other
-    // processes treat as "holds".
+    // Ignore errors from `accept`, such as running out of file descriptors. The connecting process then gets no
+    // response, and assumes that this process holds the lock.
     server.on("error", () => undefined);
     server.unref();
     return claim;
@@ -308,7 +313,8 @@ async function linksIn(directory: string): Promise<ReadonlySet<string>> {
 }
 
 /**
- * Locks a directory by a name outside the file system, derived from its device and inode numbers.
+ * Locks a directory without creating a file in it, by listening on an abstract socket (Linux) or a named pipe
+ * (Windows). The socket's name is derived from the directory's device and inode numbers.
  */
 export async function lockByName(directory: string): Promise<DirectoryLock> {
   try {
@@ -324,7 +330,7 @@ export async function lockByName(directory: string): Promise<DirectoryLock> {
   }
 }
 
-/** An abstract socket, or a named pipe on Windows. */
+/** Returns the address that `lockByName` listens on: an abstract socket name, or a named pipe on Windows. */
 async function nameOutside(directory: string): Promise<string> {
   const { dev, ino } = await stat(directory, { bigint: true });
   const name = `proglog-${dev}-${ino}`;
@@ -354,7 +360,8 @@ function locked(directory: string, holder: Rival | undefined): ProglogError {
   const elsewhere = host === undefined ? "" : ` on ${host}`;
   const by = pid === undefined ? "another process" : `process ${pid}${elsewhere}`;
   const mine = pid === process.pid && host === undefined ? " (this process)" : "";
-  // The claim may be stale, because another program can reuse the pid of a killed server. See `mayBeStopped`.
+  // Outside Linux, a killed server's lock socket looks alive if another program has reused its pid (see
+  // `mayBeStopped`). Tell the operator how to remove such a stale lock.
   const mayBeStale =
     process.platform !== "linux" && holder?.state === "hung up" && CLAIM_FILE.test(holder.name);
   const remedy = mayBeStale

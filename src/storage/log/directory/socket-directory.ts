@@ -8,7 +8,7 @@ import * as limits from "../limits.ts";
 
 /** Access to a directory with Unix sockets. */
 export interface SocketDirectory {
-  /** The path for operations on the directory's files. */
+  /** The directory path to use for ordinary file operations, such as `readdir` and `stat`. */
   readonly path: string;
   /** The path of a socket, for `listen` and `connect`. */
   socketPath(name: string): string;
@@ -68,7 +68,10 @@ function isShortEnough(directory: string, nameBytesMax: number): boolean {
   return Buffer.byteLength(directory) + 1 + nameBytesMax <= limits.socketPathBytesMax;
 }
 
-/** Creates a folder with a link to the directory and returns the folder's path. */
+/**
+ * Creates a temporary folder with a symbolic link to `directory`, so that sockets can be reached by a shorter path.
+ * Returns the temporary folder's path.
+ */
 async function makeLinkFolder(directory: string, nameBytesMax: number): Promise<string> {
   let cause: unknown;
   // Fall back to `/tmp`, because `TMPDIR` can be too long as well. On macOS, it is close to the limit.
@@ -93,7 +96,9 @@ async function makeLinkFolder(directory: string, nameBytesMax: number): Promise<
   );
 }
 
-/** Not recursive, because the link leads to the log's data. */
+/**
+ * Removes the symbolic link and its folder. Avoids a recursive delete, because the link points to the data directory.
+ */
 async function removeLinkFolder(folder: string): Promise<void> {
   await unlink(join(folder, LINK)).catch(() => undefined);
   await rmdir(folder).catch(() => undefined);

@@ -18,10 +18,11 @@ export interface RetryingDiskOptions {
 }
 
 /**
- * A disk that retries calls which fail because the system has no file descriptors or memory left (`isShortage`).
- * Otherwise a log would stop at the next segment, and readers would report lost records. After
- * `baseLimits.shortageWaitMs` the error is thrown, because a process that leaks descriptors recovers only by a restart.
- * File fsyncs are never retried.
+ * Wraps a disk to retry calls that fail because the system is out of file descriptors or memory (`isShortage`). Without
+ * retries, the log would fail when it creates its next segment, and readers would report records as lost.
+ *
+ * The wrapper gives up and throws after `baseLimits.shortageWaitMs`, because a process that leaks descriptors needs a
+ * restart to recover. File fsyncs are never retried.
  */
 export function retryingDisk(below: Disk, options: RetryingDiskOptions = {}): Disk {
   const retries = new DescriptorRetries(options);

@@ -64,9 +64,9 @@ export function isIoError(error: unknown): boolean {
 }
 
 /**
- * The error for a read that failed twice: `UNAVAILABLE` for a lack of resources, and `DATA_LOSS` for any other error of
- * the disk. A bug must not look like data loss, because readers skip lost records, so it becomes `INTERNAL`. A failed
- * assertion is rethrown.
+ * Converts the error of a read whose retry also failed. A lack of system resources becomes `UNAVAILABLE`, and any other
+ * disk error becomes `DATA_LOSS`. An error caused by a bug becomes `INTERNAL`, because `DATA_LOSS` would make readers
+ * skip intact records. A failed assertion is rethrown.
  */
 export function unreadable(cause: unknown): ProglogError {
   const reason = errorText(cause);

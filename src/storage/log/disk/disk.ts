@@ -21,9 +21,9 @@ export interface Disk {
   list(directory: string): Promise<string[]>;
   /** Creates a directory with its parents. No error if it exists. */
   makeDirectory(directory: string): Promise<void>;
-  /** Replaces `to` atomically. If that file is open, it keeps its content until it is closed. */
+  /** Atomically replaces `to` with `from`. Handles that are open on the replaced file still see its old content. */
   rename(from: string, to: string): Promise<void>;
-  /** The name is free immediately. An open file keeps its content until it is closed. */
+  /** Deletes a file. The path can be reused immediately, and open handles can still read the deleted file. */
   unlink(path: string): Promise<void>;
   /** Makes the names in a directory durable, after files were created, renamed or removed. */
   syncDirectory(directory: string): Promise<void>;

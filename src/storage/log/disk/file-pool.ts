@@ -18,7 +18,7 @@ export class FilePool {
   readonly #openMax: number;
   /** Ordered by last use. */
   readonly #slots = new Map<string, Slot>();
-  /** Files that were dropped while they had users. */
+  /** Files that were removed from the pool, but stay open until the reads that are using them finish. */
   readonly #leaving = new Set<Slot>();
   /** Called when the last user of a file in `#leaving` is gone. */
   #onLeft: (() => void)[] = [];
@@ -68,7 +68,10 @@ export class FilePool {
     }
   }
 
-  /** A unique name for the next version of a file. A cancelled task may still be writing an earlier one. */
+  /**
+   * Returns a path for a temporary file that will replace `path`. Each call returns a different path, because a
+   * cancelled task may still be writing to an earlier temporary file.
+   */
   temporaryPath(path: string, suffix: string = ""): string {
     return `${path.replace(/\.\w+$/, `.${++this.#temporaryCount}$&`)}${suffix}.tmp`;
   }

@@ -19,14 +19,14 @@ export function overlayDisk(below: Disk): Disk {
 interface Layered {
   /** The path of the underlying file; undefined for a new file. */
   readonly belowPath: string | undefined;
-  /** The underlying file, while this one is open. */
+  /** The handle of the underlying file. Set only while the overlay file is open. */
   below: DiskFile | undefined;
   handles: number;
   /** The most recently queued call. Calls run one at a time, because a write is a read-modify-write of a page. */
   lastCall: Promise<unknown>;
   /**
-   * The visible size of the underlying file. A truncation hides the rest, even if the file grows
-   * again.
+   * How many leading bytes of the underlying file are visible through the overlay. Truncating the overlay file lowers
+   * this value. Extending the file again does not raise it, so truncated bytes never reappear.
    */
   belowBytes: number;
   bytes: number;
@@ -260,7 +260,7 @@ function pageAt(position: number, left: number): [page: number, offset: number, 
   return [Math.floor(position / PAGE_BYTES), offset, Math.min(left, PAGE_BYTES - offset)];
 }
 
-/** The error if a server changes the files while a reader without a lock uses them. */
+/** The error for a file that shrank during a read. A server can cause this if the reader has no directory lock. */
 function concurrentTruncation(path: string | undefined): ProglogError {
   const message = `${path} became shorter during a read, because another process is using the data directory`;
   return new ProglogError("LOCKED", message);

@@ -74,9 +74,9 @@ const systemDisk: Disk = {
 export const realDisk: Disk = withPosixRules(systemDisk);
 
 /**
- * The disk for commands on the directory of a stopped server. If root runs such a command, new
- * files and folders get the owner of their directory; otherwise a server with its own user could
- * not open them.
+ * The disk for CLI commands that work on a stopped server's data directory. When root runs such a command, new files
+ * and folders are given the owner of their parent directory. Otherwise they would belong to root, and a server running
+ * as another user could not open them.
  */
 export const ownersDisk: Disk = withPosixRules({
   ...systemDisk,
@@ -110,7 +110,8 @@ async function openFile(path: string, mode: keyof typeof FLAGS): Promise<number>
 export async function giveToOwner(descriptor: number, directory: string): Promise<void> {
   if (!isRoot()) return;
   const { uid, gid } = await stat(directory);
-  // Skip files with several hard links, because the directory's owner could have linked one of root's files here.
+  // Do not change the owner of a file with several hard links. Otherwise the directory's owner could gain ownership of
+  // one of root's files by hard-linking it into the directory.
   const stats = await fstat(descriptor);
   if (!stats.isDirectory() && stats.nlink > 1) return;
   await fchown(descriptor, uid, gid).catch(() => undefined);
@@ -192,8 +193,8 @@ class RealFile implements DiskFile {
     this.#call((end) => readFully(this.descriptor, take(), end), flow),
   );
   /**
-   * The number of waiting and running system calls. The file is closed after them, because its descriptor may
-   * be reused.
+   * The number of queued and running system calls on this file. `close` waits for them. Otherwise the OS could reuse
+   * the descriptor number, and a pending call would access a different file.
    */
   #callsUnderWay = 0;
   #closed: Promise<void> | undefined;

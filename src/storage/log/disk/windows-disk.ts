@@ -22,7 +22,7 @@ export const ASIDE = ".proglog-aside";
 /** The suffix of a file that is being deleted. */
 const DELETED = ".proglog-deleted";
 
-/** A sharing violation. */
+/** The error code for a Windows sharing violation, which means that another program has the file open. */
 const IS_HELD: readonly unknown[] = ["EBUSY"];
 /** For a rename or an unlink, `EPERM` can also mean that the file is open. */
 const MAY_BE_HELD: readonly unknown[] = ["EBUSY", "EPERM"];
@@ -80,7 +80,10 @@ async function settle(disk: Pick<Disk, "list" | "rename" | "unlink">, path: stri
 
 class Names {
   readonly #below: Disk;
-  /** The name suffix of files that this disk has deleted. Such a file disappears when it is closed. */
+  /**
+   * Before deleting a file, this instance renames it to a name with this suffix. The renamed file can remain in the
+   * directory until its last handle is closed.
+   */
   readonly #deleted = `-${randomBytes(8).toString("hex")}${DELETED}`;
   #deletions = 0;
   /** The paths for which a rename has moved the old file to `path + ASIDE`, and has not cleaned it up yet. */
@@ -91,7 +94,10 @@ class Names {
     this.#below = below;
   }
 
-  /** Runs calls one after another, so that none sees a name missing in the middle of a rename. */
+  /**
+   * Runs path operations one at a time. An emulated rename briefly moves its target aside, so a concurrent operation
+   * could find that file missing.
+   */
   inTurn<T>(paths: readonly string[], call: () => Promise<T>): Promise<T> {
     const result = this.#lastCall.then(async () => {
       for (const path of this.#unsettled) {

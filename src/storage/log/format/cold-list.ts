@@ -32,8 +32,9 @@ export interface ColdRow {
 
 export interface ColdList {
   /**
-   * Installing a prefix marker (a Raft snapshot) normally deletes all cold segments. If the marker's first index equals
-   * this value, they are kept, because a joining server has listed them as the history before that marker. 0 if unused.
+   * The first index of the Raft snapshot (prefix marker) that a joining server is about to install, or 0. Installing a
+   * snapshot normally deletes all cold segments. Installing the snapshot with this index keeps them, because they hold
+   * the entries that precede the snapshot.
    */
   readonly installIndex: number;
   readonly rows: readonly ColdRow[];

@@ -68,7 +68,7 @@ export function encodeCompaction(step: CompactionStep): Uint8Array {
   return writer.finish();
 }
 
-/** Throws `UNSUPPORTED_FORMAT` for a malformed payload, or for a kind of a newer version. */
+/** Throws `UNSUPPORTED_FORMAT` if the payload is malformed, or if this version does not know its step kind. */
 export function decodeCompaction(payload: Uint8Array): CompactionStep {
   const reader = new FieldReader(payload, malformed);
   const kind = KINDS[reader.u32()];

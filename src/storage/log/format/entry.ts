@@ -57,8 +57,9 @@ export function frameBytes(payloadBytes: number): number {
 }
 
 /**
- * Cached checksums of large entries. An entry does not change, and its checksum is needed for the
- * disk and for every follower. If its bytes are corrupted in memory, the old checksum reveals it.
+ * Caches the checksums of large entries, which are needed once for the disk write and once per follower. Entries are
+ * immutable, so a cached checksum stays valid. If an entry is later corrupted in memory, it no longer matches the
+ * cached checksum, so the corruption can be detected.
  */
 const checksums = new WeakMap<Entry, number>();
 const CHECKSUM_KEPT_BYTES = 4 * 1024;
@@ -150,7 +151,7 @@ export function rangeBytesOf(bytes: Uint8Array, at: number): number | undefined 
 
 type Header = Omit<Entry, "payload">;
 
-/** Writes a header whose checksum is known. */
+/** Writes an entry header with the given checksum, instead of computing the checksum from the payload. */
 export function restoreHeader(
   into: Uint8Array,
   at: number,
@@ -322,6 +323,8 @@ export interface DamagedRange {
   /** The range in the segment's file, in bytes. */
   readonly position: number;
   readonly endPosition: number;
-  /** Set if only a fence is damaged: its original content. Rewriting it repairs the segment. */
+  /**
+   * If the damage affects only a fence, the fence's original content. Writing that content back repairs the segment.
+   */
   readonly fence?: Fence;
 }

@@ -46,9 +46,9 @@ const RECORD_COUNT_AT = 57;
 /** Limits memory: the whole process decompresses only one large batch at a time for erasures. */
 const largeSlot = new Semaphore(1);
 /**
- * An LRU cache of erasure results for large batches, keyed by a hash of the batch and the ranges. An undefined value
- * means that there was nothing to erase. Every read of an erased record needs such a result, even after its segment was
- * rewritten.
+ * An LRU cache of large batches with their erasures applied, keyed by a hash of the batch and the erasure ranges. An
+ * undefined value means that the batch had nothing to erase. The cache is needed because every read of an erased record
+ * applies the erasure again, even after the segment has been rewritten.
  */
 const largeResults = new Map<string, Uint8Array | undefined>();
 
@@ -177,8 +177,8 @@ async function eraseCompressed(
 }
 
 /**
- * Trims `largeResults` to its limit by evicting the least recently used results. The newest is always kept. Each result
- * counts once per `batchBytesMax` of its size, rounded up.
+ * Evicts the least recently used batches from `largeResults` to enforce `erasedBatchesKeptMax`. A batch larger than
+ * `batchBytesMax` counts as several batches, in proportion to its size. The most recent batch is always kept.
  */
 function dropOldResults(): void {
   let count = 0;

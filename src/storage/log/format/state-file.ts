@@ -16,8 +16,8 @@ import * as limits from "../limits.ts";
 import type { Cursor } from "./cursor.ts";
 
 /**
- * The state that must survive a restart (paper figure 2, "persistent state"), with the
- * configuration.
+ * The Raft state that must survive a restart: the term and vote ("persistent state" in figure 2 of the Raft paper), and
+ * the cluster configuration.
  */
 export interface HardState {
   readonly term: number;
@@ -58,7 +58,10 @@ export interface SyncedMark {
   readonly cutting: boolean;
 }
 
-/** The mark at a position. `segment` is the first index of the segment that ends there. */
+/**
+ * Builds a `SyncedMark` which records that the log is durable up to `end`. `segment` and `segmentBytes` are the first
+ * index and the size of the segment that ends at that position.
+ */
 export function syncedMarkAt(
   end: Omit<Cursor, "appendedAt">,
   segment: number,
@@ -224,7 +227,7 @@ function encodeCopy(hard: HardState, sequence: number): Uint8Array {
   bytes.set(configuration, COPY_HEAD_BYTES);
   putU32(bytes, 0, COPY_MAGIC);
   putU32(bytes, 4, VERSION);
-  // A slot is shorter than 64 KiB, so the upper half of the length is free for flags.
+  // The configuration is always shorter than 64 KiB, so the upper 16 bits of its length field are used for flags.
   putU32(bytes, 12, configuration.length + (hard.damaged ? DAMAGED_FLAG : 0));
   putU64(bytes, 16, sequence);
   putU64(bytes, 24, hard.term);

@@ -42,7 +42,7 @@ export function comparePartitions(a: PartitionId, b: PartitionId): number {
   return a.topicId - b.topicId || a.partition - b.partition;
 }
 
-/** Where a partition ended after a damaged entry. */
+/** The next offset of a partition, counting the records that were lost in a damaged entry. */
 export interface LostEnd extends PartitionId {
   readonly nextOffset: number;
 }
@@ -63,7 +63,7 @@ export interface TopicPart extends PartitionId {
  * too.
  */
 export interface PartOrigin extends PartitionId {
-  /** When the newest of its source batches was appended. */
+  /** The append time of the newest original batch from which compaction copied these records. */
   readonly appendedAt: number;
 }
 
@@ -170,7 +170,7 @@ export function originalPartBytes({ batch, formerBytes }: TopicPart): number {
   return formerBytes ?? originalBatchBytes(batch);
 }
 
-/** Whether entries of a type can have batches of topics. */
+/** Whether entries of this type can contain parts: batches that are labelled with their topic id and partition. */
 export function hasParts(type: number): boolean {
   return type === ENTRY_TYPE.topicRecords || type === ENTRY_TYPE.transaction;
 }
@@ -367,7 +367,7 @@ function textOf(bytes: Uint8Array, from: number, to: number): string {
   }
 }
 
-/** All records of a partition below an offset are removed. */
+/** An instruction to remove all of a partition's records below `offset`. */
 export interface Removal extends PartitionId {
   /** The first offset to keep. */
   readonly offset: number;
@@ -375,7 +375,7 @@ export interface Removal extends PartitionId {
   readonly removedBytes: number;
 }
 
-/** The content of some records is erased. Their offsets stay. */
+/** An instruction to erase the content of a partition's records in an offset range. The records keep their offsets. */
 export interface Erasure extends PartitionId, OffsetRange {}
 
 const REMOVAL_BYTES = 32;
