@@ -46,7 +46,7 @@ export const typingPauseMs = 150;
 export const toastMs = 5_000;
 export const copiedMs = 1_500;
 
-/** Stuck records and dead letters are read whole, so a page of them is small. */
+/** The page size for stuck records and dead letters. It is small because each row downloads its whole record. */
 export const recordRows = 10;
 export const previewBytes = 200;
 export const errorBytes = 2_000;
@@ -69,7 +69,10 @@ export const recordRowsMax = 1_000;
 export const downloadBytesMax: number = 128 * 1024 * 1024;
 /** The number of newer records shown above the record that the user has jumped to. */
 export const contextRows = 3;
-/** For each row: the bytes of the record that are loaded, the characters shown, and those shown before a match. */
+/**
+ * Each row of the record list loads at most `rowBytes` of its record, and shows `rowChars` characters. If the preview
+ * skips ahead to a search match, it starts `rowLeadChars` characters before the match.
+ */
 export const rowBytes = 4_096;
 export const rowChars = 180;
 export const rowLeadChars = 24;

@@ -76,8 +76,8 @@ function positionOf({ redriven, partition, offset }: Row): string {
 }
 
 /**
- * Chooses the list for a lane (the unfinished records of one key). A brief attempt does not move the lane to the
- * running list, so that the rows of a busy group do not jump around.
+ * Chooses the list that shows a lane (the unfinished records of one key). A lane moves to the "running" list only after
+ * its handler has run for `handlerShownAfterMs`. Otherwise the rows of a busy group would jump between lists.
  */
 function listOf(lane: GroupLane): GroupLaneState | undefined {
   const state = laneStateOf(lane);

@@ -124,7 +124,7 @@ export type TextFieldProps = Omit<FieldProps, "children"> &
     InputHTMLAttributes,
     "class" | "placeholder" | "autofocus" | "inputMode" | "required" | "min" | "max" | "step"
   > & {
-    /** Default: text, which the browser does not complete or correct. */
+    /** The input type. The default is a text field with autocomplete and spell checking disabled. */
     readonly type?: "number" | "datetime-local" | "password";
     readonly autocomplete?: "username" | "current-password";
     readonly value: string;

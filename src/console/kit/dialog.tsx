@@ -91,7 +91,7 @@ export function FormDialog(props: FormDialogProps): VNode {
   );
 }
 
-/** A deletion that the user confirms by typing the name. The children say what is lost. */
+/** A dialog in which the user confirms a deletion by typing `name`. `children` describes what will be deleted. */
 export function ConfirmDialog(props: FormDialogProps & { readonly name: string }): VNode {
   const [typed, setTyped] = useState("");
   const name = printable(props.name);

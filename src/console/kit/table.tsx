@@ -50,7 +50,10 @@ export interface TableProps<Row> {
   readonly columns: readonly Column<Row>[];
   /** Undefined while the rows are loading. */
   readonly rows: readonly Row[] | undefined;
-  /** Rows with a link need a stable key, so that the focus stays with its row. Default: the position. */
+  /**
+   * Returns a row's Preact key, which defaults to the row's index. Provide it if rows contain links, so that keyboard
+   * focus follows a row when the order changes.
+   */
   readonly keyOf?: (row: Row) => string | number;
   /** The current sort order of the rows. */
   readonly sorting?: Sorting;

@@ -33,7 +33,7 @@ export function decode(bytes: Uint8Array): { readonly text: string; readonly isB
 
 const DIGITS = "0123456789abcdef";
 
-/** `00 ff 1a` */
+/** Formats bytes as space-separated hex, such as `00 ff 1a`. */
 export function hexOf(bytes: Uint8Array): string {
   // Fill a byte array, because creating one string per byte of a large record would freeze the page.
   const codes = new Uint8Array(3 * bytes.length).fill(" ".charCodeAt(0));
@@ -53,7 +53,7 @@ export function bytesOfHex(text: string): Uint8Array | undefined {
   );
 }
 
-/** A key as Kafka's IntegerSerializer and LongSerializer write it: signed and big-endian. */
+/** Decodes a key as a signed big-endian integer, the format of Kafka's IntegerSerializer and LongSerializer. */
 export function integerOf(
   bytes: Uint8Array | null,
 ): { readonly type: string; readonly digits: string } | undefined {
@@ -63,7 +63,7 @@ export function integerOf(
   return { type: `int${8 * bytes.length}`, digits: String(value) };
 }
 
-/** The first matches in the text of a field. */
+/** Returns the ranges of the first search matches in `text`. Returns none if the search does not include `field`. */
 export function matchesIn(text: string, filter: Filter | undefined, field: SearchField): Range[] {
   if (filter?.fields.includes(field) !== true) return [];
   const literal = filter.text.replace(/[$()*+.?[\\\]^{|}/]/g, "\\$&");

@@ -41,7 +41,7 @@ export function curlPost(url: string, user: string | undefined): string {
   ].join(" \\\n  ");
 }
 
-/** The fields that the HTTP API and `proglog log import` read. */
+/** Converts a record to the JSON format that the HTTP API and `proglog log import` accept. */
 export function jsonOf({ key, value, headers }: Content): object {
   return {
     ...(key === null ? {} : fieldOf("key", key)),

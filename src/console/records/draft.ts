@@ -2,7 +2,7 @@
 import { type DecodedRecord, invalid } from "#base";
 import { bytesOfHex, decode, hexOf } from "./content.ts";
 
-/** A record that is to be appended again. */
+/** An existing record that the user is copying into the append form. */
 export type Original = DecodedRecord & { readonly partition: number };
 
 export interface Draft {

@@ -115,7 +115,8 @@ export function FeedCard({ topic, view, onAppendAgain, onNewest }: FeedCardProps
   };
   // Pauses live updates, so that rows do not move while the user points at them, reads them, or tabs through them.
   const hold = (): void => setLive(false);
-  // The server has rejected the view itself, so there is nothing to pause or to continue.
+  // The first request failed with a non-retryable error. Show only the error, because the list and its pause and resume
+  // controls would be useless.
   if (state.error?.retryable === false && count === 0 && state.searched === 0) {
     return <Problem error={state.error} />;
   }

@@ -1,4 +1,4 @@
-/** The records that the page shows, newest first, with the ranges between them that are not loaded. */
+/** The data behind the record list: the loaded records, newest first, and placeholders for unloaded ranges. */
 import { MAY_BE_INCOMPLETE, pause } from "#base";
 import { ProglogError } from "#clients/browser";
 import type {
@@ -10,7 +10,10 @@ import type {
 } from "#clients/browser";
 import * as limits from "../limits.ts";
 
-/** Records that are not loaded. `newer` is above the list, `older` below it, and `skipped` within. */
+/**
+ * A placeholder for a range of records that are not loaded. A `newer` gap is at the top of the list, an `older` gap is
+ * at the bottom, and a `skipped` gap is between loaded records.
+ */
 export interface Gap {
   readonly kind: "newer" | "skipped" | "older";
   readonly id: string;
@@ -35,14 +38,17 @@ export interface FeedState {
   /** The id of the gap that is being loaded. */
   readonly loading: string | undefined;
   readonly error: ProglogError | undefined;
-  /** `searched` counts all offsets searched so far, and `skipped` those that the last poll skipped. */
+  /**
+   * `searched` is the total number of offsets that the server has searched. `skipped` is the number of new offsets that
+   * the last `follow` call left unloaded.
+   */
   readonly searched: number;
   readonly skipped: number;
   /** The number of records that retention deleted before they were loaded. */
   readonly deleted: number;
   /** True if rows were dropped to limit the list's length. `searched` then includes offsets no longer in the list. */
   readonly hasDropped: boolean;
-  /** An open transaction blocks later committed records, so the list cannot show them yet. */
+  /** Whether an open transaction is preventing the list from showing the committed records that follow it. */
   readonly isHeldBack: boolean;
 }
 
@@ -59,7 +65,7 @@ export function idOf({ partition, offset }: { partition: number; offset: number 
   return `${partition}/${offset}`;
 }
 
-/** Only one request runs at a time: `follow` must not be called while a gap is being loaded. */
+/** Loads the record list from the server, one request at a time. Do not call `follow` while `load` is running. */
 export class RecordFeed {
   state: FeedState;
   onChange: (state: FeedState) => void = () => undefined;
@@ -141,7 +147,8 @@ export class RecordFeed {
     const page = await this.#ask({ from: gap.from, to: gap.to, newestFirst, limit }, signal);
     const { from, to, end, remaining: size } = page;
     const state = this.state;
-    // An `older` gap keeps the symbolic bound "start", because retention may advance the log start.
+    // The range of unloaded older records keeps "start" as its lower bound instead of a fixed offset, because retention
+    // may delete the oldest records before the next request.
     const rest =
       size === 0 ? [] : [{ ...gap, from: gap.kind === "older" ? "start" : from, to, size }];
     const added = [...page.records.map(itemOf), ...(rest as Gap[])];
@@ -193,7 +200,7 @@ export class RecordFeed {
     return error.retryable;
   }
 
-  /** Replaces the items after the first `count` by one gap. */
+  /** Keeps the newest `count` items, and replaces all older ones with a single gap placeholder. */
   #withoutOldest(items: Item[], count: number): Item[] {
     if (items.length <= count + 1) return items;
     this.#hasDropped = true;

@@ -1,4 +1,4 @@
-/** The records of one topic: live, around an offset or a time, or those that a search finds. */
+/** The page that lists a topic's records. It can follow new records, jump to an offset or time, and search. */
 import "./records.css";
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
@@ -28,8 +28,8 @@ export function Records({ topic, may }: RecordsProps): VNode {
     showView(topic.name, { ...view, anchor: undefined }, view.anchor === undefined);
     setStarts(starts + 1);
   };
-  // Keep only a time anchor: an offset means nothing in another partition, and a search should not begin at a linked
-  // record.
+  // When the user changes the partition or the search text, keep the list's starting point only if it is a time. An
+  // offset is meaningless in another partition, and would make a search start at the record that a link opened.
   const anchor = view.anchor instanceof Date ? view.anchor : undefined;
   return (
     <>

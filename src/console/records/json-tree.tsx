@@ -9,7 +9,7 @@ import { LongText, type Marked, usePart } from "./text.tsx";
 interface NodeProps extends Member {
   readonly of: Marked;
   readonly depth: number;
-  /** The number of lines that the node may take until the user expands it. */
+  /** The maximum number of lines that this JSON node shows initially. The user can expand it further. */
   readonly lines: number;
   readonly comma: string;
 }
@@ -87,7 +87,7 @@ function Container(props: NodeProps): VNode {
         <Name {...props} />
         {opening}
         {!isOpen && !isEmpty && (
-          // Keyboard users have the preceding button for the same action.
+          // This span needs no keyboard support, because the button before it also expands the node.
           <span class="json-count" onClick={() => setOpen(true)}>
             {count}
           </span>

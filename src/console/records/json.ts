@@ -1,6 +1,7 @@
 /**
- * Finds the parts of a JSON text by their positions. They are shown as they are written, so large numbers, repeated
- * names and the order of names stay exact. Only the levels that the user expands are read.
+ * Locates the names and values in a JSON text as character ranges. The console displays the original text of each
+ * range, which preserves large numbers, duplicate names and member order. Nested members are located only when the user
+ * expands their parent.
  */
 import type { Range } from "./content.ts";
 

@@ -139,7 +139,7 @@ export function RecordDetails({
   );
 }
 
-/** `.042` */
+/** Formats the millisecond part of a timestamp, such as `.042`. */
 export function millisecondsOf(timestampMs: number): string {
   const ms = new Date(timestampMs).getMilliseconds();
   return Number.isNaN(ms) ? "" : `.${String(ms).padStart(3, "0")}`;
@@ -168,7 +168,7 @@ export function Headers({ headers, filter }: Pick<HttpRecord, "headers"> & Filte
   );
 }
 
-/** A key, or the value of a header. */
+/** Renders a record's key or a header's value. */
 export function Bytes(
   props: Filtered & { readonly bytes: Uint8Array | null; readonly field: SearchField },
 ): VNode {

@@ -103,7 +103,10 @@ function Cells({ record, filter }: Pick<RecordRowProps, "record" | "filter">): V
   );
 }
 
-/** Says where the match is if neither the key nor the value shows one. */
+/**
+ * Explains a search match that is not visible in the row's key or value preview. Renders the matching header if there
+ * is one, and otherwise a note that the match is later in the record.
+ */
 function hiddenMatchOf({ headers }: FoundRecord, filter: Filter): ComponentChildren {
   for (const { key, value } of headers) {
     const parts = [new TextEncoder().encode(key), value].map((each) =>

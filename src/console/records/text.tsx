@@ -6,7 +6,7 @@ import { plural } from "../kit/index.ts";
 import * as limits from "../limits.ts";
 import { hexOf, type Range } from "./content.ts";
 
-/** A text with its matches. */
+/** A text and the ranges of the search matches in it. */
 export interface Marked {
   readonly text: string;
   readonly marks: readonly Range[];

@@ -10,7 +10,10 @@ declare const PACKAGE_NAME: string;
 
 const DEFAULT_ADDRESS = "127.0.0.1:8400";
 
-/** Uses `./proglog`, as in a checkout. Without the package, `npx proglog` would download and run another project. */
+/**
+ * Builds an example CLI command that runs `./proglog` from a source checkout. It avoids `npx proglog`, which would
+ * download and run an unrelated project if this package is not installed.
+ */
 function command(words: string): string {
   const address = rpcAddress.value;
   const isNeeded = /^[\w.:[\]-]+$/.test(address) && address !== DEFAULT_ADDRESS;

@@ -11,12 +11,12 @@ export interface Polled<T> {
   readonly error: ProglogError | undefined;
 }
 
-/** `previous` is the last response for the same key, from which a load can compute rates. */
+/** Fetches the data for one poll. `previous` is the preceding poll's result, which can be used to compute rates. */
 export type Load<T> = (signal: AbortSignal, previous: T | undefined) => Promise<T>;
 
 const changes = new StateStore(0);
 
-/** Repeats all polls now, after the page has changed something. */
+/** Reruns all polls immediately. Call it after a user action has changed data on the server. */
 export function refresh(): void {
   changes.set(changes.value + 1);
 }
@@ -86,7 +86,7 @@ export function usePoll<T>(
     const end = poll(loadLatest, everyMs, (polled) => setState({ key, polled }));
     return () => {
       end();
-      // Drop the result: the same key may be polled again later, when this result is stale.
+      // Clear the result when polling stops. Otherwise, polling the same key later would first show this stale result.
       setState(undefined);
     };
   }, [key, everyMs]);

@@ -32,7 +32,8 @@ function tabStorage(): Storage | undefined {
   try {
     return sessionStorage;
   } catch {
-    // The browser blocks site data, so the password lasts only until the page is reloaded.
+    // Accessing `sessionStorage` throws if the browser blocks site data. The password is then kept only in memory, and
+    // is lost when the page is reloaded.
     return undefined;
   }
 }

@@ -22,7 +22,7 @@ export interface Monitored {
 
 export interface Session {
   readonly permissions: Polled<ClientPermissions>;
-  /** Stays empty without the permission `monitor`. */
+  /** The server's status and its history. It has no data if the client lacks the `monitor` permission. */
   readonly monitored: Polled<Monitored>;
 }
 

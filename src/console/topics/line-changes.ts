@@ -6,8 +6,8 @@ export interface ChangedLine {
 }
 
 /**
- * A line diff by longest common subsequence. If the part between the common prefix and suffix is too large, it is shown
- * as replaced.
+ * Computes a line diff using the longest common subsequence. If there are too many lines to compare between the common
+ * prefix and suffix, the old lines there are reported as removed and the new ones as added.
  */
 export function lineChanges(before: readonly string[], after: readonly string[]): ChangedLine[] {
   const shorter = Math.min(before.length, after.length);

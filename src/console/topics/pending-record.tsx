@@ -1,4 +1,4 @@
-/** One delayed record or schedule, and the dialogs that release, move and cancel it. */
+/** The page for one delayed record or schedule, with dialogs to deliver it now, reschedule it or cancel it. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { invalid, printable } from "#base";

@@ -118,7 +118,7 @@ function Rejections({ topic }: { readonly topic: string }): VNode | null {
   );
 }
 
-/** A version does not change, so only a failed request is repeated. */
+/** Loads one version of a schema. Schema versions are immutable, so the request is repeated only until it succeeds. */
 function useVersion(subject: string, version: number | undefined): Polled<SchemaVersion> {
   const path = `${versionsPath(subject)}/${version}`;
   return usePoll<SchemaVersion>(

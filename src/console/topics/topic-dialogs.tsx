@@ -1,4 +1,4 @@
-/** Creates, changes and deletes a topic, and erases a key. */
+/** The dialogs for creating, editing and deleting a topic, and for erasing a key. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { DEFAULT_PARTITIONS, DEFAULT_TOPIC, isTopicName, limits, storedSettings } from "#base";
@@ -43,7 +43,7 @@ const NEW_TOPIC = formOf(DEFAULT_PARTITIONS, {});
  * the user may expect that here too.
  */
 function confirmationOf(name: string, from: TopicForm, to: TopicForm): Confirmation | undefined {
-  // The server rejects 0 for this topic.
+  // The `default` topic needs no confirmation, because the server rejects a retention of 0 for it.
   if (name === DEFAULT_TOPIC || !deletesAllRecords(from, to)) return undefined;
   return {
     title: "Keep no records?",

@@ -10,8 +10,8 @@ import {
 import { BYTE_UNITS, TIME_UNITS } from "../kit/format.ts";
 
 /**
- * `number` is the text as typed. `unlimited` means no limit. So does an empty text, except for a new topic, which then
- * gets the server's default.
+ * A retention limit as entered in the form. `number` is the raw input, in which the word "unlimited" means no limit. An
+ * empty input means no limit for an existing topic, and the server's default limit for a new topic.
  */
 export interface Amount {
   readonly number: string;
@@ -109,7 +109,10 @@ export function statedUnlimited({ age, size }: TopicForm): TopicSettings {
   };
 }
 
-/** Whether the change sets a retention of 0. False for an invalid form, which sends nothing. */
+/**
+ * Whether saving the form would delete all records by setting a retention limit to 0. Returns false if the form is
+ * invalid, because an invalid form cannot be saved.
+ */
 export function deletesAllRecords(from: TopicForm, to: TopicForm): boolean {
   try {
     return !to.keepsUnfinished && zeroRetentions(changedSettings(from, to)).length > 0;

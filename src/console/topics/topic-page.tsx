@@ -66,7 +66,8 @@ async function load(
   const [totals] = page.topics;
   if (totals?.name !== name) throw unknownTopic(name);
   if (described !== undefined) return { page, totals, topic: described };
-  // The API does not describe `default`, which has one partition.
+  // `describeTopic` does not support the `default` topic. That topic has only one partition, so its description can be
+  // built from the topic's totals.
   const { id, settings, sizeBytes, records, appendedRecords: next } = totals;
   const partitions = [{ lowest: next - records, next, sizeBytes: sizeBytes ?? 0 }];
   return { page, totals, topic: { name, id, settings, partitions } };
@@ -191,7 +192,7 @@ function OpenTransaction({ topic }: { readonly topic: string }): VNode | null {
   );
 }
 
-/** Names the group for which the topic keeps records beyond its retention. */
+/** Shows a warning if retention cannot delete old records because a consumer group has not finished them. */
 function HeldRecords({ topic }: { readonly topic: string }): VNode | null {
   const { data, error } = usePoll(topic, (signal) => log.topicReaders([topic], { signal }));
   const hold = error === undefined ? data?.holds?.[0] : undefined;

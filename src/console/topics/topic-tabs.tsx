@@ -107,7 +107,7 @@ export function Partitions({ topic }: { readonly topic: TopicInfo }): VNode {
     countColumn("First offset", (row) => row.lowest, { hiddenOn: "phone" }),
     countColumn("Next offset", (row) => row.next),
     countColumn("Records", (row) => recordsIn(row)),
-    // The server does not count the size of `default`.
+    // The server does not track the size of the `default` topic.
     sizeColumn("Size", (row) => (topic.name === DEFAULT_TOPIC ? null : row.sizeBytes)),
     {
       title: "Relative size",

@@ -7,26 +7,29 @@ import { rateOf, type Sample, withSample } from "../state/series.ts";
 import { log } from "../state/server.ts";
 
 export interface RatedTopic extends TopicTotals {
-  /** Null until the topic's totals have been loaded twice. */
+  /** The append rate. Null until the topic has been polled twice, because a rate needs two samples. */
   readonly recordsPerSecond: number | null;
 }
 
 interface ShownPage extends TopicTotalsPage {
   /** The next page begins after this topic, which may be hidden. */
   readonly last: TopicTotals | undefined;
-  /** The number of internal topics that are left out. */
+  /** The number of internal topics that were omitted from this page. */
   readonly hidden: number;
 }
 
 export interface RatedPage extends ShownPage {
   readonly topics: readonly RatedTopic[];
-  /** Keyed by topic id, because a recreated topic counts from 0 again. */
+  /**
+   * Recent samples of each topic's appended-record count, for computing rates. The counts are keyed by topic id instead
+   * of name, because a recreated topic's count restarts at 0.
+   */
   readonly samples: readonly Sample<ReadonlyMap<string, number>>[];
 }
 
 /**
- * Loads one page of visible topics, with several requests if needed. Each topic with delayed records has an internal
- * topic, so hidden topics can fill many of the server's pages.
+ * Loads one page of topics, omitting internal topics if `hidesInternal` is set. Filling the page can take several
+ * requests: each topic with delayed records has its own internal topic, so a response may contain mostly internal ones.
  */
 async function shownPage(
   options: SortedPageOptions<TopicSort>,

@@ -41,7 +41,7 @@ export interface GroupAdminOptions {
 /** The fraction of a command's timeout that a reset may spend on timestamp searches. The rest is for the commit. */
 const SEARCH_TIME_FRACTION = 0.8;
 
-/** A candidate for a page of the list. */
+/** A group that may be included in the requested page of the group list. */
 interface Listed {
   readonly name: string;
   readonly source: GroupSource;
@@ -53,12 +53,12 @@ interface Listed {
   readonly summary: GroupSummary | undefined;
 }
 
-/** Native consumer groups and Kafka groups, as seen by one command. */
+/** Gives one admin command access to both native consumer groups and Kafka groups. */
 interface Sources {
   readonly all: readonly GroupSource[];
-  /** The error that explains why native consumer groups are missing from `all`. */
+  /** Set if the state of the native consumer groups is unreadable. `all` then contains only the Kafka groups. */
   readonly damage: ProglogError | undefined;
-  /** Whether this server has remained the leader since it read the groups. Otherwise, they are incomplete. */
+  /** Returns false if this server lost leadership after reading the groups. The group data is then incomplete. */
   readonly areCurrent: () => boolean;
 }
 

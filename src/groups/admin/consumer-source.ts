@@ -180,8 +180,8 @@ export class ConsumerSource implements GroupSource {
 
   async redrive(request: CommandRequest<"redrive">): Promise<CommandResponse<"redrive">> {
     const key = this.#keyOf(request);
-    // A redrive delivers the dead-letter topic's records to this client's workers, so check access: the topic may
-    // belong to another client.
+    // Check that the client may access the dead-letter topic, which could belong to another client. Otherwise a redrive
+    // would expose that topic's records to this client's workers.
     const deadTopic = this.#deadTopicOf(key);
     this.#command.access?.check(deadTopic);
     const records = await this.#command.fence.pinning(deadTopic, () => this.#table.redrive(key));

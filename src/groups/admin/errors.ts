@@ -6,7 +6,7 @@ import * as baseLimits from "../../base/limits.ts";
 /** Beyond this many groups, or this name length, no similar name is suggested, because comparing takes too long. */
 const COMPARED_MAX = 200;
 const COMPARED_CHARS_MAX = 100;
-/** The maximum number of topics that a message names. */
+/** The maximum number of topic names listed in an error message. */
 const NAMED_MAX = 10;
 
 /** `UNKNOWN_GROUP`, with a similar name that the client may see, if there is one. */
@@ -37,7 +37,10 @@ function similarTo(
   return nearest(name, known.filter(isShown));
 }
 
-/** `hasPort` is true if the leader has a Kafka port, which members need in order to leave. */
+/**
+ * Builds the error for a group that still has members. `hasPort` is whether the leader listens on a Kafka port. If it
+ * does not, the members cannot connect to leave the group, so the message suggests a leadership transfer.
+ */
 function groupInUse(name: string, hasPort: boolean): ProglogError {
   const hint = hasPort
     ? "stop its consumers first, and wait until their sessions have expired"
@@ -59,7 +62,10 @@ export function severalTopics(name: string, topics: readonly string[]): ProglogE
   return unsuitable(name, `reads several topics, so specify one with --topic: ${listed(topics)}`);
 }
 
-/** `topics`: the group's topics that the client may see. */
+/**
+ * Builds the error for a group that does not read `topic`. The message lists `topics` as the topics that the group does
+ * read, so pass only those that the client may see.
+ */
 export function notReading(name: string, topic: string, topics: readonly string[]): ProglogError {
   const hint = topics.length === 0 ? "" : `; it reads ${listed(topics)}`;
   const problem = `does not read ${quoted(topic)}${hint}`;

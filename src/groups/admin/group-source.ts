@@ -31,7 +31,7 @@ export interface CommandContext {
    * that forwarded the command has already authorized the operator.
    */
   readonly access: CallAccess | undefined;
-  /** Whether the client may see the records of a topic, which the permission for its groups does not imply. */
+  /** Whether the client may read the topic's records. Permission to manage the topic's groups is not sufficient. */
   readonly mayConsume: (topic: string) => boolean;
   /** The deadline for timestamp searches, on the `performance.now()` clock. */
   readonly searchEndMs: number;
@@ -44,14 +44,17 @@ export type GroupCommands = {
   ) => Promise<CommandResponse<Name>>;
 };
 
-/** The groups of one kind, for one command of one client. */
+/**
+ * Provides access to either the native consumer groups or the Kafka groups. An instance serves a single admin command,
+ * and applies the permissions of the client that sent it.
+ */
 export interface GroupSource extends GroupCommands {
   /** All group names, including those that the client may not see. */
   readonly names: Iterable<string>;
   has(name: string): boolean;
   /** Whether the client may see the group in a list. */
   isListed(name: string): boolean;
-  /** Undefined if the group is gone. */
+  /** Returns the group's statistics, or undefined if the group no longer exists. */
   summary(name: string): Promise<GroupSummary | undefined>;
   readonly kind: GroupKind;
   /** The groups that read a topic. The client may see only those for which `isListed` is true. */

@@ -21,7 +21,7 @@ import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
 const NO_GENERATION = -1;
 
 export interface KafkaSourceOptions {
-  /** Whether this server has a Kafka port, which members need in order to leave. */
+  /** Whether this server listens on a Kafka port. If it does not, Kafka consumers cannot connect to leave a group. */
   readonly hasPort: boolean;
   readonly decodeAssignment: DecodeAssignment;
 }
@@ -91,7 +91,8 @@ export class KafkaSource implements GroupSource {
     );
     let count = 0;
     let lagRecords = 0;
-    // During a classic rebalance, the stored assignments are outdated.
+    // With Kafka's classic group protocol, the stored assignments are outdated during a rebalance. Report which member
+    // owns each partition only once such a group is stable.
     const hasOwners = group.isModern ?? group.groupState === "Stable";
     await this.#progress.forEach(name, (progress) => {
       count += 1;

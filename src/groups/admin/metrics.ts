@@ -32,7 +32,7 @@ const GAUGES = {
 } satisfies Record<string, (group: ConsumerSummary) => number>;
 
 const NUMBERS = Object.keys(GAUGES) as readonly (keyof typeof GAUGES)[];
-/** `consumer_group_waits` has a series for each reason that applies. */
+/** The names of all gauges. `consumer_group_waits` has a separate series for each reason why a group is waiting. */
 const NAMES = [...NUMBERS, "retention_held_seconds", "consumer_group_waits"] as const;
 type Gauge = (typeof NAMES)[number];
 
@@ -83,7 +83,7 @@ export class GroupMetrics {
       const value = Math.max(0, options.clock.now() - sinceMs) / 1_000;
       largest.retention_held_seconds.add({ group, topic, value });
     }
-    // The next leader reports the gauges if this server was deposed meanwhile.
+    // If this server lost leadership during the update, clear its gauges. The new leader reports them instead.
     const isCurrent = options.table() === kafka && options.consumers.table === consumers;
     for (const name of NAMES) this.#show(name, isCurrent ? largest[name].take() : []);
   }
@@ -108,7 +108,7 @@ export class GroupMetrics {
       shown.set(key, labels);
       values.set(labels, (values.get(labels) ?? 0) + value);
     }
-    // Obsolete series are removed first, because the number of series is limited.
+    // Remove obsolete series before adding new ones, so that the new ones fit within the limit on series.
     for (const [key, labels] of before ?? []) {
       if (!shown.has(key)) observer.gauge(name, undefined, labels);
     }

@@ -6,10 +6,13 @@ import type { GroupPartition, GroupTable, PartitionOffset } from "#groups/kafka/
 import type { Topics } from "#server/service";
 import * as coordinatorLimits from "../kafka/driver/limits.ts";
 
-/** The partitions in a member's assignment. For a malformed assignment, the partitions before the error. */
+/**
+ * Decodes the partitions assigned to a Kafka group member. If the bytes are malformed, returns the partitions that were
+ * decoded up to that point.
+ */
 export type DecodeAssignment = (assignment: Uint8Array) => Iterable<TopicPartition>;
 
-/** Without a committed offset, the lag is the number of all records that can still be read. */
+/** A group's progress in one partition. If the group has no committed offset, all readable records count as lag. */
 type Progress = ShownPartition & { readonly lagRecords: number };
 
 /**

@@ -49,7 +49,10 @@ export async function listReaders(
   return { readers: await withLags(found), incomplete };
 }
 
-/** Computes the lags once per group, because a Kafka group has one assignment for all its topics. */
+/**
+ * Adds the lag to each pair of group and topic. All lags of a group are computed in one call, because a Kafka group's
+ * assignment covers all its topics and would otherwise be decoded again for each topic.
+ */
 async function withLags(found: readonly Reader[]): Promise<TopicReader[]> {
   const topicsOf = new Map<string, TopicState[]>();
   for (const { group, topic } of found) {

@@ -7,7 +7,7 @@ import { UsageBySubject } from "#base";
  */
 export class RemovalFence {
   readonly #pins = new UsageBySubject();
-  /** Retention has at most one removal in flight. */
+  /** The deletion that retention is currently committing, if any. Retention runs only one deletion at a time. */
   #removal: { readonly topics: ReadonlySet<string>; readonly ended: Promise<unknown> } | undefined;
 
   isPinned(topic: string): boolean {

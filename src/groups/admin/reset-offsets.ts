@@ -15,7 +15,7 @@ export interface NewOffset {
   readonly offset: number;
 }
 
-/** Rejects if the search for a time is not complete at the command's `searchEndMs`. */
+/** Resolves a reset target to an offset in each partition. Rejects if a timestamp search runs past `searchEndMs`. */
 export async function offsetsAt(
   partitions: readonly PartitionReader[],
   to: GroupPosition,
@@ -29,8 +29,8 @@ export async function offsetsAt(
       const { topicId, partition } = log;
       return { topicId, partition, offset: await offsetAt(log, to, command, turns) };
     });
-    // Report errors in partition order, not in completion order. A timeout error names its partition, and callers treat
-    // a changed message as progress and keep retrying.
+    // If several searches fail, throw the error of the first partition, so that each retry gets the same message.
+    // Timeout errors name their partition, and callers keep retrying for as long as the message changes.
     await Promise.allSettled(searches);
     for (const search of searches) offsets.push(await search);
     const { topic, partition } = some.at(-1) as PartitionReader;
@@ -41,7 +41,7 @@ export async function offsetsAt(
   return offsets;
 }
 
-/** One partition of a topic, or all of them. Throws `UNKNOWN_LOG`. */
+/** Returns the requested partition, or all partitions if none is specified. Throws `UNKNOWN_LOG` if it is missing. */
 export function partitionsOf(
   topics: Topics,
   topic: string,

@@ -1,4 +1,7 @@
-/** The progress of both kinds of groups, for topics with `retention.unfinished=keep`. */
+/**
+ * Reports the progress of native and Kafka consumer groups to retention, so that it does not delete unprocessed records
+ * from topics with `retention.unfinished=keep`.
+ */
 import { ProglogError } from "#base";
 import type { GroupProgress, ProgressLookup, RetentionGuard, TopicState } from "#base";
 import { changedPartitionsIn, groupIdIn } from "#groups/kafka/core";
@@ -51,7 +54,10 @@ export class GroupRetentionGuard implements RetentionGuard {
     );
   }
 
-  /** Kafka's groups count even if this leader has no Kafka port, because the next leader may have one. */
+  /**
+   * Calls `use` with the native and the Kafka groups. Retention must keep records for Kafka groups even if this leader
+   * has no Kafka port, because their consumers may resume under a later leader that has one.
+   */
   async #withGroups<T>(
     use: (workers: ConsumerTable, kafka: LoadedGroups) => Promise<T>,
   ): Promise<T> {
@@ -96,7 +102,10 @@ function addKafkaGroups(
   }
 }
 
-/** The topics in which a pending commit adds a Kafka group, or lowers or deletes an offset. */
+/**
+ * Returns the topics in which a Kafka group may soon need older records. In these topics, an entry that is not
+ * committed yet lowers or deletes a group's offset, or stores the group's first offset for a partition.
+ */
 function rewoundTopicIds({ coordinator, table }: LoadedGroups): Set<number> {
   const topicIds = new Set<number>();
   for (const entry of coordinator.pendingEntries) {

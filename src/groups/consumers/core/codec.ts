@@ -188,7 +188,7 @@ export class StateWriter {
     return this.#outcomes?.finishAsView();
   }
 
-  /** Undefined if no lease has a policy. */
+  /** Encodes the retry policies of the leases written so far. Returns undefined if none of them has a retry policy. */
   policies(): Uint8Array | undefined {
     if (this.#policies.every((policy) => policy === undefined)) return undefined;
     const fields = new FieldWriter();

@@ -41,7 +41,8 @@ export function advance(
       const known = lanes.get(key);
       if (known === undefined) group.lacksLane = !hasCapacityForLane(group);
       if (known === undefined && group.lacksLane) {
-        // Other groups do not wake this group when they free lanes.
+        // The lane limit has been reached. Check again on a timer, because this group is not notified when other groups
+        // close their lanes and free up capacity.
         group.wakeAt(nowMs + limits.laneCapacityCheckMs);
         return "end";
       }

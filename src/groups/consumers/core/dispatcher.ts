@@ -143,7 +143,10 @@ export class Dispatcher {
     }
   }
 
-  /** Takes over stored groups, and adds `shiftMs` to their times. Their lease timers restart. Yields between steps. */
+  /**
+   * Rebuilds the in-memory groups from their stored state. Adds `shiftMs` to the stored timestamps, and restarts all
+   * lease timers. Yields periodically, so that the caller can spread the work over several event loop turns.
+   */
   *restore(stored: StoredGroups, shiftMs = 0): Generator<void, void> {
     let count = 0;
     for (const { value, sources } of stored.values()) {
@@ -243,7 +246,8 @@ export class Dispatcher {
       const all = { redrive: [{ from: 0, to: end }], discard: [] };
       return sizeOf(chooseLetters(group, { topicId, lowest, end }, all).redrive);
     }
-    // Dead letters that were removed before any redrive do not count as skipped.
+    // If the cursor has reached the end of the previous redrive, move it past any deleted dead letters. They were never
+    // redriven, so they must not be counted as skipped records.
     if (dead.cursor === dead.redriveTo) dead.cursor = Math.max(dead.cursor, lowest);
     const count = end - Math.max(dead.redriveTo, lowest);
     dead.redriveTopicId = topicId;
@@ -383,7 +387,7 @@ export class Dispatcher {
   }
 }
 
-/** No record below this offset is unfinished. */
+/** Returns an offset below which all of the source's records are finished. */
 export function lowestOf({ cursor, lanes }: Source): number {
   let lowest = cursor;
   for (const { count, from } of lanes.values()) if (count > 0) lowest = Math.min(lowest, from);
@@ -415,9 +419,9 @@ function restoreOutcomes(group: Group, stored: StoredGroup["sources"]): void {
   dead.outcomes = letterOutcomes ?? outcomesFrom(settledOf(group).at(-1)?.to ?? 0, epoch);
   for (const source of group.partitions) {
     source.outcomes = stored.get(source.partition)?.outcomes ?? outcomesFrom(source.cursor, epoch);
-    // When a redriven record fails again, a leader of 0.6.0 or earlier copies the old headers to the new dead letter.
-    // The `deadBelow` in those headers is then too low to show which dead letters may be missing, so treat the outcomes
-    // below the partition's `deadBelow` as unknown.
+    // Job lookups use the `deadBelow` value in a dead letter's headers to tell which records may have lost their dead
+    // letters. Releases up to 0.6.0 copy an outdated value when a redriven record fails again. If such a release may
+    // have run a redrive, report an unknown outcome for every record that could have been dead-lettered.
     if (letterOutcomes === undefined && dead.redriveTo > 0) {
       markUnknown(source.outcomes, source.outcomes.deadBelow);
       group.hasDerivedOutcomes = true;

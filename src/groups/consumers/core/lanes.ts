@@ -33,7 +33,9 @@ export function hasCapacityForLane({ laneCount, context, owner }: Group): boolea
   return laneCount < context.limits.groupLanesMax && context.lanes.admits(owner, 1);
 }
 
-/** A lane with one record. It is in no list yet. */
+/**
+ * Creates a lane that contains the record at `offset`. Does not add it to any of the group's lists, such as `ready`.
+ */
 export function openLane(source: Source, key: number, offset: number): Lane {
   const { group } = source;
   const lane = new Lane(source, key, offset);
@@ -69,7 +71,7 @@ export function isOpen(lane: Lane): boolean {
   return lane.source.lanes.get(lane.key) === lane;
 }
 
-/** Adds the record at the cursor to the lane of its key. */
+/** Appends the record that the source's cursor has just reached to `lane`, the existing lane for the record's key. */
 export function addRecord(lane: Lane, offset: number): void {
   const { source } = lane;
   if (lane.known === lane.count && !remember(lane, offset)) {
@@ -140,7 +142,7 @@ export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipp
   else context.changes.reportOf(group)[outcome] += outcome === "dead" ? 1 : count;
 }
 
-/** Removes the offsets below `to` from `later`, and returns how many were removed. */
+/** Removes the lane's cached offsets below `to`, and returns how many were removed. */
 function forgetBelow({ later, source }: Lane, to: number): number {
   let count = 0;
   for (; (later?.peek() ?? to) < to; count++) later?.shift();
@@ -190,12 +192,12 @@ export function forgetError(lane: Lane): void {
   lane.source.group.context.changes.lane(lane);
 }
 
-/** Whether the first record has failed or was postponed. */
+/** Whether the lane's first record has had a failure or lease expiry, was postponed, or is to be dead-lettered. */
 export function isWaiting({ failures, expiries, notBeforeMs, isDoomed }: Lane): boolean {
   return failures + expiries + notBeforeMs > 0 || isDoomed;
 }
 
-/** Whether the first record is waiting because its handler postponed it. */
+/** Whether the lane's first record is delayed because its handler postponed it, rather than because it failed. */
 export function isPostponed({
   failures,
   expiredProbes,
@@ -258,7 +260,7 @@ export function makeReady(lane: Lane): void {
   (lane.isSuspect ? group.probes : group.ready).push(lane);
 }
 
-/** Makes the lanes that `parkIfTwinned` has parked under this lane's key ready again. */
+/** Unblocks the lanes that were waiting for another lane with this key, so they can be leased. See `parkIfTwinned`. */
 export function unpark({ key, source: { group } }: Lane): void {
   const parked = group.parked.get(key);
   if (parked === undefined) return;

@@ -15,7 +15,7 @@ export function processOf({ id, owner }: Group, worker: string): string {
   return end > 0 ? `#${end} ${worker.slice(0, end)}${owner}` : `${id} ${worker}`;
 }
 
-/** The grant of a call, which is created if the call has no leases yet. */
+/** Returns the `Grant` that groups all leases of a worker's call. Creates the grant if the call has none yet. */
 export function grantFor(group: Group, value: GrantValue): Grant {
   const { worker, requestId, leaseMs, isEndless, policy } = value;
   const key = requestId === "" ? undefined : requestKey(value);

@@ -34,7 +34,7 @@ export const clockStepMsMin = 250;
 export const sharedProcessCheckMs = 100;
 /** After this many expired leases, a record is leased alone, as a probe. */
 export const expiriesBeforeProbe = 2;
-/** After this many expired probes, the record becomes a dead letter. */
+/** A record is dead-lettered once its lease has expired this many times while it ran alone (see `probes.ts`). */
 export const expiredProbesMax = 2;
 /** A backoff varies by up to this fraction in either direction, so that retries are spread out. */
 export const backoffJitterRatio = 0.2;

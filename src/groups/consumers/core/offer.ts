@@ -63,7 +63,10 @@ export class Offer implements Budget {
   /** The sources whose cursors may advance; the last one is next. */
   #sources: Source[] | undefined;
   #isPassReading = false;
-  /** Whether redriven dead letters are left out of `#sources` until the cursors have read the pre-redrive records. */
+  /**
+   * Whether delivery of redriven dead letters is postponed. They are added to `#sources` only after the partition
+   * cursors have passed all records that were appended before the redrive.
+   */
   #defersLetters = false;
 
   constructor(group: Group, recordsOf: (source: Source) => SourceRecords) {
@@ -74,8 +77,9 @@ export class Offer implements Budget {
     if (dead.cursor < dead.redriveTo || dead.lanes.size > 0) {
       for (const source of group.partitions) source.endAtRedrive ??= recordsOf(source).end;
     }
-    // Always run one scan step. `#nextLane` scans only when no cursor can advance, so lanes that need the scanner would
-    // otherwise wait until the group reaches the end of the topic.
+    // Give the scanner one step even if there is other work. `#nextLane` runs the scanner only when no cursor can
+    // advance, so a lane that is waiting for a scan would otherwise starve until the group reaches the end of the
+    // topic.
     this.#scan();
   }
 
@@ -197,13 +201,16 @@ export class Offer implements Budget {
     return false;
   }
 
-  /** The next lane of the pass, or else the first ready lane. Advances the cursors and scans if none is ready. */
+  /**
+   * Returns the next lane to lease, preferring `Group.pass` over `Group.ready`. If neither provides a lane, advances
+   * the cursors and runs the scanner until a lane becomes ready.
+   */
   #nextLane(): Lane | undefined {
     const next = this.#nextOfPass();
     if (next !== undefined) return next;
     const { ready, unread } = this.#group;
-    // The lanes in `unread` are served by the next `Offer`. A completed read normally wakes the group for that, but the
-    // current pass has no read in flight, so wake the group explicitly.
+    // Lanes whose records missed the cache (`unread`) are served only after the group is woken again. Normally the
+    // completion of a log read wakes the group. No read is in flight for `Group.pass`, so wake the group here.
     if (!this.#isPassReading && unread.first !== undefined) {
       this.isBusy = true;
       this.#group.wake();
@@ -217,7 +224,7 @@ export class Offer implements Budget {
     return ready.first;
   }
 
-  /** Returns false if no cursor can advance. */
+  /** Tries to open a lane by advancing the next source's cursor. Returns false if no source is left to try. */
   #advance(): boolean {
     const group = this.#group;
     const sources = (this.#sources ??= this.#unfinishedSources());
@@ -271,7 +278,8 @@ export class Offer implements Budget {
       if (!lane.isSuspect) group.unread.push(lane);
     } else if (found.kind === "gone") {
       skipHead(lane, records);
-      // The cursor was blocked by the partition's only lane, and can advance now that the lane is empty.
+      // With partition ordering, a cursor cannot open a new lane until the partition's current lane is empty. If the
+      // skip emptied the lane, queue the source so that its cursor advances again.
       if (group.order === "partition" && lane.count === 0) this.#sources?.push(lane.source);
     } else if (found.kind === "unfit") {
       rejectHead(lane, found.reason, poll);
@@ -358,7 +366,10 @@ function attemptOf({ failures, expiries }: Lane): number {
   return 1 + failures + expiries;
 }
 
-/** Extends and returns the leases still held by an earlier call with this request id, or returns undefined if none. */
+/**
+ * Handles a retried poll: returns the remaining leases that were granted under the same request id, and restarts their
+ * timers. Returns undefined if there is no such grant.
+ */
 export function leasesOfRequest(group: Group, call: GrantValue): Leased[] | undefined {
   const grant = call.requestId === "" ? undefined : group.grants.get(requestKey(call));
   if (grant === undefined) return undefined;

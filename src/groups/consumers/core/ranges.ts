@@ -2,7 +2,7 @@
 import type { GroupRange } from "#base";
 import type { Choice, Ranges } from "./values.ts";
 
-/** The given ranges can be empty, overlap, and have any order. */
+/** Merges ranges into a sorted list without overlaps. The input may be unsorted and may contain empty ranges. */
 export function unionOf(...ranges: GroupRange[]): Ranges {
   const union: { from: number; to: number }[] = [];
   for (const { from, to } of ranges.sort((one, other) => one.from - other.from)) {

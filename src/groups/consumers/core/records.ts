@@ -5,20 +5,23 @@ import type { LeasedRecord, ProglogError } from "#base";
 /** Used as the key hash of a record without a key. */
 export const NO_KEY = -1;
 
-/** The records in a range of offsets. Offsets that are missing were erased or removed, or are gaps. */
+/**
+ * The offsets and key hashes of the records in [`from`, `to`). An offset is not listed if its record was erased,
+ * deleted, aborted or compacted away.
+ */
 export interface KeyRange {
   readonly from: number;
   readonly to: number;
   /** In ascending order. */
   readonly offsets: readonly number[];
-  /** For each of `offsets`, the result of `hashBytes` for its key, or `NO_KEY`. */
+  /** The key hash (`hashBytes`) of each record, parallel to `offsets`. A record without a key has `NO_KEY`. */
   readonly keys: readonly number[];
   /** The number of gaps below `offset`: offsets whose records were aborted or compacted away. */
   gapsBelow(offset: number): number;
 }
 
 export type Found =
-  /** `bytes` is the record's size in a response. */
+  /** `bytes` is the number of bytes that the record occupies in a response to a worker. */
   | { readonly kind: "record"; readonly record: LeasedRecord; readonly bytes: number }
   /** The record exists, but is too large for a response. `record` lacks its value. */
   | { readonly kind: "unfit"; readonly record: LeasedRecord; readonly reason: string }
@@ -31,7 +34,10 @@ export type Found =
  */
 export type Purpose = "cursor" | "scan" | "front" | "peek";
 
-/** A lookup returns undefined if it must wait. The driver wakes the group when it should ask again. */
+/**
+ * Synchronous access to a source's records. A lookup returns undefined if the data is not in memory yet. The driver
+ * then wakes the group when the lookup should be retried.
+ */
 export interface SourceRecords {
   readonly lowest: number;
   /** The offset after the last record that the group is to handle. */
@@ -41,10 +47,13 @@ export interface SourceRecords {
   recordAt(offset: number, purpose: Purpose): Found | undefined;
 }
 
-/** Offsets without a record. */
+/** A range of consecutive offsets that have no records. `to` is its exclusive end. */
 export interface Hole {
   readonly to: number;
-  /** Whether the hole is only a gap: no record that the group had to handle was lost in it. */
+  /**
+   * True if the offsets are empty only because of compaction or transactions. False if records that the group should
+   * have processed may have been deleted or erased.
+   */
   readonly isGap: boolean;
 }
 
@@ -60,7 +69,7 @@ export function holeAt(records: SourceRecords, offset: number, purpose: Purpose)
   return { to, isGap: gaps === to - offset };
 }
 
-/** The position of the first record at or after an offset. */
+/** Returns the index in `offsets` of the first record at or after `offset`. */
 export function indexAt(
   { from, offsets }: Pick<KeyRange, "from" | "offsets">,
   offset: number,

@@ -54,8 +54,9 @@ export function chooseLetters(
     throw rejected("a dead letter cannot be both redriven and discarded");
   }
   const first = redrive[0]?.from;
-  // Redriving a dead letter below the cursor moves the cursor back, which is allowed only if no lanes are open.
-  // Finished dead letters are not delivered again: they are left out of the new selection, so they read as gaps.
+  // To redrive a dead letter below the cursor, the cursor must move back. That is allowed only if no redriven dead
+  // letters are still in progress. Moving back does not redeliver finished dead letters, because the cursor visits only
+  // the offsets in the new selection.
   if (first !== undefined && first < dead.cursor && dead.lanes.size > 0) {
     throw behindRedrive(group, first);
   }

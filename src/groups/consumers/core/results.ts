@@ -13,7 +13,7 @@ import type { RetryPolicy } from "./values.ts";
 export interface Verdict {
   /** Whether this result finished the record at its offset. If so, its outputs must go into the same entry. */
   readonly isFirstDone: boolean;
-  /** The reason to report if the worker no longer holds a lease that it expects to hold. */
+  /** The reason for rejecting the result, which tells the worker to stop using the lease. Undefined if accepted. */
   readonly rejection: "unknown" | "outside" | "ended" | "outputs" | undefined;
 }
 
@@ -28,7 +28,10 @@ const DEFAULT_POLICY: RetryPolicy = {
   delayMsMax: baseLimits.backoffMsMax,
 };
 
-/** Applies a worker's result. If `outputsError` is set, a `done` counts as a failure and does not finish its record. */
+/**
+ * Applies a worker's result to its lane. `outputsError` is set if the handler's output records were rejected. A `done`
+ * result is then treated as a failure, and the record stays unfinished.
+ */
 export function applyResult(
   group: Group,
   result: WorkResult,
@@ -46,7 +49,7 @@ export function applyResult(
   if (lane === undefined || lease?.serial !== token.serial || lease.to !== token.to) {
     return applyLate(lane, token, result, outputsError !== undefined);
   }
-  // A late result of an earlier lease may have finished the record.
+  // The record may already be finished: a worker whose earlier lease expired can still report it as done.
   const isUnfinished = offset >= lane.from;
   if (isUnfinished && outcome === "done" && outputsError === undefined) {
     finish(lane, offset + 1, "done");
@@ -101,8 +104,8 @@ function applyLate(
   hasBadOutputs: boolean,
 ): Verdict {
   const isDone = outcome === "done";
-  // A `done` for the lease's last record needs no rejection, because the worker has finished with the lease. Any other
-  // result must report that the lease has ended, or the worker would keep using it.
+  // Respond with `ENDED`, so that the worker stops processing the lease's remaining records. The exception is a `done`
+  // result for the last record, which can be accepted because no records remain.
   const isLast = isDone && offset + 1 === token.to;
   if (lane === undefined || offset < lane.from) return isLast ? ACCEPTED : ENDED;
   // A `done` also finishes all earlier records of its lease. Reject it if the lease was ended explicitly, for example
@@ -130,8 +133,8 @@ function giveBack(
 ): void {
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
-  // If the handler ran and returned, the record is no longer suspected of crashing the process. A release without a
-  // delay does not prove that the handler ran.
+  // If the handler ran and returned, stop suspecting the record of crashing the worker. A `release` result without a
+  // delay does not count, because a worker can return a record that way without running the handler.
   const hasRun = outcome !== "release" || delayMs !== undefined;
   if (hasRun && lane.suspectTo === lane.from + 1) lane.suspectTo = 0;
   if (outcome === "release") {
@@ -147,7 +150,10 @@ function giveBack(
   else lane.notBeforeMs = wallMs + (delayMs ?? retryDelayMs(lane, lane.failures, policy));
 }
 
-/** An expiry does not use up an attempt: another record may have crashed the worker's process. */
+/**
+ * Ends a lease that has timed out. This does not count as a failed attempt for the leased record, because a different
+ * record may have crashed the worker's process.
+ */
 export function expire(lane: Lane, { to, isProbe, grant }: LaneLease): void {
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
@@ -217,7 +223,10 @@ function retryDelayMs(lane: Lane, failures: number, policy: RetryPolicy): number
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** Truncates at a character boundary. Returns a copy, so that the lane does not keep a long string in memory. */
+/**
+ * Truncates an error text at a character boundary. Returns a copy, because a substring would keep the whole original
+ * string in memory.
+ */
 function shortened(lane: Lane, text: string): string {
   const { context, owner } = lane.source.group;
   const hasMany = context.lanes.of(owner) > limits.longErrorLanesMax;

@@ -73,8 +73,8 @@ function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: num
 }
 
 /**
- * Counts the lane's records that a completed scan did not find as skipped. They were deleted or erased after the cursor
- * added them to the lane.
+ * Called after a completed scan. Any of the lane's records that the scan did not find have been deleted or erased, so
+ * this removes them from the lane and counts them as skipped.
  */
 function dropMissing(lane: Lane): void {
   const { source } = lane;

@@ -17,7 +17,7 @@ import type {
 } from "./values.ts";
 
 export interface Grant extends GrantValue {
-  /** See `processOf`. */
+  /** Identifies the process in which the worker runs. See `processOf`. */
   readonly process: string;
   /** The lanes that are still leased under this grant. */
   readonly lanes: Set<Lane>;
@@ -43,7 +43,10 @@ export type Outcome = "done" | "failed" | "released" | "expired" | "dead" | "ski
 
 /** The number of a group's records that had each outcome in one log entry. */
 export interface Report extends Record<Outcome, number> {
-  /** The error text if a record is too large to deliver, and blocks its lane because attempts are unlimited. */
+  /**
+   * An error message, set if a record is too large to deliver and retries are unlimited. Such a record is never
+   * dead-lettered, so it blocks its lane.
+   */
   held: string | undefined;
 }
 
@@ -71,7 +74,7 @@ export class Lane implements LaneValue {
 
   /** The cached offsets of the records after the lane's first record. Not used with `order: "partition"`. */
   later: Deque<number> | undefined = undefined;
-  /** The monotonic time since which a worker has had the first record. */
+  /** When the worker started on the lane's first record, in monotonic time. Used to detect slow handlers. */
   runsSinceMs = 0;
   /**
    * Whether the handler postponed the first record in its latest result. This is not stored, so a new leader treats a
@@ -186,7 +189,7 @@ export class Group implements GroupValue {
   readonly probes: List<Lane> = new List();
   /** Lanes sorted by offset after a cache miss, so that their records are read sequentially. See `Offer.#beginPass`. */
   readonly pass: List<Lane> = new List();
-  /** Lanes whose first record missed the cache. They move to `pass` once that list is empty. */
+  /** Lanes whose first record was not in the cache. When `pass` becomes empty, these lanes are moved there. */
   readonly unread: List<Lane> = new List();
   /** Lanes that cannot be leased until the scanner has found the offset of their first record. */
   readonly starved: List<Lane> = new List();
@@ -220,7 +223,7 @@ export class Group implements GroupValue {
    * time that has elapsed since then is the credit for further records.
    */
   rateUsedUntilMs: number = -Infinity;
-  /** The monotonic time until which the rate limit last made a poll wait. */
+  /** The monotonic time at which the most recently rate-limited poll may receive records again. */
   rateAllowsAtMs: number = -Infinity;
 
   constructor(context: Context, value: GroupValue) {
@@ -274,7 +277,7 @@ export class Changes {
   readonly groups: Set<Group> = new Set();
   readonly sources: Map<Source, SourceChange> = new Map();
   readonly reports: Map<Group, Report> = new Map();
-  /** An upper bound of the encoded size. */
+  /** An upper bound on the encoded size of the collected changes. */
   bytes = 0;
   /** The size of the outputs and dead letters in the same entry. */
   attachedBytes = 0;
@@ -284,8 +287,8 @@ export class Changes {
   }
 
   /**
-   * Adds the group and all its sources to the next entry. The sources are included because their earlier state records
-   * can be deleted after a state rewrite.
+   * Marks the group and all its sources to be stored in the next entry. Even unchanged sources are stored, because a
+   * full rewrite of the group state allows the older records that describe them to be deleted.
    */
   group(group: Group): void {
     this.groups.add(group);

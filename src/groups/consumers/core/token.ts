@@ -23,7 +23,7 @@ export function tokenOf({ source, key }: Lane, { serial, from, to }: LeaseValue)
   return writeNumbers([source.partition + 1, key, serial, from, to - from, signature]);
 }
 
-/** Undefined unless the group has issued this token in its current epoch. */
+/** Decodes a lease token. Returns undefined if this group did not issue it, or has been reset since. */
 export function readToken(group: Group, text: string): Token | undefined {
   const numbers = readNumbers(text);
   if (numbers?.length !== TOKEN_NUMBERS) return undefined;

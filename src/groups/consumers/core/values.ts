@@ -17,8 +17,8 @@ export interface GroupValue {
   /** Storing `isPaused` or `choice` requires the feature level `CONTROLS_LEVEL`. */
   readonly isPaused?: boolean;
   /**
-   * Set once selected dead letters are redriven or discarded. If absent, a redrive covers exactly the dead letters
-   * below `redriveTo`.
+   * Present if an operator has redriven or discarded individual dead letters. If it is absent, all dead letters below
+   * `redriveTo` have been redriven, and no others.
    */
   readonly choice?: Choice | undefined;
 }
@@ -34,7 +34,7 @@ export interface Choice {
   readonly redriven: Ranges;
 }
 
-/** How a worker wants failures to be treated. */
+/** A worker's settings for retrying failed records. */
 export interface RetryPolicy {
   readonly attempts: number;
   readonly delayMsMin: number;
@@ -70,7 +70,7 @@ export interface Outcomes {
    * point are not mistaken for a record's current outcome.
    */
   readonly generation: number;
-  /** For dead letters: the discarded offsets. */
+  /** The offsets of the dead letters that an operator has discarded. Used only by the `DEAD_LETTERS` source. */
   discarded: Ranges;
 }
 
@@ -124,9 +124,9 @@ export interface LaneValue {
    * explicitly, for example by a failure. An expiry does not set it, so an expired lease's results still count.
    */
   readonly endedSerial: number;
-  /** When the first record was first leased, in ms since 1970; 0 if it was not. */
+  /** When the record at the head of the lane got its first lease, in ms since 1970. 0 if it has never been leased. */
   readonly sinceMs: number;
-  /** This and the following fields describe the first record. */
+  /** This field and the following ones apply to the lane's first unfinished record. */
   readonly failures: number;
   readonly expiries: number;
   readonly expiredProbes: number;
@@ -140,7 +140,7 @@ export interface LaneValue {
 
 export interface StoredSource {
   value: SourceValue;
-  /** Absent if release 0.6.0 or an earlier one has written the value. */
+  /** Absent if the source was last stored by release 0.6.0 or earlier, which did not track outcomes. */
   readonly outcomes?: Outcomes;
   readonly lanes: Map<number, LaneValue>;
 }

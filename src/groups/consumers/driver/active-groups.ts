@@ -22,13 +22,16 @@ export interface ActiveGroup {
   /** The earliest time for the next attempt to set up the dead-letter topic. Infinity during an attempt. */
   createAtMs: number;
   /**
-   * The most recent forwarded poll, which is assumed to be waiting on its follower until `untilMs`. The worker's next
-   * call replaces or clears it.
+   * The latest poll that a follower forwarded. Such a poll waits for records on the follower, so the leader assumes
+   * that it is still waiting until `untilMs`. The same worker's next call replaces or clears this field.
    */
   heldPoll: { readonly worker: string; readonly untilMs: number } | undefined;
 }
 
-/** Tracks the topic readers, waiting polls and workers of each group in the core. An idle group has no state here. */
+/**
+ * Holds the driver's in-memory state for each group that is in use: its partition readers, waiting polls and known
+ * workers. Idle groups exist only in the core's `Dispatcher`.
+ */
 export class ActiveGroups {
   readonly core: Dispatcher;
   readonly polls: Polls = new Polls();
@@ -105,7 +108,7 @@ export class ActiveGroups {
     return this.polls.of(group).size + (this.deps.clock.monotonic() < heldUntilMs ? 1 : 0);
   }
 
-  /** Wakes the group when its topic has new records for a poll. */
+  /** Subscribes to commits on the group's topic. Each commit wakes the group if a poll is waiting for records. */
   watch(group: Group): void {
     this.use(group).records.watch(() => {
       if (this.polls.of(group).size === 0) return;

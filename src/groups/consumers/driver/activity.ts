@@ -46,7 +46,10 @@ export interface Activity {
   readonly starting: readonly GroupName[];
 }
 
-/** `expected` has the groups of workers that are known to run, even if they have not called this leader. */
+/**
+ * Reports the remaining work of each group that has workers. The groups in `expected` are known to have running
+ * workers, so they are included even if those workers have not contacted this leader yet.
+ */
 export function activityOf(
   groups: ActiveGroups,
   expected: readonly GroupName[],
@@ -106,7 +109,10 @@ function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
   };
 }
 
-/** The lag cannot be used here: it includes records that are blocked behind a record in backoff. */
+/**
+ * Whether the group has a record that could be leased now. A nonzero lag does not imply this, because the lag includes
+ * records that are queued behind a record waiting for a retry.
+ */
 function hasRecords(groups: ActiveGroups, group: Group): boolean {
   const { ready, probes, pass, unread, starved, dead, partitions } = group;
   if ([ready, probes, pass, unread, starved].some(({ first }) => first !== undefined)) return true;

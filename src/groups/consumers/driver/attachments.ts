@@ -132,7 +132,10 @@ export class Attachments {
     return batches;
   }
 
-  /** `appended` has the results for `batches`. The batches of one partition are consecutive. */
+  /**
+   * Returns the offset that the log assigned to an attachment. `appended` must hold the append results in the order of
+   * `batches()`. A partition's batches are consecutive, so the offset can be counted from its first batch.
+   */
   offsetOf(attachment: Attachment, appended: readonly AppendedBatch[]): number | undefined {
     const { records = [], firstBatch = -1 } = this.#batches.get(keyOf(attachment)) ?? {};
     const first = appended[firstBatch];

@@ -24,7 +24,7 @@ export interface Call {
   readonly reject: (error: ProglogError) => void;
 }
 
-/** A response that is decided, and waits for the commit of its round. */
+/** A response to a worker that is held back until the log entry with the call's changes is committed. */
 export interface PendingResponse {
   readonly call: Call;
   readonly group: Group | undefined;

@@ -37,7 +37,10 @@ export interface OpenedBatch {
   readonly records: Uint8Array | undefined;
 }
 
-/** A chunk copies its records, because a view would keep the whole buffer of a read in memory. */
+/**
+ * A cached range of a partition's records. The bytes are copied out of the read buffer, because a subarray would
+ * prevent that whole buffer from being garbage collected.
+ */
 export class Chunk implements KeyRange {
   readonly from: number;
   to: number;
@@ -109,7 +112,7 @@ export class Chunk implements KeyRange {
     return { kind: "record", record, bytes: responseBytes(cursor) };
   }
 
-  /** Takes records of a batch until this chunk is full. Returns whether it has reached the end of the batch. */
+  /** Adds records from the cursor's batch until this chunk is full. Returns true if the whole batch was consumed. */
   fill(cursor: RecordCursor, term: number, log: Erased): boolean {
     const { bytes } = cursor;
     let copyFrom = bytes.length - cursor.unreadBytes;

@@ -58,11 +58,14 @@ interface Loaded {
 export class Consumers implements ConsumerControl, WorkControl {
   readonly #deps: Dependencies;
   readonly #state: LeaderState<Loaded>;
-  /** Failures since the latest commit. They delay the next append, so that a full disk does not cause a busy loop. */
+  /**
+   * The number of failed loads and appends since the last commit. It determines the backoff before the next append, so
+   * that a full disk does not cause a busy loop.
+   */
   #failures = 0;
   #notBeforeMs = 0;
   #lastFailure = "";
-  /** Why the latest load in this term has failed permanently, and the id of the topic that it read. */
+  /** Set if loading the group state failed permanently in this term. `topicId` is the state topic that was read. */
   #damage: { readonly error: ProglogError; readonly topicId: number | undefined } | undefined;
 
   constructor(options: ConsumersOptions) {
@@ -144,7 +147,8 @@ export class Consumers implements ConsumerControl, WorkControl {
       });
     const known = leadership.groups.find(request.group, request.topic);
     if (leasesWithControls(request, known?.order) && !leadership.groups.hasControls) {
-      // Create the group first: the feature level is a setting of the state topic, which the first group creates.
+      // This request needs a higher feature level, which is stored in the state topic's settings. That topic does not
+      // exist until a group is created, so create the group with an empty call before raising the level.
       await this.work({ ...request, results: [], maxLeases: 0 }, caller);
       await table.raiseLevel();
       return submit(undefined);
@@ -175,7 +179,10 @@ export class Consumers implements ConsumerControl, WorkControl {
     return (this.#current ?? (await this.#state.loaded(signal))).leadership.jobs;
   }
 
-  /** Creates the topic if it is the missing dead-letter queue of a group, so that it can get settings in advance. */
+  /**
+   * If `name` is a group's dead-letter topic and does not exist yet, creates it. This lets a user configure the topic
+   * before the first dead letter is written.
+   */
   async ensureDeadTopic(name: string): Promise<void> {
     if (!isDerivedName(name) || this.#deps.topics.named(name) !== undefined) return;
     const { groups } = (await this.#state.loaded()).leadership;
@@ -198,12 +205,18 @@ export class Consumers implements ConsumerControl, WorkControl {
     return { id, atMs: found.position.atMs, ...content, ...schedule };
   }
 
-  /** Resolves with whether the record was pending. After an error without `notAppended`, the outcome is unknown. */
+  /**
+   * Cancels a delayed record. Resolves with false if the record is not pending. If the call fails without
+   * `notAppended`, the record may still have been cancelled.
+   */
   async tryCancel(topic: string, id: string, caller: WorkCaller): Promise<boolean> {
     return (await this.#delays(caller)).tryCancel(topic, id, caller);
   }
 
-  /** Resolves with whether the record was pending. After an error without `notAppended`, the outcome is unknown. */
+  /**
+   * Changes a delayed record's due time. Resolves with false if the record is not pending. If the call fails without
+   * `notAppended`, the change may still have been applied.
+   */
   async reschedule(
     topic: string,
     request: RescheduleRequest,
@@ -275,7 +288,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     this.#current?.leadership.sweepSoon();
   }
 
-  /** Rejects the calls that wait. Their workers continue with the next leader. */
+  /** Rejects all waiting calls, so that the workers retry them on the next leader. */
   close(): void {
     this.#state.close();
   }
@@ -346,7 +359,8 @@ export class Consumers implements ConsumerControl, WorkControl {
     this.#failures += 1;
     const waitMs = backoffMs(this.#failures, limits.reloadPauseMsMin, limits.reloadPauseMsMax);
     this.#notBeforeMs = clock.monotonic() + waitMs;
-    // After a failed append, reload immediately, so that operators see the groups even while appends fail.
+    // Delay the reload of the group state only if loading itself failed. After a failed append, reload immediately, so
+    // that operators can still inspect the groups while appends keep failing.
     return { error: forWorkers(error), delayMs: isLoading ? waitMs : 0 };
   }
 

@@ -16,8 +16,8 @@ import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 
 /**
- * Adds the group's outstanding dead letters to the entry, and returns the steps of work used. If some cannot be written
- * yet, the group is scheduled for a later round.
+ * Adds the group's unwritten dead letters to the entry. Returns the cost, in steps of the work budget. Dead letters
+ * that cannot be written yet are retried in a later entry.
  */
 export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Attachments): number {
   if (group.doomed.first === undefined) return 0;
@@ -88,8 +88,8 @@ function prepareInBackground(groups: ActiveGroups, group: Group): void {
 }
 
 /**
- * Whether a read error is permanent. The record then gets a dead letter without content, which a redrive uses to find
- * the original.
+ * Whether a read error is permanent. A permanently unreadable record is dead-lettered without its content. The dead
+ * letter still stores the record's position, so a redrive can try to read the original again.
  */
 function isLasting(error: ProglogError): boolean {
   return error.code === "DATA_LOSS" || isUnreadable(error);

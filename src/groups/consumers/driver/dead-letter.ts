@@ -15,7 +15,7 @@ const HEADER = {
   group: "proglog-group",
   attempts: "proglog-attempts",
   error: "proglog-error",
-  /** A `LetterTrail`, encoded as `<generation>:<deadBelow>`. */
+  /** Helps job lookups detect lost dead letters (see `LetterTrail`). The format is `<generation>:<deadBelow>`. */
   trail: "proglog-trail",
   /** Why the letter lacks the value and the headers of the record. */
   omitted: "proglog-omitted",
@@ -144,7 +144,7 @@ export function isLetterOf(
   return has(HEADER.group, group.name) && has(HEADER.topic, group.topic);
 }
 
-/** Restores the content of the original record in a dead letter that omits it. */
+/** Fills in a dead letter that was stored without content, using the key, value and headers of the original record. */
 export function completed(letter: LeasedRecord, record: LeasedRecord): LeasedRecord {
   const { offset, term, timestampMs } = letter;
   const headers = [

@@ -31,10 +31,13 @@ import type { Dependencies } from "./options.ts";
 type Named = Pick<Group, "name" | "topic">;
 type Owned = Pick<Group, "name" | "topic" | "owner">;
 
-/** A topic that the server has created. */
+/** A dead-letter topic that was created by the server rather than by a client. */
 interface Created {
   readonly group: Named;
-  /** The subject whose group quota the topic counts against while its group does not exist. */
+  /**
+   * After its group is deleted, the topic counts as one group in its owner's quota. This field names that owner, and is
+   * undefined while the group exists.
+   */
   countsFor: string | undefined;
   isChanging: boolean;
 }
@@ -55,7 +58,7 @@ export class DeadTopics {
     this.sweep();
   }
 
-  /** Whether `sweep` has nothing to look at. */
+  /** Whether no dead-letter topics are tracked, in which case `sweep` need not run. */
   get isEmpty(): boolean {
     return this.#created.size === 0;
   }
@@ -74,7 +77,7 @@ export class DeadTopics {
     return relation !== "taken" && this.#mayProduce(group) ? undefined : notOwn(group);
   }
 
-  /** Rejects if a new group could not write its dead letters. */
+  /** Call before creating a group. Rejects if its dead-letter topic exists, but the group may not write to it. */
   async checkNew(group: Owned, signal: AbortSignal | undefined): Promise<void> {
     const topic = this.#topicOf(group);
     const rejection = this.rejection(group);
@@ -99,7 +102,7 @@ export class DeadTopics {
     throw notOwn(group);
   }
 
-  /** Whether a letter can be appended now. Otherwise, `prepare` is needed. */
+  /** Whether the group's dead-letter topic exists and is ready for appends. If not, call `prepare` first. */
   isReady(group: Owned): boolean {
     const topic = this.#topicOf(group);
     if (topic === undefined || relationOf(topic, group.topic) === "foreign") return false;
@@ -107,8 +110,8 @@ export class DeadTopics {
   }
 
   /**
-   * Creates the dead-letter topic, or updates an existing one, so that its settings name the source topic. Dead letters
-   * are copies of that topic's records, and this link gives them the same protection.
+   * Creates the dead-letter topic if needed, and stores the source topic's name in its settings. Dead letters are
+   * copies of source records, so the server needs that name to apply the source topic's protections to them.
    */
   async prepare(group: Group): Promise<void> {
     const { topics, changeTopic, clock } = this.#deps;
@@ -125,7 +128,8 @@ export class DeadTopics {
       const hasLarge =
         recordLimitOf(topics.withId(group.topicId)?.settings) > baseLimits.recordBytesMax;
       const notes = {
-        // The server can write large dead letters without this setting, but mirroring or importing them requires it.
+        // Raise the record size limit if the source topic allows large records. The server's own dead-letter writes
+        // ignore this limit, but a mirror or an import of the dead-letter topic would be subject to it.
         ...(hasLarge && { "max.message.bytes": String(baseLimits.largeRecordBytesMax) }),
         ...notesOfCreation(group.owner, clock.now()),
         ...withPlannedExpiry({}, this.#planFor(group.topicId, {})),
@@ -179,8 +183,8 @@ export class DeadTopics {
   }
 
   /**
-   * Updates a dead-letter topic according to whether its group exists. If the group was deleted, the topic counts as
-   * one group in its owner's quota, and may expire. If the group exists, the charge and any expiry are removed.
+   * Updates a dead-letter topic's quota usage and expiry. If its group was deleted, the topic counts as one group in
+   * its owner's quota, and may expire. If the group exists, the topic uses no group quota and any expiry is cancelled.
    */
   follow(group: Named): void {
     const name = deadTopicOf(group);
@@ -257,9 +261,9 @@ export class DeadTopics {
   }
 
   /**
-   * Returns settings that update an earlier leader's expiry to the current Raft term. Retention applies an expiry only
-   * in that term, whose leader has checked that the group is still deleted. The update is deferred until the expiry is
-   * due, so that each election does not add log entries.
+   * Returns settings that stamp the dead-letter topic's expiry with the current Raft term, or undefined if no update is
+   * needed. Retention ignores an expiry from an earlier term, because the current leader must first confirm that the
+   * group is still deleted. Only expiries that are due are updated, to avoid writing entries after every election.
    */
   #confirmedExpiry({ settings }: TopicState): TopicSettings | undefined {
     const { topics, clock } = this.#deps;

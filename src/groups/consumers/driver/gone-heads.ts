@@ -20,7 +20,7 @@ export function logOf(topics: Topics, source: Source): PartitionReader | undefin
   return topic && findPartition(topics, { topic: topic.name, partition });
 }
 
-/** The values that change when records are removed from a source. */
+/** A snapshot of a partition's erasure, retention and compaction progress, used to detect newly removed records. */
 interface Removals {
   readonly erasures: number;
   readonly lowestOffset: number;
@@ -28,8 +28,8 @@ interface Removals {
 }
 
 /**
- * Tracks one group's lanes whose first record may be gone. Use it within a round, and only while the group's topics
- * exist.
+ * Tracks one group's lanes whose first record may have been removed from the log. Use it only while a `ConsumerRound`
+ * is building its log entry, and only while the group's topics exist.
  */
 export class GoneHeads {
   readonly #topics: Topics;
@@ -64,8 +64,8 @@ export class GoneHeads {
       for (const lane of source.lanes.values()) {
         const { from, hasHead, lease } = lane;
         if (!hasHead) continue;
-        // If the lease covers several records, checking the first is not enough. Any of them could fail, and would then
-        // become the lane's first record.
+        // Always track a lane whose lease covers several records, even if the first record still exists. A later record
+        // may have been removed, and it becomes the lane's first record if its handler fails.
         const isRun = lease !== undefined && lease.to > from + 1;
         if (isRun || from < Math.max(lowestOffset, unsureTo) || log.isErased(from)) {
           this.#suspects.set(lane, lease?.to ?? from + 1);

@@ -37,7 +37,10 @@ export class GroupRecords implements RecordsOwner {
     return this.#group.owner;
   }
 
-  /** Shrinks as the partition count grows, so that the cache can hold a read for every partition's cursor. */
+  /**
+   * The size of one log read. Reads are smaller for topics with many partitions, so that the cache can hold one read
+   * from every partition at the same time.
+   */
   get readBytes(): number {
     const bytes = Math.floor(memoryPlan().cursorReadBytes / this.#group.partitions.length);
     return Math.min(bytes, limits.chunkBytesMax);
@@ -74,7 +77,7 @@ export class GroupRecords implements RecordsOwner {
     for (const unsubscribe of this.#unsubscribes.splice(0)) unsubscribe();
   }
 
-  /** Waits for one record. Rejects if its topic is deleted meanwhile. */
+  /** Returns the record at `offset`, reading it from the log if needed. Rejects if the topic is deleted meanwhile. */
   async fetch(source: Source, offset: number): Promise<Found> {
     for (let attempt = 0; attempt < limits.fetchAttemptsMax; attempt++) {
       const found = this.of(source).recordAt(offset, "front");
@@ -111,8 +114,8 @@ export class GroupRecords implements RecordsOwner {
           ? holeAt(this.of(source), offset, "front")
           : undefined;
       offset = later === undefined ? (hole?.to ?? offset + 1) : (later[at] ?? to);
-      // With partition ordering, a lease covers a range of offsets that can include gaps. The lease never had records
-      // at those offsets, so they do not count as lost.
+      // With partition ordering, a leased offset range can include gaps left by compaction or transactions. No records
+      // were leased at those offsets, so do not report them as lost.
       const isGap = source.group.order === "partition" && hole?.isGap === true;
       if (found.kind === "gone" && !isGap) lostBelow = Math.min(offset, to);
     }
@@ -157,7 +160,10 @@ export class GroupRecords implements RecordsOwner {
     return new PartitionRecords(log, this);
   }
 
-  /** Restores omitted content from the original record, because an empty dead letter would look like a tombstone. */
+  /**
+   * Looks up a dead letter for a redrive. If it was stored without content, the content is read from the original
+   * record. Otherwise the worker would receive a null value and could mistake it for a tombstone.
+   */
   #letterAt(letters: PartitionRecords, offset: number, purpose: Purpose): Found | undefined {
     const letter = letters.recordAt(offset, purpose);
     if (letter?.kind !== "record") return letter;

@@ -85,7 +85,8 @@ export class Positions {
     this.#moveBehind(row);
     const hole = this.#word(this.size, BUCKET);
     this.#buckets[hole] = 0;
-    // Linear probing stops at an empty bucket, so the rest of the cluster is reinserted.
+    // With linear probing, a lookup stops at the first empty bucket. Reinsert the rows in the occupied buckets that
+    // follow the one just emptied, because lookups could otherwise miss them.
     for (let at = this.#after(hole); this.#buckets[at] !== 0; at = this.#after(at)) {
       const other = (this.#buckets[at] as number) - 1;
       this.#buckets[at] = 0;

@@ -35,7 +35,7 @@ export class Timetable {
   #sampledFraction = 1;
   #countBeforeScan: number | undefined;
 
-  /** No record before `floor` is pending. */
+  /** Creates an empty timetable. `floor` is a lower bound: the timetable assumes that no record is due before it. */
   constructor(floor: Due, seed: number) {
     this.#positions = new Positions(seed);
     this.#horizon = this.#limit = floor;
@@ -63,7 +63,7 @@ export class Timetable {
     return this.#countBeforeScan ?? this.size + this.#sample.size / this.#sampledFraction;
   }
 
-  /** The pending record that is due first. Undefined if there is none before the horizon. */
+  /** The pending record that is due first, or undefined if no record is due in the time range indexed so far. */
   get first(): Due | undefined {
     const first = this.size > 0 ? this.#positions.dueAt(0) : NEVER;
     return this.#isTrusted(first) ? first : undefined;
@@ -74,15 +74,16 @@ export class Timetable {
   }
 
   /**
-   * Whether a scan should refill the timetable. An incomplete timetable is refilled when it falls below half of
-   * `#fullSize`, or below `sizeMin`. Refilling before it is empty means that due records need not wait for the scan.
+   * Whether the partition should be scanned to index more pending records. If some records are not indexed, a scan is
+   * needed once `size` falls below `sizeMin` or half of `#fullSize`. Scanning before the timetable is empty avoids
+   * delaying records that are due.
    */
   needsScan(sizeMin: number): boolean {
     const isUnfinished = this.#countBeforeScan !== undefined;
     return isUnfinished || (!this.isComplete && this.size < Math.max(sizeMin, this.#fullSize / 2));
   }
 
-  /** The pending record with the key, if it is before the horizon. */
+  /** Looks up a pending record by key. Finds only records that are due in the time range indexed so far. */
   get(key: Uint8Array): Position | undefined {
     const row = this.#positions.find(key);
     const position = row < 0 ? undefined : this.#positions.at(row, key);
@@ -131,7 +132,7 @@ export class Timetable {
     this.#countBeforeScan = undefined;
   }
 
-  /** Drops the latest positions, at least one. A later scan finds them again. */
+  /** Frees memory by evicting the positions that are due last (at least one). A later scan indexes them again. */
   shrink(): void {
     const length = Math.min(this.size, PIVOT_SAMPLES);
     const samples = Array.from({ length }, (_, at) =>
@@ -181,9 +182,9 @@ export class Timetable {
   }
 
   /**
-   * Adds a record beyond the limit to the estimated count, using adaptive sampling. A plain counter would drift,
-   * because a cancellation does not show whether its id was pending. Removing an absent hash from the sample is
-   * harmless.
+   * Includes a record that is due too late to be indexed in the estimated number of pending records. The estimate uses
+   * an adaptive sample of key hashes. A plain counter would drift, because it would also be decremented when a client
+   * cancels an id that is not pending. Such a cancellation leaves the sample unchanged.
    */
   #count({ key }: Position): void {
     const hash = fractionOf(key);

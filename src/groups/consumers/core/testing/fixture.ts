@@ -1,4 +1,4 @@
-/** One group of the core, with records in arrays and its state in a list. */
+/** A test fixture that runs one consumer group in memory. Arrays stand in for the partitions and the state topic. */
 import assert from "node:assert/strict";
 import type { ConsumerOrder, WorkOutcome } from "#base";
 import { replay } from "../codec.ts";
@@ -70,7 +70,7 @@ export class Fixture {
   core: Dispatcher = new Dispatcher();
   readonly partitions: ArrayRecords[];
   readonly letters: ArrayRecords = new ArrayRecords();
-  /** The records of the state; those below `lowest` are deleted. */
+  /** The simulated state topic, indexed by offset. Records below `lowest` are treated as deleted. */
   readonly log: Uint8Array[] = [];
   lowest = 0;
   nowMs = 1_000;
@@ -117,7 +117,7 @@ export class Fixture {
     return stored;
   }
 
-  /** Loses the changes since the latest commit. */
+  /** Simulates a leader change: discards uncommitted changes, and restores the group from its stored state. */
   failOver(): void {
     this.core = new Dispatcher();
     this.begin();

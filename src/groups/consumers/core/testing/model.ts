@@ -1,4 +1,7 @@
-/** Random work, faults and failovers for one group, compared with a list of its finished records. */
+/**
+ * A model-based test of one consumer group. It runs random operations, faults and failovers, and checks the group's
+ * state against an independent list of finished records.
+ */
 import assert from "node:assert/strict";
 import { below, chance, seededRandom } from "#base";
 import type { ConsumerOrder, Random, WorkOutcome } from "#base";
@@ -23,7 +26,7 @@ interface Held {
   readonly key: number;
   /** The offset that the worker is processing. */
   next: number;
-  /** 0 once the worker has returned the lease. */
+  /** When the lease expires. Set to 0 once the worker has returned the lease. */
   validUntilMs: number;
 }
 
@@ -120,7 +123,7 @@ export class Model {
       maxLeases: 1 + below(random, 5),
       runRecords: 1 + below(random, 6),
     });
-    // Workers see a lease after its commit.
+    // Commit first, because a real worker receives a lease only after the lease is committed.
     this.#commit();
     return offered.map((lease) => {
       const { partition } = lease.source;
@@ -186,7 +189,7 @@ export class Model {
 
   #failOver(): void {
     this.#checkStored();
-    // These leases are never committed.
+    // Grant leases without committing them, so that the failover discards them.
     this.#fixture.offer();
     this.#fixture.failOver();
   }

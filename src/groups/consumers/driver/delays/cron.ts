@@ -2,9 +2,9 @@ import type { Cron } from "croner";
 import { assert, ProglogError, rejected } from "#base";
 
 /**
- * Matches characters that are not allowed in a cron expression. This excludes two extensions of the cron library:
- * literal dates, and `+`, which requires both the day of the month and the weekday to match. If those never coincide,
- * the library's search blocks the server for hundreds of milliseconds.
+ * Matches characters that are not allowed in a cron expression. Rejecting them disables two extensions of the cron
+ * library: literal dates and the `+` modifier. With `+`, both the day of the month and the weekday must match. If no
+ * date matches both, the library's search blocks the server for hundreds of milliseconds.
  */
 const FORBIDDEN = /[^\w\s*,/#?@-]/u;
 
@@ -14,7 +14,7 @@ export async function loadCron(): Promise<void> {
   Library ??= (await import("croner")).Cron;
 }
 
-/** The first occurrence after a time. Throws `INVALID_ARGUMENT`. */
+/** Returns the first time after `nowMs` that matches `cron`. Throws `INVALID_ARGUMENT` for an invalid schedule. */
 export function occurrenceAfter(nowMs: number, cron: string, timeZone = "UTC"): number {
   assert(Library !== undefined, "loadCron was awaited");
   const rejection = (reason: string): ProglogError =>

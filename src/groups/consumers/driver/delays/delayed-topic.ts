@@ -16,7 +16,7 @@ import type { Pending } from "./stored.ts";
 export interface DelayHost {
   readonly deps: Dependencies;
   readonly reads: Semaphore;
-  /** A topic holds a slot while it has due records in memory. */
+  /** Limits how many topics can have their due records loaded in memory at the same time. */
   readonly fetches: Semaphore;
   readonly markerQuota: Quota;
   /** The topic that stores the most `dedupeId` markers. */
@@ -147,7 +147,10 @@ export class DelayedTopic {
       });
   }
 
-  /** Stalls only this topic until a retry. Unreadable records are never skipped, as they may include a cancellation. */
+  /**
+   * Handles a failed read by pausing this topic's delayed records until the read is retried. Other topics continue.
+   * Skipping the unreadable records is not safe: one of them could be the tombstone that cancels a delayed record.
+   */
   #failed({ code, message: reason }: ProglogError): void {
     if (!this.exists) return;
     const message = `the delayed records of "${this.source.name}", in ${this.records.reader.topic}, cannot be read: ${reason}`;

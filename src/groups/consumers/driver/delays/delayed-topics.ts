@@ -19,7 +19,10 @@ import type { Dependencies, OwnTopicChange } from "../options.ts";
 import { DelayedTopic } from "./delayed-topic.ts";
 import type { DelayHost } from "./delayed-topic.ts";
 
-/** Creates, finds and deletes the internal topics with pending records, and divides the memory among them. */
+/**
+ * Creates, finds and deletes the internal topics that store delayed records. Also enforces the memory limit that their
+ * in-memory indexes share.
+ */
 export class DelayedTopics implements DelayHost {
   readonly deps: Dependencies;
   readonly reads: Semaphore = new Semaphore(limits.consumerReadsMax);
@@ -31,7 +34,10 @@ export class DelayedTopics implements DelayHost {
   readonly #quota = new Quota(limits.delayedTopicsMax);
   readonly #markerUsage: TableUsage;
   readonly #bySourceId = new Map<number, DelayedTopic>();
-  /** The ids of the source topics that may have a topic of pending records. A source may already be deleted. */
+  /**
+   * The ids of the user topics that may have an internal topic for delayed records. This can include deleted user
+   * topics whose internal topic has not been removed yet.
+   */
   readonly #sourceIds = new Set<number>();
   #positions = 0;
   closed: ProglogError | undefined;
@@ -174,7 +180,7 @@ export class DelayedTopics implements DelayHost {
     if (this.isEmpty) return;
     for (const topic of this.#bySourceId.values()) topic.close(error);
     this.#sourceIds.clear();
-    // Resets the gauges.
+    // No topics are tracked any more, so this sweep only resets the gauges.
     this.sweep();
   }
 

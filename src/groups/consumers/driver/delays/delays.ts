@@ -59,7 +59,7 @@ interface Decision {
    * do not fit. If it throws, the call is rejected with that error.
    */
   readonly plan: () => Plan;
-  /** Whether `plan` evaluates a cron expression, so that even a rejection can be slow. */
+  /** Whether `plan` evaluates a cron expression. If so, `plan` can be slow even when it rejects the call. */
   readonly hasCron?: boolean;
 }
 
@@ -68,7 +68,10 @@ interface ScheduleCall extends Decision {
   readonly reject: (error: ProglogError) => void;
 }
 
-/** An occurrence of a schedule with `overlap`, in the entry in flight. */
+/**
+ * A record produced by a cron schedule that has the `overlap` option. It is tracked until its entry commits, so that
+ * its offset can then be saved in the schedule.
+ */
 interface Occurrence {
   readonly topic: DelayedTopic;
   readonly attachment: Attachment;
@@ -91,10 +94,10 @@ export class Delays implements PlanContext {
   readonly #queue = new RoundRobinQueue<ScheduleCall | DelayedTopic>();
   readonly #awake = new Set<DelayedTopic>();
   readonly #callQuota = new Quota(limits.queuedCallsMax);
-  /** The calls of the entry in flight. */
+  /** The calls whose records are in the uncommitted entry, each with the results to return after the commit. */
   #decided: (readonly [ScheduleCall, readonly PlannedResult[]])[] = [];
   readonly #occurrences: Occurrence[] = [];
-  /** Limits the memory of pending records that are read in order to be rewritten. */
+  /** Limits the memory used for rescheduling, which reads a whole delayed record in order to append a new version. */
   readonly #copies = new Semaphore(memoryPlan().delayedRecordBytes / limits.copiedPendingBytesMin);
   #idPrefix: string | undefined;
   #ids = 0;
@@ -160,7 +163,7 @@ export class Delays implements PlanContext {
     });
   }
 
-  /** Writes no entry, so it works even while the disk is full. */
+  /** Looks up a delayed record or schedule by id. The lookup appends nothing, so it works even if the disk is full. */
   pending(name: string, id: string, { subject, signal }: WorkCaller): Promise<Found | undefined> {
     return this.#counted(subject, async () => {
       // Prevent a stale read: if this server was deposed, it finds out during the barrier, and the lookup below fails.
@@ -271,7 +274,7 @@ export class Delays implements PlanContext {
     }
   }
 
-  /** Rejects the calls in the in-flight entry after its append has failed with `cause`. Call `close` first. */
+  /** Rejects the calls that were waiting for an entry whose append failed with `cause`. Call `close` before this. */
   failed(cause: ProglogError): void {
     const { code, message, details } = this.topics.closed ?? cause;
     const isRejected = code === "NOT_LEADER" && cause.notAppended;
@@ -321,7 +324,7 @@ export class Delays implements PlanContext {
     return topic;
   }
 
-  /** Counts a call against its subject's quota while it runs. */
+  /** Runs `call`, or rejects it if the authenticated client `subject` has exceeded its quota of concurrent calls. */
   async #counted<T>(subject: string, call: () => Promise<T>): Promise<T> {
     this.#callQuota.add(subject, 1);
     try {
@@ -410,9 +413,9 @@ export class Delays implements PlanContext {
   }
 
   /**
-   * Adds the records to the entry. If they release an occurrence of a schedule with `overlap`, `#storeOffset` must
-   * update that schedule after the commit. The watch starts first, so that it captures the schedule's new version and
-   * the update needs no log read.
+   * Adds the records to the entry. If a cron schedule with `overlap` produced them, `#storeOffset` must update that
+   * schedule after the commit. A `Watch` on the schedule is started before the records are added. It keeps the
+   * schedule's new version in memory, so that `#storeOffset` need not read it from the log.
    */
   #add(entry: Attachments, topic: DelayedTopic, attachments: readonly Attachment[]): void {
     const [attachment] = attachments;
@@ -501,7 +504,10 @@ function stepsOf(cron: string | undefined): number {
   return cron === undefined ? 1 : limits.stepsPerCron;
 }
 
-/** Reads the original results of duplicates from their markers. Duplicates are rare, so these are not cached. */
+/**
+ * For each change whose `dedupeId` was already used, returns the due time and generated id from the first use. These
+ * values are read from the stored `dedupeId` marker record. They are not cached, because duplicates are rare.
+ */
 async function withOriginalResults(
   { markers }: DelayedTopic,
   results: readonly PlannedResult[],

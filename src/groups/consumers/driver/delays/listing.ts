@@ -18,7 +18,7 @@ export interface PageQuery {
   readonly onlySchedules: boolean;
 }
 
-/** Throws `INVALID_ARGUMENT`. */
+/** Parses a request for a page of delayed records. Throws `INVALID_ARGUMENT` if the `after` cursor is malformed. */
 export function queryOf({ after, limit, schedules = false }: ListPendingRequest): PageQuery {
   const [, atMs, offset] = /^(\d{1,16})-(\d{1,16})$/.exec(after || "0-0") ?? [];
   if (atMs === undefined) throw rejected('"after" must be the "next" value of an earlier page');

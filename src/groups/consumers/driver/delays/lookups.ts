@@ -52,7 +52,7 @@ export class Watch {
     this.key = key;
   }
 
-  /** Undefined unless the record is pending. Call `read` first. */
+  /** The delayed record with the watched key, or undefined if no such record is pending. Call `read` first. */
   get found(): Found | undefined {
     const position = this.last;
     if (position === undefined || position.sizeBytes === 0) return undefined;
@@ -129,7 +129,10 @@ export class Lookups {
     }
   }
 
-  /** Waits for a scan that starts after this call. */
+  /**
+   * Requests a scan of the partition, and waits for it to finish. A scan that is already running cannot be reused,
+   * because it may have passed the key's records.
+   */
   #scan(): Promise<void> {
     const scan = async (): Promise<void> => {
       // Wait one turn, so that further lookups can join this scan.
@@ -157,7 +160,7 @@ export class Lookups {
   }
 }
 
-/** The hash has 30 bits, so that it is a small integer and needs no allocation. */
+/** Returns a 30-bit hash of the key. V8 stores integers of that size without a heap allocation. */
 function hashOf(key: Uint8Array): number {
   return getU32(key, 0) >>> 2;
 }

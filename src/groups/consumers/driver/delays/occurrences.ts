@@ -1,4 +1,7 @@
-/** The schedule rules that depend on the past: overlap with the previous occurrence, and repair after a wrong clock. */
+/**
+ * Implements two rules for cron schedules. The `overlap` option checks whether the schedule's previous record (an
+ * "occurrence") is still unfinished. Repair corrects a due time that was computed while the clock was wrong.
+ */
 import { hashBytes, ProglogError } from "#base";
 import { hasFinished, NO_KEY } from "#groups/consumers/core";
 import type { Dispatcher } from "#groups/consumers/core";
@@ -16,7 +19,10 @@ interface Topic {
   readonly source: { readonly id: number; readonly name: string };
 }
 
-/** Describes an occurrence in this round's entry. Its offset is not known yet, because other appends may come first. */
+/**
+ * Builds a schedule's reference to the record that it is about to append. The exact offset is not known yet, because
+ * other appends may come first, so the high watermark serves as a lower bound.
+ */
 export function previousOf(topic: Topic, { partition, record }: Attachment): Previous {
   const { key } = record;
   const keyHash = key ? hashBytes(key, 0, key.length) : NO_KEY;
@@ -33,8 +39,8 @@ export function bounded(topic: Topic, previous: Previous): Required<Previous> {
 }
 
 /**
- * The name of a group that has not finished the occurrence. An occurrence that retention has deleted counts as
- * finished.
+ * Returns the name of a consumer group that has not finished the schedule's previous record, or undefined if all groups
+ * have. A record that retention has deleted counts as finished.
  */
 export function groupBehind(
   { deps, groups }: { readonly deps: Dependencies; readonly groups: Dispatcher },
@@ -52,7 +58,7 @@ export function groupBehind(
   return deps.kafkaGroups.behind({ topicId, partition }, to);
 }
 
-/** Whether `repairOf` has to evaluate `cron`, which is slow. */
+/** A cheap check for whether a schedule may need `repairOf`, which is slow because it evaluates the cron expression. */
 export function mayNeedRepair(
   { cron, fromMs = Infinity, previous }: Terms,
   nowMs: number,
@@ -61,8 +67,9 @@ export function mayNeedRepair(
 }
 
 /**
- * Returns a cron schedule's corrected due time and metadata, or undefined if both are correct. It repairs a due time
- * that was computed while the clock was ahead, and a last occurrence whose exact offset was never stored.
+ * Returns a cron schedule's corrected due time and metadata, or undefined if no correction is needed. The due time is
+ * recomputed if it was set while the clock was ahead. If the offset of the schedule's previous record was never stored,
+ * an offset range that contains that record is filled in.
  */
 export function repairOf(
   topic: Topic,
@@ -93,7 +100,8 @@ function timeAfterSetBack(atMs: number, terms: Terms, nowMs: number): number | u
     const isLargeStep = (fromMs ?? nowMs) - nowMs > limits.smallClockStepMsMax;
     return isLargeStep || occurrenceAfter(nextMs, cron, timeZone) < atMs ? nextMs : undefined;
   } catch (caught) {
-    // A time zone that this leader does not know is reported when the record is released.
+    // This leader may not support the schedule's time zone. Leave the due time unchanged: the error is reported later,
+    // when the schedule becomes due.
     if (caught instanceof ProglogError) return undefined;
     throw caught;
   }

@@ -35,7 +35,10 @@ type Extent = Pick<Position, "offset" | "sizeBytes">;
 
 type Visit = (position: Written, isSchedule: boolean) => void;
 
-/** A partition of pending records or deduplication markers, with the leader's timetable for it. */
+/**
+ * An internal partition that stores delayed records or `dedupeId` markers, together with the leader's in-memory index
+ * of their due times.
+ */
 export class PendingLog implements AttachmentIndex {
   readonly reader: PartitionReader;
   table: Timetable = new Timetable(NEVER, 0);
@@ -239,7 +242,10 @@ export class PendingLog implements AttachmentIndex {
   }
 }
 
-/** Avoids per-record allocations, because frequent GCs would promote the read buffers to the old generation. */
+/**
+ * Calls `visit` for the batch's records, reusing one position object. Allocating per record would trigger frequent
+ * garbage collections, which would promote the read buffers to V8's old generation.
+ */
 function scanBatch(batch: Uint8Array, visit: Visit): void {
   const cursor = new RecordCursor();
   const position = { atMs: 0, offset: 0, key: new Uint8Array(KEY_BYTES), sizeBytes: 0 };
@@ -254,7 +260,7 @@ function scanBatch(batch: Uint8Array, visit: Visit): void {
   }
 }
 
-/** Estimates the bytes from the extent at `from` to the last extent that is close enough to share its read. */
+/** Estimates how many bytes to read so that one read covers `sorted[from]` and the nearby records that follow it. */
 function spanBytes(sorted: readonly Extent[], from: number): number {
   let bytes = 1;
   for (let at = from + 1; at < sorted.length && bytes < limits.delayReadBytes; at++) {

@@ -20,7 +20,7 @@ import type { Pending, Terms } from "./stored.ts";
 export interface PlanContext {
   readonly deps: Dependencies;
   readonly groups: Dispatcher;
-  /** Chooses the partition for records without a key. */
+  /** A counter that assigns partitions round robin to records without a key. */
   readonly keylessSerial: number;
   newId(): string;
 }
@@ -38,7 +38,7 @@ export interface Plan {
 /** For each change with `overlap`, the existing schedule with the same id. */
 export type PreviousSchedules = ReadonlyMap<ScheduleChange, Watch>;
 
-/** A call of `Schedule`, as opposed to the output of a handler. */
+/** Extra context for a client's `Schedule` request. A handler's delayed outputs are planned without it. */
 interface DirectCall {
   readonly subject: string;
   readonly previousSchedules: PreviousSchedules;
@@ -107,7 +107,8 @@ function tooManyMarkers(topic: DelayedTopic, subject: string | undefined): Progl
 function timeOf(change: ScheduleChange, nowMs: number): number {
   const { cron, timeZone, delayMs = 0, atMs = nowMs + delayMs } = change;
   if (cron !== undefined) return occurrenceAfter(nowMs, cron, timeZone);
-  // A current time given in seconds reads as a day in 1970, and so would be due immediately.
+  // Reject a timestamp that appears to be in seconds. Interpreted as milliseconds, it would be a date in 1970, and the
+  // record would be delivered immediately.
   if (change.atMs !== undefined && atMs > nowMs / 2_000 && atMs < nowMs / 500) {
     throw rejected(
       `at is ${atMs}, which looks like a time in seconds: use milliseconds since 1970`,
@@ -152,7 +153,8 @@ function planChange(
   }
   const id = change.id ?? context.newId();
   const key = keyOf(id);
-  // Applications resend their schedules at startup. Doing so must not skip an occurrence that an outage left overdue.
+  // If an existing cron schedule is overdue, keep its due time. Applications resend their schedules at startup, and
+  // computing a new due time would skip the run that was missed during an outage.
   const existing = cron === undefined ? undefined : records.table.get(key);
   const nextMs = timeOf(change, nowMs);
   if (change.atMs !== undefined) context.deps.onScheduledAt(source.name, nextMs);
@@ -210,7 +212,8 @@ function releaseOf(
   try {
     nextMs = occurrenceAfter(nowMs, cron, timeZone);
   } catch (caught) {
-    // The version of Node on this leader may not know the time zone.
+    // A stored schedule can fail here if this leader's Node version does not support its time zone. Report the error,
+    // and try again later.
     if (!(caught instanceof ProglogError)) throw caught;
     topic.report(caught);
     return again(nowMs + limits.cronRetryMs, { problem: caught.message });
@@ -227,7 +230,7 @@ function releaseOf(
   return again(nextMs, { previous, problem });
 }
 
-/** Plans a `reschedule` call. Throws the reason to reject the time. */
+/** Returns the records to append for a `reschedule` call. Throws if the new due time is invalid. */
 export function planMove(
   context: PlanContext,
   topic: DelayedTopic,

@@ -14,14 +14,14 @@ export interface Terms {
   readonly partition?: number | undefined;
   readonly cron?: string | undefined;
   readonly timeZone?: string | undefined;
-  /** Why the leader could not release the record when it was due. */
+  /** The reason why the leader could not append the record to its destination topic at the due time. */
   readonly problem?: string | undefined;
   /**
-   * The leader's clock time when it computed the schedule's due time. A value in the future shows that the clock was
-   * ahead. It is 0 if a client set the due time with `reschedule`.
+   * The wall-clock time at which the leader computed the schedule's due time. If `fromMs` is in the future, the
+   * leader's clock was ahead. `fromMs` is 0 if a client set the due time with `reschedule`.
    */
   readonly fromMs?: number | undefined;
-  /** This and `previous` need `OVERLAP_LEVEL`. */
+  /** Storing `overlap` or `previous` requires the feature level `OVERLAP_LEVEL`. */
   readonly overlap?: string | undefined;
   readonly previous?: Previous | undefined;
 }
@@ -71,7 +71,7 @@ export function encodePending(key: Uint8Array, atMs: number, pending: Pending): 
   return { key, value: record.value ?? new Uint8Array(0), headers, timestampMs: atMs };
 }
 
-/** Copies the bytes, because a view would keep the whole buffer of a read in memory. */
+/** Decodes a stored delayed record. Copies its bytes, because a subarray would keep the whole read buffer in memory. */
 export function decodePending(cursor: RecordCursor): Pending {
   const copy = (bytes: Uint8Array | null): Uint8Array | null => bytes && Buffer.from(bytes);
   const headers = cursor.headers().map(({ key, value }) => ({ key, value: copy(value) }));
@@ -91,7 +91,10 @@ export function isSchedule({ headers }: RecordInput): boolean {
   return terms ? hasCron(terms, 0, terms.length) : false;
 }
 
-/** A scan calls this for every record, so it neither parses nor allocates. */
+/**
+ * Whether the record at the cursor is a cron schedule. Scans call this function for every record, so it searches the
+ * raw header bytes instead of parsing the JSON, and allocates nothing.
+ */
 export function isScheduleAt(cursor: RecordCursor): boolean {
   if (cursor.headerCount === 0) return false;
   headerReader.bytes = cursor.bytes;
@@ -123,7 +126,7 @@ export function keyOfPending(cursor: RecordCursor): Uint8Array | null {
   return cursor.headers()[1]?.value ?? null;
 }
 
-/** The marker of a `dedupeId` holds the values needed to respond to a duplicate. */
+/** The result of the first call with a `dedupeId`. It is stored so that duplicate calls get the same response. */
 export type Marker = readonly [atMs: number, generatedId: string];
 
 export function encodeMarker(key: Uint8Array, endMs: number, marker: Marker): RecordInput {

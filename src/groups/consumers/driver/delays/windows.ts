@@ -43,7 +43,7 @@ export class Windows {
     for (const window of this.#all) window.table.write(position, isIn(window, position, hasCron));
   }
 
-  /** Returns the table of a window that can serve a page starting at `from`, if there is one. */
+  /** Returns an existing temporary timetable that covers the page starting at `from`, or undefined if none does. */
   find(from: Due, onlySchedules: boolean): Timetable | undefined {
     return this.#all.findLast((each) => each.onlySchedules === onlySchedules && covers(each, from))
       ?.table;

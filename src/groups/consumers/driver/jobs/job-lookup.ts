@@ -38,8 +38,8 @@ interface Tracked {
     | { readonly keyHash: number; readonly attempts: number; readonly error: string }
     | undefined;
   /**
-   * The end of the dead-letter queue when the record was first seen finished. Its dead letter, if any, is below this
-   * offset, so a lookup need not catch up with a queue that keeps growing.
+   * The dead-letter topic's end offset at the time when a lookup first found this record finished. Any dead letter for
+   * the record is below this offset, so lookups can stop reading there even if the topic keeps growing.
    */
   lettersEnd?: number | undefined;
 }
@@ -110,7 +110,10 @@ export class JobView {
     return this.#findingOfLetter(source.group, index, job.letter);
   }
 
-  /** A job can be appended before the first worker has created its group, or has seen its partition. */
+  /**
+   * Returns the state of a job whose group does not exist yet, or does not read the job's partition yet. This happens
+   * if the job is appended before a worker polls.
+   */
   #beforeFirstPoll({ log, offset }: Job): Finding {
     if (offset < log.lowestOffset) return UNKNOWN;
     const { group, topic } = this.#key;
@@ -178,13 +181,16 @@ export class JobView {
       (isInRedrive ? this.#unlessPassed(dead, letter) : undefined) ??
       this.#unlessIndexed(index, letter);
     if (open !== undefined) return open;
-    // The redriven job may have failed again. If the dead-letter topic has a gap after this offset, the job's newer
-    // dead letter may have been in that gap, so the outcome is unknown.
+    // The redriven job may have failed again and produced a newer dead letter. If dead letters after this offset were
+    // deleted or erased, the newer one could be among them, so report the outcome as unknown.
     const mayHaveDied = offset < index.completeFrom && offset < dead.outcomes.deadBelow;
     return mayHaveDied ? UNKNOWN : this.#withoutLetter(dead, letter);
   }
 
-  /** Returns a read that catches the index up, or undefined if it already covers any dead letter of this record. */
+  /**
+   * Checks whether the dead-letter index extends far enough to contain this record's dead letter, if there is one.
+   * Returns undefined if it does, and otherwise a `Read` that extends the index.
+   */
   #unlessIndexed(index: LetterIndex, record: Tracked): Read | undefined {
     const end = (record.lettersEnd ??= index.log.highWatermark);
     if (index.end >= end) return undefined;
