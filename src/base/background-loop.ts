@@ -5,7 +5,7 @@ import { Deferred } from "./waiting.ts";
 export interface BackgroundLoopOptions {
   /** Names the job, such as `log.scrub`. */
   readonly name: string;
-  /** This clock's timers determine whether a waiting loop keeps the process alive. */
+  /** Provides the timers between steps. A waiting loop keeps the process alive only if this clock's timers do. */
   readonly clock: Clock;
   /**
    * Performs the work that is due, and returns the delay in milliseconds until the next step. `Infinity` makes the loop
@@ -16,7 +16,10 @@ export interface BackgroundLoopOptions {
   readonly step: () => number | Promise<number>;
   /** Stops the loop. */
   readonly signal?: AbortSignal | undefined;
-  /** Calls back in the next turn of the event loop. With it, `pause(0)` waits for that turn instead of a timer. */
+  /**
+   * Schedules a callback for the next event loop iteration. If provided, `pause(0)` uses this function instead of a
+   * timer.
+   */
   readonly schedule?: ((callback: () => void) => void) | undefined;
 }
 
@@ -48,7 +51,7 @@ export class BackgroundLoop {
   #last: Promise<void> | undefined;
   #cancelTimer: (() => void) | undefined;
   #isStepping = false;
-  /** Records calls to `wake` and `start` made during the current step. */
+  /** If `wake` or `start` is called during a step, these two fields save the request until the step ends. */
   #isWoken = false;
   #startAfterMs = Infinity;
 
@@ -65,7 +68,7 @@ export class BackgroundLoop {
     return this.#stop.signal;
   }
 
-  /** Whether the loop's own step runs, or is about to. */
+  /** Whether `options.step` is running or queued to run. One-off steps passed to `run` do not count. */
   get isStepping(): boolean {
     return this.#isStepping;
   }
@@ -76,8 +79,9 @@ export class BackgroundLoop {
   }
 
   /**
-   * Schedules a step, unless one is already scheduled. A running step may already have decided that nothing is left to
-   * do, so a call during a step takes effect if that step returns `Infinity`.
+   * Schedules a step after `afterMs`, unless one is already scheduled. If a step is running, the delay that it returns
+   * takes precedence. But if it returns `Infinity`, `afterMs` applies, because the step may have checked for work
+   * before the caller added more.
    */
   start(afterMs: number): void {
     if (this.signal.aborted || this.#cancelTimer !== undefined) return;
@@ -108,7 +112,10 @@ export class BackgroundLoop {
     return this.#runAfter(Promise.resolve(this.#last), step);
   }
 
-  /** Waits within a step. Ends early at `stop`, at `endPauses`, or if the signal is aborted. Never rejects. */
+  /**
+   * Lets a step sleep for `ms`. The sleep ends early if `stop` or `endPauses` is called, or if `signal` is aborted.
+   * Never rejects.
+   */
   pause(ms: number, signal?: AbortSignal): Promise<void> {
     const { clock, schedule } = this.#options;
     if (ms === 0 && schedule !== undefined) return new Promise((resolve) => schedule(resolve));
@@ -139,7 +146,7 @@ export class BackgroundLoop {
     void Promise.resolve(this.#last).then(this.#end.resolve);
   }
 
-  /** Stops, and waits for the running step and for those that callers have queued. */
+  /** Stops the loop. Resolves once the running step and all one-off steps queued with `run` have finished. */
   close(): Promise<void> {
     this.stop();
     return this.ended;

@@ -1,6 +1,9 @@
 import { ProglogError } from "./errors.ts";
 
-/** The client's own frames come first, and can exceed V8's default of ten. */
+/**
+ * The stack trace depth to capture. With V8's default of ten frames, the client library's frames could fill the trace
+ * and leave out the application's.
+ */
 const FRAMES_MAX = 30;
 
 /**

@@ -11,8 +11,9 @@ export interface Clock {
    */
   after(ms: number, callback: () => void): () => void;
   /**
-   * Implemented only by test servers: how far `now` has advanced beyond `monotonic` and the timers. Unlike a clock
-   * correction, this time must count towards waits and ages. It decreases while `now` is frozen.
+   * Returns how far a test has fast-forwarded `now`, relative to `monotonic` and the timers. Only test servers
+   * implement this. Code that measures delays or ages must treat the skipped time as elapsed, not as a clock
+   * correction. The value decreases while the test keeps `now` frozen.
    */
   skippedMs?(): number;
 }

@@ -19,7 +19,7 @@ export interface Configuration {
   readonly learners: readonly ConfigurationMember[];
   /** Old voters that become learners when the change ends. */
   readonly learnersNext: readonly ConfigurationMember[];
-  /** Whether the leader ends the change automatically. */
+  /** Whether the leader leaves joint consensus automatically, as with etcd's `AutoLeave`. */
   readonly autoLeave: boolean;
 }
 
@@ -74,7 +74,7 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration {
     typeof record["autoLeave"] === "boolean" &&
     GROUPS.every((group) => isMemberList(record[group]));
   if (!valid) throw unsupportedFormat("the cluster membership configuration is invalid");
-  // Copies only these fields, because a configuration entry has more in the same object.
+  // The JSON of a configuration log entry has additional properties. Keep only those that belong to `Configuration`.
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = value as Configuration;
   return { voters, votersOutgoing, learners, learnersNext, autoLeave };
 }

@@ -57,7 +57,7 @@ export class Deadlines<K> {
     this.#heap.length = 0;
   }
 
-  /** Moves a deadline up or down to its position. */
+  /** Restores the heap order by sifting `deadline` up or down. */
   #settle(deadline: Deadline<K>): void {
     while (deadline.position > 0) {
       const parent = this.#heap[(deadline.position - 1) >> 1] as Deadline<K>;

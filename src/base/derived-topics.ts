@@ -19,11 +19,14 @@ export const SOURCES_SETTING = "proglog.sources";
  * Settings with this prefix are *notes*: internal metadata that no API can change, and whose stored values are hidden.
  */
 export const DERIVED_NOTE = "proglog.derived.";
-/** Marks a topic that a client created for its own records, although its name looks like a derived topic's. */
+/** Marks an ordinary, client-created topic whose name happens to match the pattern of dead-letter topic names. */
 const FOREIGN = `${DERIVED_NOTE}foreign`;
 /** Like `SOURCES_SETTING`, for a client-created topic to which the server has also appended dead letters. */
 const SHARED = `${DERIVED_NOTE}shared`;
-/** When the server created the topic, in ms since 1970, and for which subject. */
+/**
+ * `CREATED` stores when the server created the topic, in ms since 1970. `OWNER` stores the authenticated client on
+ * whose behalf it did so.
+ */
 const CREATED = `${DERIVED_NOTE}created`;
 const OWNER = `${DERIVED_NOTE}owner`;
 /** The fields of an `Expiry`, comma-separated. */
@@ -64,7 +67,8 @@ export function sourcesOf(name: string, topics?: TopicLookup): readonly string[]
   const sources = new Set<string>();
   for (let at: string | undefined = name; at !== undefined && isDerivedName(at);) {
     const known = knownSources(at, topics);
-    // The last source may have gained a source of its own since the list was stored.
+    // Continue from the last topic in the chain. That topic may itself have received dead letters from another topic
+    // after the chain was stored.
     const last = known.at(-1);
     at = last === undefined || sources.has(last) ? undefined : last;
     for (const source of known) sources.add(source);
@@ -87,9 +91,9 @@ function knownSources(name: string, topics: TopicLookup | undefined): readonly s
 }
 
 /**
- * Parses the comma-separated sources of the topic `name`. Returns undefined unless the names form a chain: `name` must
- * be a dead-letter topic name of the first item, that item one of the second, and so on. Otherwise a client could
- * supply a false list, and conceal where the records came from.
+ * Parses the comma-separated sources of the topic `name`. Returns undefined unless each topic is named as a dead-letter
+ * topic of the next. For example, `a.g.dead.h.dead` may list `a.g.dead,a`. Without this check, a client could supply a
+ * false list to conceal where the records came from.
  */
 function listIn(name: string, setting: string | undefined): readonly string[] | undefined {
   const sources = setting?.split(",");
@@ -174,14 +178,17 @@ export function notesOfCreation(owner: string, nowMs: number): TopicSettings {
   return { [CREATED]: String(Math.floor(nowMs)), ...(owner !== "" && { [OWNER]: owner }) };
 }
 
-/** The subject for which the server created the topic; undefined if a client or an older server created it. */
+/**
+ * Returns the authenticated client on whose behalf the server created the topic. Returns undefined if the topic was
+ * created directly by a client, or by an older server.
+ */
 export function ownerOfDerived(settings: TopicSettings): string | undefined {
   return CREATED in settings ? (settings[OWNER] ?? "") : undefined;
 }
 
 /**
- * When the records of a derived topic are deleted, once its consumer group is gone and no more dead letters arrive.
- * They are kept until `atMs + keptMs`.
+ * Schedules the deletion of a dead-letter topic's records after its consumer group is gone and no more dead letters
+ * arrive. The records are kept until `atMs + keptMs`.
  */
 export interface Expiry {
   readonly atMs: number;
@@ -210,8 +217,9 @@ export function expiryOf(settings: TopicSettings): Expiry | undefined {
 }
 
 /**
- * The expiry to apply once a derived topic stops receiving dead letters. It is stored in advance, because by then the
- * source topic may have been deleted, or the leader may fail before it can store the `Expiry`.
+ * How long a dead-letter topic will keep its records after it stops receiving dead letters. The period depends on the
+ * source topic's retention. It is stored in advance, because the source topic may be deleted first, or the leader may
+ * fail before it can store the `Expiry`.
  */
 export interface PlannedExpiry {
   readonly sourceId: number;
@@ -264,7 +272,7 @@ export function mayExpire(settings: TopicSettings): boolean {
   return CREATED in settings && !("retention.ms" in settings) && policy.includes("delete");
 }
 
-/** The changes that undo `settingsOfExpiry`; undefined if there is nothing to undo. */
+/** Returns the settings change that cancels the topic's expiry, or undefined if no expiry is stored. */
 export function withoutExpiry(settings: TopicSettings): TopicSettings | undefined {
   return EXPIRY in settings ? { [EXPIRY]: "" } : undefined;
 }

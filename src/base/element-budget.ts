@@ -43,7 +43,10 @@ export class ElementBudget {
   }
 }
 
-/** `JSON.parse` within the default budget. Throws `INVALID_ARGUMENT` beyond it, and `SyntaxError`. */
+/**
+ * Like `JSON.parse`, but throws `INVALID_ARGUMENT` if the text has more elements than the default `ElementBudget`
+ * allows. Invalid JSON still throws `SyntaxError`.
+ */
 export function parseBoundedJson(text: string): unknown {
   const budget = new ElementBudget();
   if (text.length > budget.remaining) scanJsonElements(text, () => budget.spend());

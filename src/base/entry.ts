@@ -12,7 +12,9 @@ export const ENTRY_TYPE = {
   topic: 7,
   /** Removes the oldest records of partitions. */
   removal: 8,
-  /** Changes a transactional id, or ends its transaction with markers in partitions. */
+  /**
+   * Updates the state of a transactional id, or ends its transaction by writing commit or abort markers to partitions.
+   */
   transaction: 9,
   /**
    * Starts building a partition's compacted copy, switches the partition to the finished copy, or abandons the copy.
@@ -20,17 +22,24 @@ export const ENTRY_TYPE = {
   compaction: 10,
   /** Removes idle transient producers (those that clients register for `produce()`) and their deduplication state. */
   producersExpired: 11,
-  /** Never appended: a skip replaces the entries that a sparse segment has dropped. */
+  /**
+   * A placeholder for consecutive entries that were dropped from a sparse segment. It is never appended as a new entry.
+   */
   skip: 253,
-  /** Exists only in a log's files: several entries whose records are all removed. */
+  /**
+   * Stands in for consecutive entries whose records have all been removed. This type occurs only in the log's files.
+   */
   emptied: 254,
-  /** Exists only in a log's files: records what was durable before a write. */
+  /**
+   * A marker at the start of each disk write, which states how much of the log was already durable. This type occurs
+   * only in the log's files.
+   */
   fence: 255,
 } as const;
 
 /**
- * The highest feature level that this version supports. A log has the level of its last entry of
- * type `featureLevel`. Newer versions raise it before they write what this one cannot read.
+ * The highest feature level that this version supports. A log's current level is set by its latest `featureLevel`
+ * entry. A newer version raises the log's level before it writes data that this version cannot read.
  */
 export const FEATURE_LEVEL_MAX = 7;
 
@@ -46,13 +55,13 @@ export const TRANSACTIONS_LEVEL = 3;
 /** The feature level required to start a compaction round. */
 export const COMPACTION_LEVEL = 4;
 
-/** A leader that supports this level checks `partitionCount` of forwarded appends. */
+/** The feature level from which a leader rejects a forwarded append whose `partitionCount` differs from the topic's. */
 export const PLACEMENT_LEVEL = 5;
 
 /** The feature level required to pause groups, and to redrive or discard selected dead letters. */
 export const CONTROLS_LEVEL = 5;
 
-/** The feature level required for delayed records. An earlier version would never release them. */
+/** The feature level required for delayed records. An older leader would never append them to their topics when due. */
 export const DELAYS_LEVEL = 5;
 
 /** The feature level required for schemas and `schema.validation`. Earlier leaders would not validate records. */
@@ -65,8 +74,8 @@ export const LARGE_RECORDS_LEVEL = 5;
 export const MODERN_GROUPS_LEVEL = 5;
 
 /**
- * The feature level that all servers must support before tiered storage starts. Such servers can take over writing to
- * an archive that holds the only copy of old records. No log entry requires this level.
+ * The feature level that all servers must support before tiered storage starts. The archive then holds the only copy of
+ * old records, and any server must be able to take over writing to it. No log entry requires this level.
  */
 export const TIERING_LEVEL = 5;
 
@@ -88,7 +97,7 @@ export const SORTED_LEVEL = 7;
 /** The feature level required for `retention.unfinished=keep`, which an older leader would ignore. */
 export const KEEP_UNFINISHED_LEVEL = 7;
 
-/** The types of frames that exist only in a log's files. */
+/** The entry types that belong only to the on-disk format, and are not Raft entries. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);
 
 export type EntryType = (typeof ENTRY_TYPE)[keyof typeof ENTRY_TYPE];
@@ -103,7 +112,10 @@ export interface Entry {
   /** The term of the leader that appended it. */
   readonly term: number;
   readonly type: EntryType;
-  /** The offset of its first record. Entries without records have the offset of the next record. */
+  /**
+   * The offset of the entry's first record. If the entry has no records, this is the offset that the next record will
+   * get.
+   */
   readonly baseOffset: number;
   /**
    * Milliseconds since 1970. Never lower than the previous entry's, except after the correction of
@@ -113,8 +125,8 @@ export interface Entry {
   /** The number of records; 0 for all types except `records`. */
   readonly recordCount: number;
   /**
-   * For `records`: exactly one RecordBatch, with base offset and leader epoch. The payloads of
-   * topics are in `storage/log/format/topic-entry.ts`.
+   * In an entry of type `records`, this is exactly one RecordBatch, with its base offset and leader epoch filled in.
+   * `storage/log/format/topic-entry.ts` defines the payload formats of the topic-related entry types.
    */
   readonly payload: Uint8Array;
 }

@@ -100,7 +100,10 @@ export function errorText(caught: unknown): string {
   return isError(caught) ? caught.message : String(caught);
 }
 
-/** Marks the instances of all copies of `ProglogError`, such as that of `proglog/browser`. */
+/**
+ * A program can load several copies of the `ProglogError` class, for example through `proglog/browser`. All copies tag
+ * their instances with this symbol, so that `instanceof` works across them.
+ */
 const BRAND = Symbol.for("proglog.ProglogError");
 
 /**
@@ -128,7 +131,8 @@ export class ProglogError extends Error {
     Object.defineProperty(this.prototype, BRAND, { value: true });
     Object.defineProperty(this, Symbol.hasInstance, {
       value(this: unknown, value: unknown): boolean {
-        // Subclasses inherit this method.
+        // Subclasses inherit this method. Use the standard check for them, or every `ProglogError` would count as an
+        // instance of every subclass.
         if (this !== ProglogError) return Function.prototype[Symbol.hasInstance].call(this, value);
         return typeof value === "object" && value !== null && BRAND in value;
       },
@@ -202,7 +206,10 @@ export interface LogBounds {
   readonly highWatermark?: number | undefined;
 }
 
-/** The message of the server in _Distributed Services with Go_, which its clients may compare. */
+/**
+ * Returns the same error text as the server in the book _Distributed Services with Go_, because clients written for
+ * that server may match on the text.
+ */
 export function outOfRangeMessage(offset: number | bigint | string): string {
   return `The requested offset is outside of the log: ${offset}`;
 }
@@ -232,7 +239,8 @@ export function encodeError(error: ProglogError): Uint8Array {
 export function decodeError(bytes: Uint8Array): ProglogError {
   let value: unknown;
   try {
-    // A real error has a few KiB. Each element takes at least a byte, so the size check bounds their number.
+    // Do not parse oversized input: a legitimate error is only a few KiB. Each JSON element takes at least one byte, so
+    // limiting the size also limits the number of elements that `JSON.parse` allocates.
     if (bytes.length <= requestElementsMax) value = JSON.parse(new TextDecoder().decode(bytes));
   } catch {
     value = undefined;

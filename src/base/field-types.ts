@@ -38,7 +38,8 @@ export interface Delay {
 }
 
 /**
- * A handler's output. It is appended in the same entry that finishes the handled record, and therefore exactly once.
+ * A record that a consumer's handler produces. One log entry both appends this output and marks the input record as
+ * finished, so the output is appended exactly once.
  */
 export interface WorkOutput {
   readonly topic: string;

@@ -12,7 +12,7 @@ import type { ProglogError } from "./errors.ts";
 import { putVarint, VarintReader, varintSize } from "./records/varint.ts";
 import { getUtf8, putUtf8, utf8Length } from "./utf8.ts";
 
-/** The length that stands for null. */
+/** A length prefix with this value encodes null. */
 const NULL_LENGTH = 0xffff_ffff;
 const SHORT_TEXT_BYTES_MAX = 0xffff;
 const BYTES_INITIAL = 256;
@@ -80,7 +80,7 @@ export class FieldWriter {
     this.raw(bytes);
   }
 
-  /** Bytes without their length. */
+  /** Writes the bytes without a length prefix. */
   raw(bytes: Uint8Array): void {
     const at = this.#reserve(bytes.length);
     this.#bytes.set(bytes, at);
@@ -108,7 +108,10 @@ export class FieldWriter {
   }
 }
 
-/** Reads what `FieldWriter` wrote. Throws the error of `malformed` if the bytes are invalid. */
+/**
+ * Reads the fields that a `FieldWriter` wrote. On invalid input, throws the error that the `malformed` callback
+ * creates.
+ */
 export class FieldReader {
   /** Creates the error for malformed input. `why` completes the sentence, as in "is truncated". */
   readonly malformed: (why: string) => ProglogError;

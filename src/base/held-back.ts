@@ -4,7 +4,10 @@ import * as limits from "./limits.ts";
 
 export interface IncompleteRead {
   readonly topic: string;
-  /** At most the first 32 partitions. */
+  /**
+   * The offset ranges that the read missed because of an open transaction. At most the first 32 affected partitions are
+   * listed.
+   */
   readonly heldBack: readonly HeldRange[];
   /** The text of the warning. */
   readonly message: string;
@@ -64,7 +67,10 @@ export function partitionEnds(stored: StoredEnds): PartitionEnds {
   return stable < next ? { next, stable, visibleEnd: stored.visibleEnd } : { next };
 }
 
-/** Suppresses the incomplete-read warning, for callers that know their end offset or will read again. */
+/**
+ * Options that suppress the warning when a read stops early at an open transaction. Use them if the caller knows which
+ * offset it must reach, or will read again later.
+ */
 export const MAY_BE_INCOMPLETE: IncompleteOptions = { onIncomplete: () => undefined };
 
 /**

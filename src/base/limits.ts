@@ -1,6 +1,6 @@
 /**
- * The limits that several folders share. Each folder has its own in its `limits.ts`. Every queue,
- * buffer and retry has a limit, with the unit at the end of its name, and a reason.
+ * The limits that several folders share. A limit used by only one folder is in that folder's `limits.ts`. Every queue,
+ * buffer and retry must be bounded. Put the unit in the limit's name, and document the reason for it.
  */
 import { assert } from "./assert.ts";
 
@@ -16,7 +16,8 @@ export const entryPayloadBytesMax: number = batchBytesMax + 1 * MiB;
 /** The overhead allowed for a single-record batch: framing, and the metadata that names a dead letter's origin. */
 export const batchSlackBytes: number = 64 * KiB;
 /**
- * The record, batch and entry limits for topics that raise `max.message.bytes`, and logs with `LARGE_RECORDS_LEVEL`.
+ * The higher size limits for large records. They apply to topics that raise `max.message.bytes`, and to logs that have
+ * reached the feature level `LARGE_RECORDS_LEVEL`.
  */
 export const largeRecordBytesMax: number = 16 * MiB;
 export const largeBatchBytesMax: number = largeRecordBytesMax + batchSlackBytes;
@@ -30,8 +31,9 @@ export const recordHeadersMax = 1_000;
 /** The maximum number of records per batch. */
 export const batchRecordsMax = 100_000;
 /**
- * The maximum decompressed size of a stored batch. Topics store snappy, lz4 and zstd batches without decompressing
- * them, as Kafka clients expect, so this limit must exceed anything those clients write. Their whole buffer is 32 MiB.
+ * The maximum decompressed size of a batch when it is read. The server stores snappy, lz4 and zstd batches without
+ * decompressing them, as Kafka clients expect, so readers must accept any batch that those clients can write. The limit
+ * therefore exceeds a Kafka producer's entire 32 MiB buffer.
  */
 export const readableBatchBytesMax: number = 64 * MiB;
 /** The maximum headers per record when reading a stored batch, because clients allocate an object for every header. */
@@ -41,7 +43,7 @@ export const readableHeadersMax: number = 2 ** 20;
 export const topicNameCharsMax = 249;
 /** Above this many topics, an unknown-topic error suggests no similar name, because the search would be too slow. */
 export const similarTopicsComparedMax = 200;
-/** `segment.bytes` of the internal topic with the schemas. */
+/** The `segment.bytes` setting of the internal topic in which the schema registry stores its schemas. */
 export const schemasSegmentBytes: number = MiB;
 /** The maximum number of partitions per topic, and across all topics. */
 export const topicPartitionsMax = 1_024;
@@ -52,15 +54,15 @@ export const partitionsMax = 100_000;
  */
 export const requestElementsMax: number = 4 * partitionsMax;
 /**
- * The maximum decoded elements per `Work` request. It exceeds the number of headers that fit into the largest outputs
- * of one record.
+ * The maximum number of decoded elements per `Work` request (see `ElementBudget`). It is high enough for a handler's
+ * outputs for one record, even if they have the maximum size and consist entirely of headers.
  */
 export const workElementsMax = 2_000_000;
 /** The maximum size of a topic's settings, encoded as JSON. */
 export const topicSettingsBytesMax: number = 4 * KiB;
 /**
- * Every segment stores the log's state: topics, producers, and each producer's latest batches. A topic change that
- * would need more state than this is rejected.
+ * The maximum encoded size of the topic metadata. A topic change that would exceed it is rejected. The size matters
+ * because every segment stores a copy of the log's state: topics, producers, and each producer's latest batches.
  */
 export const topicStateBytesMax: number = 18 * MiB;
 
@@ -81,7 +83,10 @@ export const transactionOffsetBytesMax: number = 512 * KiB;
 export const openTransactionsBytesMax: number = 2 * MiB;
 /** After this epoch, a transactional id gets a new producer id, as in Kafka. */
 export const transactionEpochMax = 32_766;
-/** The most that transactions add to the log's state, including 28 bytes per partition that has had a transaction. */
+/**
+ * An upper bound on the size of the transaction metadata in the log's state. It includes 28 bytes for each partition
+ * that has taken part in a transaction.
+ */
 const transactionStateBytesMax = transactionalIdsBytesMax + openTransactionsBytesMax + 4 * MiB;
 
 /** The maximum size of a group commit (one write and one fsync). A single larger entry is allowed. */
@@ -118,7 +123,10 @@ export const raftMessageBytesMax: number = 1 * MiB;
  */
 export const forwardAppendsMax = 512;
 export const forwardCallBytesMax: number = 1 * MiB;
-/** The timeout of forwarded appends, and that of an operator's forwarded requests. */
+/**
+ * How long a follower waits for the leader's response to a forwarded append (`forwardTimeoutMs`), and to a forwarded
+ * admin request (`controlTimeoutMs`).
+ */
 export const forwardTimeoutMs = 30_000;
 export const controlTimeoutMs = 10_000;
 
@@ -132,7 +140,10 @@ export const sseHeartbeatMs = 15_000;
 export const recordJsonCharsMax: number = 6 * readableBatchBytesMax + 32 * readableHeadersMax;
 /** The maximum gRPC message size: the largest batch plus its envelope. */
 export const grpcMessageBytesMax: number = batchBytesMax + 64 * KiB;
-/** The maximum gRPC message size for append methods: a large batch, plus the envelopes of many parts or outputs. */
+/**
+ * The maximum gRPC message size for methods that append. It allows for the largest batch, plus the protobuf overhead of
+ * a request with many batches or handler outputs.
+ */
 export const grpcAppendBytesMax: number = largeBatchBytesMax + 1 * MiB;
 /** The longest delay of `setTimeout`, about 24 days. With a longer delay, the timer would fire immediately. */
 export const timerMsMax: number = 2 ** 31 - 1;
@@ -148,12 +159,15 @@ export const retryDelayMsMax = 2_000;
 export const followRetryAttemptsMax = 60;
 /** The maximum length of an error message and of each detail, because they are sent in size-limited headers. */
 export const errorTextCharsMax = 1_024;
-/** Access decisions per event loop turn; each takes about ten microseconds. */
+/** How many ACL checks a loop performs before it yields to the event loop. Each check takes about ten microseconds. */
 export const policyDecisionsPerTurn = 200;
 /** The maximum number of series per metric. Further series are merged under the label value `other`. */
 export const metricSeriesMax = 200;
 
-/** Distinct warnings of one kind per program. A limit is needed because their number can depend on the data. */
+/**
+ * The maximum number of distinct warnings of one kind that a program emits. Warnings can depend on the data, so their
+ * number would otherwise be unbounded.
+ */
 export const warningsMax = 1_000;
 
 /** The maximum combined size of a gossip user event's name and payload. */
@@ -172,14 +186,23 @@ export const peerNameBytesMax = 255;
 /** The maximum size of a server-to-server request or response. It fits the largest client request. */
 export const peerCallBytesMax: number = 40 * MiB;
 
-/** A batch that decompresses to more than this is large: it waits in a queue for memory. */
+/**
+ * The largest decompressed size at which a batch counts as small. Decompressing a larger batch requires waiting in a
+ * queue until enough memory is available.
+ */
 export const smallInflatedBytesMax: number = 2 * MiB;
 
-/** Batches remembered per producer, which is also the maximum number of its batches in flight. */
+/**
+ * How many of a producer's latest batches the server tracks to deduplicate retries. A producer may have at most this
+ * many batches in flight.
+ */
 export const producerBatchesMax = 5;
 /** The maximum number of requests in one `ProduceBatches` message. */
 export const severalBatchesMax = 512;
-/** The maximum number of batches in a multi-topic append. This is more than can fit into `batchBytesMax`. */
+/**
+ * The maximum number of batches in a multi-topic append. Even the smallest batches would exceed `batchBytesMax` in
+ * total before reaching this count.
+ */
 export const appendPartsMax = 32_768;
 /** The maximum length of a producer name. */
 export const producerNameBytesMax = 256;
@@ -190,7 +213,7 @@ export const producerNameBytesMax = 256;
  */
 export const producerPartitionBytesMax: number = 10 * MiB;
 
-/** The maximum length of a group name, a worker name or a request name. */
+/** The maximum length of a consumer group name, a worker name, a request id or a lease token. */
 export const consumerNameCharsMax = 100;
 /** The maximum results and leases per `Work` call, and the maximum records per lease. */
 export const workResultsMax = 1_000;
@@ -204,8 +227,8 @@ export const ratePerSecondMin = 0.001;
 export const ratePerSecondMax = 1_000_000;
 export const groupConcurrencyMax = 1_000_000;
 /**
- * The maximum count and size of handler outputs per call, which share a log entry with the group's state. The outputs
- * of a single result may be as large as their topics allow.
+ * The maximum number and total size of handler outputs per `Work` call. They must fit into one log entry together with
+ * the consumer group's state. As an exception, the outputs of a single result may be as large as their topics allow.
  */
 export const workOutputsMax = 10_000;
 export const workOutputsBytesMax: number = 1 * MiB;
@@ -213,18 +236,19 @@ export const workOutputsBytesMax: number = 1 * MiB;
 export const workRecordsBytesMax: number = 1536 * KiB;
 /** The longest that a `Work` call may wait for a lease. */
 export const workWaitMsMax = 30_000;
-/** The maximum jobs per `WaitForJobs` call, and how long each call waits before the client renews it. */
+/** The maximum number of jobs per `WaitForJobs` call, and how long the call waits before the client sends a new one. */
 export const waitedJobsPerCallMax = 500;
 export const jobWaitMs = 20_000;
 /**
- * A client sends `WaitForJobs` immediately while at most this many calls are open for the group. For each further open
- * call, it lingers `jobWaitLingerStepMs` longer to collect jobs.
+ * How many `WaitForJobs` calls a client can have open for a consumer group before it starts delaying new calls to batch
+ * more jobs. Each open call above this number adds `jobWaitLingerStepMs` to the delay.
  */
 export const promptJobWaitsMax = 4;
 export const jobWaitLingerStepMs = 2;
 /**
- * A client delays its next `WaitForJobs` call by an extra millisecond per this many jobs that it is already waiting
- * for. Each response makes it resend all of that call's unfinished jobs, so it pays to send less often.
+ * For every this many jobs that a client is already waiting for, it delays its next `WaitForJobs` call by another
+ * millisecond. After each response, the client must resend the call's unfinished jobs, so calling less often saves work
+ * when there are many.
  */
 export const jobWaitsPerLingerMs = 100;
 /** The duration of a lease. */
@@ -256,7 +280,10 @@ export const dedupeMsMax: number = 7 * 24 * 60 * 60_000;
  */
 export const delayedRecordBytesMax: number = 960 * KiB;
 export const delayedHeadersMax: number = recordHeadersMax - 2;
-/** The maximum number of pending records per page. With the longest strings, a page is about 1 MiB. */
+/**
+ * The maximum page size when listing pending delayed records. If all their strings have the maximum length, a page
+ * takes about 1 MiB.
+ */
 export const pendingPageRecordsMax = 500;
 /**
  * `segment.bytes`, `segment.ms` and `delete.retention.ms` for the internal topics that store delayed records. Every
@@ -316,18 +343,21 @@ export const workRetryDelayMsMax = 1_000;
 export const workElectionDelayMsMax = 250;
 /** A worker warns once its calls have been failing for this long, which is longer than an election takes. */
 export const workOutageWarningMs = 5_000;
-/** The warnings about records that a worker logs per interval. A database outage would cause one for every record. */
+/**
+ * The maximum number of per-record warnings that a worker logs per interval. Without a limit, an outage of the
+ * handler's database would produce a warning for every record.
+ */
 export const workerWarningsMax = 10;
 export const workerWarningsIntervalMs = 60_000;
 
 /**
- * One client identity (subject) may use at most this many times the capacity of a shared resource that remains free. So
- * even if it is alone, it can use only 3/4 of the resource.
+ * Keeps one client identity (subject) from exhausting a shared resource: its usage may be at most `shareOfFree` times
+ * the unused capacity. For example, a sole client can use 3/4 of the resource, leaving 1/4 for others.
  */
 export const shareOfFree = 3;
 /**
- * Like `shareOfFree`, for calls and connections: one client identity may use 15 times the capacity that remains free,
- * and thus at most 15/16 of the total.
+ * Replaces `shareOfFree` for calls and connections. A client identity's usage may be at most 15 times the unused
+ * capacity, so a sole client can use 15/16 of the total.
  */
 export const clientShareOfFree = 15;
 /**
@@ -335,17 +365,23 @@ export const clientShareOfFree = 15;
  * alert `ProglogTableNearlyFull` uses the same threshold.
  */
 export const tableNearlyFullRatio = 0.8;
-/** The maximum topics in one request for permissions or readers, so that their names fit into the request header. */
+/**
+ * The maximum number of topics in one `GetPermissions` or `ListReaders` request. Over HTTP, the names are sent in the
+ * URL, which must fit within the header size limit.
+ */
 export const topicsNamedMax = 50;
 /** The length of a search text. In the worst case, the CPU time per byte of the log grows with this length. */
 export const searchTextBytesMax = 256;
-/** The maximum size of a search request. It fits two lists with an offset for each partition. */
+/** The maximum size of a search request. It leaves room for two lists that each hold one offset per partition. */
 export const searchRequestBytesMax: number = 64 * KiB;
 /** The maximum number of records in one search response. */
 export const searchRecordsMax = 1_000;
 /** The polling interval of a search that follows new records. */
 export const searchFollowIntervalMs = 200;
-/** The maximum number of partitions reported for an incomplete read, so that the list fits into an HTTP header. */
+/**
+ * When a read stops early at an open transaction, at most this many affected partitions are reported, so that the list
+ * fits into an HTTP header.
+ */
 export const heldRangesMax: number = 32;
 
 /** The default memory limit of a client-side table. */
@@ -364,7 +400,10 @@ export const tableCheckMsMax = 60_000;
  */
 export const tableLoadAttemptsMax = 3;
 
-/** The series (pairs of group and topic) in each consumer group gauge. Only the largest values are exported. */
+/**
+ * The maximum number of series in each consumer group gauge. There is one series per group and topic. If there are more
+ * than this, only those with the largest values are exported.
+ */
 export const groupLagSeriesMax: number = 200;
 
 assert(
@@ -402,7 +441,7 @@ export const loginTimeoutMs = 30_000;
 /** The delay after a wrong password, as in Kafka. */
 export const loginFailedMs = 100;
 /**
- * A read fails after this many archive downloads without progress. This happens if some of the entries that it needs
- * are evicted from memory while the others are downloaded.
+ * A read fails after this many archive downloads without progress. Otherwise it could loop forever, if entries that it
+ * has already downloaded keep being evicted from memory before the rest arrive.
  */
 export const fetchesPerReadMax = 64;

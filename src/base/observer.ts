@@ -4,8 +4,8 @@ export type LogLevel = "debug" | "info" | "warn" | "error";
 export type Fields = Readonly<Record<string, string | number | boolean | undefined>>;
 
 /**
- * The labels of a metric: few names with few values, never chosen by clients. Reuse the same object
- * for the same labels, because it is then found without comparing its content.
+ * The labels of a metric. Keep their cardinality low, and never use values that clients choose. Reuse one object for
+ * each label set, so that the series can be looked up by object identity instead of by comparing labels.
  */
 export type Labels = Readonly<Record<string, string>>;
 
@@ -33,7 +33,10 @@ export const silentObserver: Observer = {
   measure: () => undefined,
 };
 
-/** Returns the same labels object for the same value. For a small, fixed set of values. */
+/**
+ * Returns a function that maps a value to the cached labels object `{ [name]: value }`. The cache is never cleared, so
+ * use it only for a small, fixed set of values.
+ */
 export function labelsBy(name: string): (value: string) => Labels {
   return cached((value) => ({ [name]: value }));
 }
@@ -43,7 +46,7 @@ export interface Span {
   readonly traceId: string;
   /** The header `traceparent` for calls to other servers (W3C Trace Context). */
   readonly traceparent: string;
-  /** Starts a child span. `startedAtMs` (since 1970) is set if it started earlier. */
+  /** Starts a child span. If the operation has already begun, pass its start time as `startedAtMs` (ms since 1970). */
   child(name: string, fields?: Fields, startedAtMs?: number): Span;
   /** Call this once. Pass an error if the server failed, but not if the request was invalid. */
   end(error?: string, fields?: Fields): void;
@@ -63,7 +66,7 @@ export interface CallKind {
   readonly isStream: boolean;
 }
 
-/** Facts about a call that are computed only if needed. */
+/** Request metadata for the observer. The members are functions, so that unused values are never computed. */
 export interface CallFacts {
   /** `host:port` of the client. */
   peer(): string;
@@ -74,7 +77,7 @@ export interface CallFacts {
 /** A running call. */
 export interface ObservedCall {
   readonly span: Span | undefined;
-  /** Bytes of a stream message or a body. */
+  /** `received` and `sent` report the size in bytes of a stream message, or of a request or response body. */
   received(bytes: number): void;
   sent(bytes: number): void;
   /**

@@ -1,6 +1,6 @@
 /**
- * Shows text that users chose in terminals, log lines and labels of metrics. Characters are escaped as in JSON, so
- * escaping a JSON text does not change its value.
+ * Escapes user-supplied text for display in terminals, log lines and metric labels. The escape sequences are those of
+ * JSON, so escaped JSON text still parses to the same value.
  */
 
 /**
@@ -15,12 +15,12 @@ const IN_LINES = new RegExp(String.raw`(?!\r?\n|\r$|\t)${UNPRINTABLE}`, "gu");
 const IN_FIELD = new RegExp(String.raw`${UNPRINTABLE}|\p{Cf}`, "gu");
 const IN_LABEL = new RegExp(String.raw`(?!\n)${UNPRINTABLE}|\\(?=u[\da-f]{4})`, "gu");
 
-/** Text for one line of a terminal. A newline is `\n`. */
+/** Escapes unprintable characters for display on a single terminal line. A newline is shown as `\n`. */
 export function printable(text: string): string {
   return text.replace(IN_LINE, escaped);
 }
 
-/** Keeps line ends and tabs, for text of several lines. */
+/** Escapes unprintable characters in multi-line text, but leaves line endings and tabs unchanged. */
 export function printableLines(text: string): string {
   return text.replace(IN_LINES, escaped);
 }
@@ -31,14 +31,15 @@ export function printableField(text: string): string {
 }
 
 /**
- * Escapes a metric label value. Distinct inputs must stay distinct, because Prometheus drops duplicate series, so a
- * backslash that looks like the start of an escape is escaped too. The exposition format escapes newlines.
+ * Escapes a metric label value. A backslash that could be mistaken for the start of an escape sequence is escaped too.
+ * Otherwise two values could produce the same label, and Prometheus would drop one series as a duplicate. Newlines are
+ * left unchanged here, because they are escaped when the metrics are exported.
  */
 export function printableLabel(text: string): string {
   return text.replace(IN_LABEL, escaped);
 }
 
-/** The first `charsMax` UTF-16 units, or one less if the cut would divide a character. */
+/** Truncates the text to at most `charsMax` UTF-16 code units, without splitting a surrogate pair. */
 export function textPrefix(text: string, charsMax: number): string {
   const isDivided = (text.codePointAt(charsMax - 1) ?? 0) > 0xffff;
   return text.slice(0, isDivided ? charsMax - 1 : charsMax);

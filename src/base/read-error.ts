@@ -2,8 +2,8 @@ import { throwToCaller } from "./caller-stack.ts";
 import { ProglogError } from "./errors.ts";
 
 /**
- * The error of a call that appends nothing. `notAppended` has no meaning for it, so it is not
- * enumerable and not printed. Programs can still read it.
+ * Converts the error of a read-only call to a `ProglogError`. The `notAppended` property is irrelevant for such a call,
+ * so it is made non-enumerable to keep it out of printed errors. Programs can still read the property.
  */
 export function readError(caught: unknown): ProglogError {
   const error = ProglogError.from(caught);

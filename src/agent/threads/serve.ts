@@ -5,7 +5,10 @@ import { delegateScheduling, requestLeases } from "#threads";
 import { failureOf } from "./messages.ts";
 import type { JobResponse, Request } from "./messages.ts";
 
-/** Runs the jobs that the pool sends to this thread. The first message says that the thread is ready. */
+/**
+ * Runs the jobs that the pool sends to this thread. On startup, posts a message to tell the pool that the thread is
+ * ready.
+ */
 export function serve(jobs: readonly Job<never, unknown>[]): void {
   const port = parentPort;
   assert(port !== null, "only a thread serves jobs");
@@ -45,7 +48,10 @@ export function serve(jobs: readonly Job<never, unknown>[]): void {
   port.postMessage(undefined);
 }
 
-/** Finds the buffers to transfer. A small buffer may be Node's shared `Buffer` pool, so it is copied instead. */
+/**
+ * Collects the buffers in `value` that can be transferred to another thread. Small buffers are left out, and therefore
+ * copied, because a small one may be the pool that Node shares between unrelated `Buffer`s.
+ */
 function addBuffers(value: unknown, found: Set<ArrayBuffer>): Set<ArrayBuffer> {
   const buffer = ArrayBuffer.isView(value) ? value.buffer : value;
   if (buffer instanceof ArrayBuffer) {

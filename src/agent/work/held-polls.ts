@@ -25,13 +25,14 @@ export class HeldPoll {
     group.polls += 1;
   }
 
-  /** Whether the worker has retried the call, in which case this poll must take no more leases. */
+  /** True once the worker has sent a retry that replaces this poll. This poll must then acquire no more leases. */
   get isEnded(): boolean {
     return this.#isEnded;
   }
 
   /**
-   * Waits after a response without leases. Resolves with true when the poll should be resent, and false when it ends.
+   * Suspends the poll after the leader has responded without leases. Resolves with true when the poll should be resent
+   * to the leader. Resolves with false if the poll times out, is aborted, or is ended early.
    */
   hold(last: WorkResponse, waitMs: number, signal: AbortSignal | undefined): Promise<boolean> {
     if (this.#isEnded || waitMs <= 0 || signal?.aborted === true) return Promise.resolve(false);
@@ -62,8 +63,8 @@ export class HeldPoll {
   }
 
   /**
-   * Unregisters the poll. `mayBeMore` means that this poll got leases or an error, which the other polls of its group
-   * may get too.
+   * Unregisters the poll. Set `mayBeMore` if the poll received leases or an error. Other waiting polls of the consumer
+   * group are then resent, because the leader may have leases or the same error for them.
    */
   leave(mayBeMore: boolean): void {
     this.#onLeave();
@@ -169,8 +170,8 @@ export class HeldPolls {
   }
 
   /**
-   * Registers a poll. Call it before the first request to the leader, so that no record is missed. Throws
-   * `RESOURCE_EXHAUSTED`.
+   * Registers a poll. Call this before sending the poll to the leader, so that records committed in the meantime
+   * trigger a resend. Throws `RESOURCE_EXHAUSTED` if too many polls are registered.
    */
   enter(request: WorkRequest, subject: string): HeldPoll {
     if (!this.#quota.admits(subject, 1)) {
@@ -206,7 +207,10 @@ export class HeldPolls {
     }
   }
 
-  /** Resends one poll of each group. If the group has a request in flight, waits for its response first. */
+  /**
+   * Resends one waiting poll per consumer group to the leader. If a group already has a poll in flight, the resend is
+   * deferred until the leader responds to that poll.
+   */
   changed(): void {
     for (const { groups } of this.#byTopic.values()) {
       for (const group of groups.values()) group.changed();

@@ -47,7 +47,7 @@ function busy(): ProglogError {
   return limitError("consumer_calls", message, { notAppended: true });
 }
 
-/** The leader, and a signal that is aborted soon after a different leader is known. */
+/** The leader to which worker calls are forwarded. `replaced` is aborted shortly after a leader change. */
 export interface WorkLeader {
   readonly member: ConfigurationMember;
   readonly replaced: AbortSignal;

@@ -37,7 +37,7 @@ export interface WorkRouterDeps {
   readonly calls: Pick<PeerCalls, "call" | "handle">;
   /** Handles the calls while this server leads. */
   readonly consumers: WorkControl;
-  /** Completes forwarded calls before this server is removed. */
+  /** Counts the forwarded calls in flight, so that they can finish before this server is removed from the cluster. */
   readonly appendDrain: AppendGate;
   readonly olderServers: OlderServers;
   readonly clock: Clock;
@@ -147,7 +147,10 @@ export class WorkRouter implements WorkControl {
     }
   }
 
-  /** Resends held polls. Used when the leader may have records for them even though their topics have not grown. */
+  /**
+   * Resends waiting polls to the leader. Call this when existing records may have become available to workers, because
+   * no commit of new records will then trigger a resend.
+   */
   repeatPolls(): void {
     this.#polls.changed();
   }

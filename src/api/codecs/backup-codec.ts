@@ -8,7 +8,7 @@ export type BackupRequest =
   | { readonly kind: "cursor"; readonly index: number }
   | { readonly kind: "pack"; readonly fromIndex: number; readonly lastIndex: number };
 
-/** The state of a server's log after a read barrier. */
+/** The state of a server's log, including every write that was acknowledged before the backup request. */
 export type BackupState = Messages["BackupState"];
 
 /** The index and offset of an entry, with the term and time of the preceding entry. */
@@ -64,7 +64,7 @@ export function encodeBackupResponse(response: BackupResponse): Buffer {
   }
 }
 
-/** A chunk is a view of `bytes`. */
+/** Decodes a backup response. The data of a `chunk` response is not copied: it shares memory with `bytes`. */
 export function decodeBackupResponse(bytes: Uint8Array): BackupResponse {
   const { response } = RESPONSE.decode(bytes);
   switch (response?.case) {

@@ -35,7 +35,7 @@ const BATCHES: ElementLimit = {
 };
 
 export interface ProduceBatchRequest extends RequestedTarget {
-  /** A view of the message. */
+  /** The encoded batch. After decoding, it shares memory with the received request. */
   readonly batch: Uint8Array;
   readonly expectedOffset: number | undefined;
 }
@@ -147,7 +147,7 @@ export function decodeBatchResponses(bytes: Uint8Array): BatchResponses {
   return { responses, acceptsSeveral };
 }
 
-/** The requests in a ProduceAllRequest; batches are views. Throws `INVALID_ARGUMENT`. */
+/** Decodes the requests in a ProduceAllRequest without copying their batches. Throws `INVALID_ARGUMENT`. */
 export function decodeProduceAllRequest(bytes: Uint8Array): ProduceBatchRequest[] {
   return decodeRepeated(bytes, decodeProduceBatchRequest);
 }
@@ -243,7 +243,7 @@ export function decodeProduceBatchResponse(bytes: Uint8Array): CountedResponse {
 }
 
 export interface ConsumeBatchResponse {
-  /** One or more whole RecordBatches in sequence; a view of the message. */
+  /** One or more complete RecordBatches, concatenated. They share memory with the received response. */
   readonly batches: Uint8Array;
   readonly highWatermark: number;
   /** Undefined for the topic `default`. */
@@ -252,7 +252,9 @@ export interface ConsumeBatchResponse {
   readonly partition?: number;
 }
 
-/** Allocates once and copies each batch once. */
+/**
+ * Encodes a ConsumeBatchResponse. The batches are copied directly into the result, which is the only buffer allocated.
+ */
 export function encodeConsumeBatchResponse(
   batches: readonly Uint8Array[],
   highWatermark: number,

@@ -194,8 +194,8 @@ function writeHeadersAt(cursor: RecordCursor, writer: ProtoWriter): void {
 }
 
 /**
- * The bytes of the record are views of the message. Throws `INVALID_ARGUMENT` for a malformed
- * message.
+ * Decodes a ConsumeResponse. The record's byte fields share memory with `bytes`. Throws `INVALID_ARGUMENT` for a
+ * malformed message.
  */
 export function decodeConsumeResponse(bytes: Uint8Array): ServedRecord {
   const record = emptyRecord();

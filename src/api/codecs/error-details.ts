@@ -13,8 +13,8 @@ import {
 import { codeOfGrpcStatus, isErrorCode, WIRE_STATUS } from "./status.ts";
 
 /**
- * The trailer (in HTTP: the header) of an error that occurred before the append was proposed. Its
- * value is 1.
+ * The gRPC trailer or HTTP header that tells the client that nothing was appended. The server sets it to 1 if the
+ * append failed before it was proposed to Raft.
  */
 export const NOT_APPENDED_HEADER = "proglog-not-appended";
 /** The trailer in which gRPC sends a serialized `google.rpc.Status`. */
@@ -76,7 +76,7 @@ export function fromServiceError(caught: unknown): ProglogError {
   return new ProglogError(known, text, { cause: caught, notAppended });
 }
 
-/** Whether an error of grpc-js has details. Errors from proxies and lost connections have none. */
+/** Whether a grpc-js error carries the status details trailer. Errors caused by a proxy or a lost connection do not. */
 export function hasErrorInfo(caught: unknown): boolean {
   const { metadata } = (caught ?? {}) as Partial<ServiceStatus>;
   return metadata instanceof Metadata && metadata.get(STATUS_DETAILS_HEADER).length > 0;
@@ -108,7 +108,8 @@ function shortText(text: string): string {
 }
 
 /**
- * google.rpc.Status {code = 1, message = 2, details = 3} with one ErrorInfo, one LocalizedMessage.
+ * Encodes the error as a google.rpc.Status {code = 1, message = 2, details = 3}. `details` holds one ErrorInfo and one
+ * LocalizedMessage.
  */
 function encodeStatus(error: ProglogError, message: string): Buffer {
   const text = Buffer.from(message);

@@ -13,7 +13,10 @@ export interface HealthRequest {
   readonly service: string;
 }
 
-/** Field 1 is the only field of each message, and also the key of a map entry. */
+/**
+ * Protobuf field numbers. A health message uses only field 1. A map entry has its key in field 1, and its value in
+ * field 2.
+ */
 const FIELD = 1;
 const MAP_VALUE_FIELD = 2;
 

@@ -28,7 +28,7 @@ export function parseJson(
   return parseChecked(scanJson(bytes, depthMax, name, marksMax), name);
 }
 
-/** The first pass of `parseJson`. Returns the same bytes. */
+/** Runs the checks of `parseJson` without parsing the JSON, and returns `bytes` unchanged. */
 export function scanJson(bytes: Buffer, depthMax: number, name: string, marksMax?: number): Buffer {
   if (bytes.length === 0) throw invalid(`${name} is empty: it must be JSON`);
   if (!isUtf8(bytes)) throw invalid(`${name} is not UTF-8`);
@@ -45,7 +45,10 @@ export function jsonLimit(name: string, max: number = limits.jsonMarksMax): Elem
   return { max, error };
 }
 
-/** The second pass, for bytes that a `JsonScanner` has already checked. */
+/**
+ * Parses JSON that a `JsonScanner` has already checked against the limits. Throws `INVALID_ARGUMENT` for a syntax
+ * error.
+ */
 export function parseChecked(bytes: Buffer | string, name: string): unknown {
   try {
     return JSON.parse(bytes.toString());
@@ -62,7 +65,7 @@ export function parseChecked(bytes: Buffer | string, name: string): unknown {
 export class JsonList {
   readonly #bytes: Buffer;
   readonly #name: string;
-  /** The start and end of each entry, alternately. */
+  /** The byte range of each list entry: entry `i` starts at `#positions[2 * i]` and ends at `#positions[2 * i + 1]`. */
   readonly #positions: readonly number[];
 
   constructor(bytes: Buffer, positions: readonly number[], name: string) {
@@ -130,8 +133,8 @@ export class JsonScanner {
 }
 
 /**
- * The position of the quote that ends a string. Long strings are searched natively, which is slower
- * for short ones.
+ * Returns the position of a string's closing quote. The first few bytes are scanned in a loop, because the native
+ * `indexOf` is faster only for long strings.
  */
 function endOfString(bytes: Buffer, start: number): number {
   for (let at = start; at < start + SHORT_STRING_BYTES; at++) {
@@ -142,16 +145,17 @@ function endOfString(bytes: Buffer, start: number): number {
   const quote = bytes.indexOf(QUOTE, start);
   if (quote < 0) return bytes.length;
   if (bytes[quote - 1] !== BACKSLASH) return quote;
-  // A string with an escaped quote is usually JSON itself, with too many quotes to search natively for each.
+  // The quote may be escaped. Such a string usually holds nested JSON with many more escaped quotes, so one loop over
+  // its bytes is faster than an `indexOf` call per quote.
   let at = start;
   while (at < bytes.length && bytes[at] !== QUOTE) at += bytes[at] === BACKSLASH ? 2 : 1;
   return Math.min(at, bytes.length);
 }
 
 /**
- * The position after a number. The API has only whole numbers, and `asWholeNumber` rejects others
- * with the name of their field. But `asWholeNumber` cannot detect a fraction that `JSON.parse` rounds to a whole
- * number, so this function rejects those.
+ * Returns the position after a number literal. Throws for a fraction that `JSON.parse` would round to an integer, such
+ * as `1.00000000000000000001`: the API accepts only integers, and the error is undetectable after parsing. Other
+ * fractions are left to `asWholeNumber`, whose error message can name the field.
  */
 function endOfNumber(bytes: Buffer, start: number): number {
   let end = start + 1;
@@ -274,7 +278,7 @@ export function describe(value: unknown): string {
   if (value === null) return "null";
   if (isList(value)) return "an array";
   if (typeof value === "object") return "an object";
-  // JavaScript has rounded the number, so the message must not repeat it.
+  // Do not print such a large number: parsing may have rounded it, so it can differ from what the client sent.
   if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) {
     return "a number beyond 2^53−1";
   }

@@ -10,14 +10,14 @@ export const produceRecordsMax = 512;
 export const messageDepthMax = 100;
 /** The maximum nesting depth of a JSON body. */
 export const jsonDepthMax = 16;
-/** The maximum number of brackets and commas in one JSON record. Each header needs at most five. */
+/** The maximum number of brackets and commas in a record's JSON. Each record header accounts for up to five of them. */
 export const jsonMarksMax: number = 5 * recordHeadersMax + 100;
 /** The maximum number of warnings about ignored fields in one response. */
 export const jsonWarningsMax = 10;
 /** The maximum length of an error message or detail after gRPC has percent-encoded it for a header. */
 export const errorHeaderCharsMax = 1_536;
 
-/** The chunk size in which an oversized record is converted to JSON. */
+/** A very large record is converted to JSON incrementally, in chunks of about this size. */
 export const jsonChunkBytes: number = 64 * KiB;
 
 /** The timeout of an erasure, which can read a whole topic and the archive. Other `slow` methods use it too. */

@@ -1,4 +1,4 @@
-/** The codecs of the calls that describe a log or prepare its use: servers, topics, offsets and producers. */
+/** The codecs of the metadata calls, which list servers and topics, look up offsets, and register producers. */
 import type { Offsets, ServerInfo, ServersInfo } from "#base";
 import type { Messages } from "#api/methods";
 import { codecOf } from "./messages/codec.ts";
@@ -10,7 +10,7 @@ export type TopicPage = Messages["ListTopicsResponse"];
 
 /** The offsets of one partition. The epoch is undefined for the topic `default`. */
 export interface TopicOffsets extends Offsets {
-  /** As in `PartitionEnds`. */
+  /** The offset after the last record that is neither aborted nor in an open transaction. See `PartitionEnds`. */
   readonly visibleEnd?: number | undefined;
   /** Changes after each erasure in the partition. */
   readonly lastErasure?: number | undefined;
@@ -76,7 +76,10 @@ export function decodeGetOffsetsResponse(bytes: Uint8Array): TopicOffsets {
   return decodeOffsets(bytes).offsets;
 }
 
-/** Undefined if the server does not support linearizable offsets. */
+/**
+ * Decodes the response to a linearizable offsets request. Returns undefined if the server does not support such
+ * requests, in which case the offsets that it sent may be stale.
+ */
 export function decodeLinearizableOffsets(bytes: Uint8Array): TopicOffsets | undefined {
   const { offsets, linearizable } = decodeOffsets(bytes);
   return linearizable ? offsets : undefined;
@@ -86,7 +89,10 @@ export function decodeOffsetsOfPartitions(bytes: Uint8Array): TopicOffsets[] {
   return [...decodeOffsets(bytes).partitions];
 }
 
-/** Splits off the response's other fields, because the `offsets` object is returned to applications. */
+/**
+ * Decodes an offsets response. `linearizable` and `partitions` are kept out of the `offsets` object, because that
+ * object is passed on to applications.
+ */
 function decodeOffsets(bytes: Uint8Array): {
   readonly offsets: TopicOffsets;
   readonly linearizable: boolean;

@@ -21,18 +21,22 @@ import {
 import type { RequestedTarget } from "./target-fields.ts";
 
 export interface ProduceRequest extends RequestedTarget {
-  /** The bytes of the record are views of the message. */
+  /** After decoding, the record's byte fields share memory with the received request. */
   readonly record: RecordInput;
   readonly expectedOffset: number | undefined;
   readonly stamp: ProducerStamp | undefined;
   /**
-   * Set only by the decoder: `records` as a batch with the producer's stamp, with 0 for missing timestamps. `record` is
-   * then empty.
+   * If the request uses the field `records`, the decoder packs those records into this batch, and leaves `record`
+   * empty. The batch carries the producer's id, epoch and sequence. Records without a timestamp get the timestamp 0.
+   * Only the decoder sets this property.
    */
   readonly batch?: Uint8Array;
 }
 
-/** Servers up to 0.5.0 ignore the field `records`, so they also reject a request that uses it with this message. */
+/**
+ * The error text for a ProduceRequest without a record. Servers up to 0.5.0 ignore the field `records`, so they also
+ * return this text for a request that uses that field. Clients match the text to detect such servers.
+ */
 export const NO_RECORD_MESSAGE = "the request has no record";
 
 /**
@@ -86,7 +90,10 @@ export function decodeProduceRequest(bytes: Uint8Array): ProduceRequest {
   return { record: asInput(record), log, partition, create, partitionCount, expectedOffset, stamp };
 }
 
-/** Each record is packed immediately, because decoded headers take a hundred times their wire size. */
+/**
+ * Decodes one record and adds it to the batch. Decoding all records first would use too much memory, because a header
+ * object takes a hundred times its wire size.
+ */
 function packRecord(reader: ProtoReader, into: BatchBuilder): void {
   const record = emptyRecord();
   readRecord(reader, record, new ElementBudget(HEADERS));
@@ -144,8 +151,8 @@ export function joinProduceRequests(
   for (const request of requests) size += request.length - targetBytes;
   const joined = Buffer.allocUnsafe(size);
   let at = 0;
-  // Each request is a record followed by the target. The next record overwrites the target, so only the last copy
-  // remains.
+  // Each request consists of a record followed by the same target fields (topic, partition and so on). Write each
+  // request over the target fields of the previous one, so that the result has those fields only once.
   for (const request of requests) {
     joined.set(request, at);
     if (requests.length > 1) joined[at] = RECORDS_TAG;

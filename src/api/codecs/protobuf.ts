@@ -20,7 +20,7 @@ const LOOP_TEXT_CHARS_MAX = 16;
 /** Up to this size, concatenating ASCII characters is faster than a native `Buffer` call. */
 const JOINED_TEXT_BYTES_MAX = 8;
 const TWO_TO_28 = 0x10000000;
-/** If the bits from 28 up reach this value, the number is above 2^53−1. */
+/** A varint exceeds 2^53−1 if its upper part (the value shifted right by 28 bits) is at least this large. */
 const UPPER_BEYOND_SAFE = 0x2000000;
 
 function malformed(what: string): ProglogError {
@@ -69,7 +69,7 @@ export class ProtoReader {
     return true;
   }
 
-  /** uint64: a bigint only above 2^53−1. */
+  /** Reads a uint64. Returns a number for values up to 2^53−1, and a bigint for larger ones. */
   uint64(): number | bigint {
     this.#expect(VARINT);
     this.#readVarint();
@@ -86,7 +86,7 @@ export class ProtoReader {
     });
   }
 
-  /** int64 within ±(2^53−1). */
+  /** Reads an int64. Throws `INVALID_ARGUMENT` if it is outside ±(2^53−1). */
   safeInt64(name: string): number {
     const unsigned = this.uint64();
     if (typeof unsigned === "number") return unsigned;
@@ -115,7 +115,7 @@ export class ProtoReader {
     return this.#low !== 0 || this.#upper !== 0;
   }
 
-  /** A view of the message's own bytes. */
+  /** Reads a bytes field without copying it. The result shares memory with the input. */
   bytes(): Uint8Array {
     const start = this.#enter();
     return this.#bytes.subarray(start, this.#at);
@@ -142,7 +142,8 @@ export class ProtoReader {
   validText(): string {
     const start = this.#at;
     const text = this.text();
-    // Invalid bytes always become U+FFFD, so other strings can skip `isUtf8`, which is slow for short input.
+    // Decoding replaces invalid bytes with U+FFFD, so a string without that character is valid. This avoids calling
+    // `isUtf8`, which is slow for short input.
     if (!text.includes("\uFFFD")) return text;
     this.#at = start;
     if (isUtf8(this.bytes())) return text;
@@ -184,7 +185,7 @@ export class ProtoReader {
     }
   }
 
-  /** Skips a length and its bytes. Returns the start of the bytes. */
+  /** Advances past a length-delimited value, and returns the position at which its content starts. */
   #enter(): number {
     this.#expect(LENGTH_DELIMITED);
     this.#readVarint();

@@ -45,7 +45,10 @@ export function countHeaders(reader: ProtoReader, budget: ElementBudget): void {
   }
 }
 
-/** A record in a request needs a `budget`, unless its headers are already counted. */
+/**
+ * Decodes a record into `into`. When decoding a request, pass `budget` to limit the number of headers, unless the
+ * caller has already counted them.
+ */
 export function readRecord(reader: ProtoReader, into: RecordFields, budget?: ElementBudget): void {
   let isNull = into.value === null;
   while (reader.next()) {
@@ -92,7 +95,10 @@ function readHeader(reader: ProtoReader): RecordHeader {
   return { key, value: valueOf(value, isNull, "a header") };
 }
 
-/** `null_value` is a separate flag because earlier clients omit an empty value. */
+/**
+ * Returns null if the `null_value` flag is set, and otherwise `value`. An absent value cannot stand for null, because
+ * older clients also omit the field when the value is empty.
+ */
 function valueOf(value: Uint8Array, isNull: boolean, name: string): Uint8Array | null {
   if (!isNull) return value;
   if (value.length === 0) return null;

@@ -48,8 +48,8 @@ const OPEN_LIST = 0x5b;
 const BYTE_ORDER_MARK = Buffer.from("\ufeff");
 
 /**
- * Reads a record from one line; undefined if the line is blank. `path` is the start of the error
- * message. `isErased` is set for a line written by `erasedRecordToJson`.
+ * Parses one line of JSON as a record, or returns undefined if the line is blank. `path` identifies the line in error
+ * messages. The result has `isErased` set if the line was written by `erasedRecordToJson`.
  */
 export function readRecordLine(
   line: Uint8Array,
@@ -191,7 +191,7 @@ function readHeaders(value: unknown, path: string, headersMax: number): RecordHe
   });
 }
 
-/** Reads the key of a header. `path` is the start of the error message. */
+/** Reads the key of a record header. `path` identifies the header in error messages. */
 export function readHeaderKey(header: JsonObject, path: string): string {
   const key = fieldOf(header, "key");
   const field = `${path}: "key"`;
@@ -207,7 +207,10 @@ function rejectLoneSurrogates(text: string, field: string): void {
   );
 }
 
-/** A record as one line of JSON, without the line end. With `source`, it has `topic` and `partition`. */
+/**
+ * Formats a record as one line of JSON, without a trailing newline. If `source` is given, the JSON includes the fields
+ * `topic` and `partition`.
+ */
 export function recordToJson(
   record: DecodedRecord,
   source?: TopicPartition,

@@ -27,14 +27,20 @@ const CHANGE = codecOf("ScheduleChange");
  */
 const SKIP_SUFFIX = ";skip";
 
-/** A client encodes a change when it queues it, to know its size. */
+/**
+ * Encodes one change of a `Schedule` request. Changes are encoded individually, because the client needs the size of
+ * each change when queueing it.
+ */
 export function encodeChange(change: ScheduleChange): Buffer {
   const { cron, overlap } = change;
   if (cron === undefined || overlap !== "skip") return CHANGE.encode(change);
   return CHANGE.encode({ ...change, cron: cron + SKIP_SUFFIX });
 }
 
-/** Replaces a 0.4.0 leader's rejection of `SKIP_SUFFIX` with advice to upgrade. Returns other errors unchanged. */
+/**
+ * A 0.4.0 leader does not support `overlap`, and reports a cron expression with `SKIP_SUFFIX` as invalid. This function
+ * replaces that error with one that tells the user to upgrade. Other errors are returned unchanged.
+ */
 export function explainOverlap(error: ProglogError): ProglogError {
   if (error.code !== "INVALID_ARGUMENT" || !error.message.includes(`${SKIP_SUFFIX}" is invalid`)) {
     return error;
@@ -44,7 +50,7 @@ export function explainOverlap(error: ProglogError): ProglogError {
   return new ProglogError(error.code, message, { cause: error, notAppended: true });
 }
 
-/** `changes` are results of `encodeChange`. */
+/** Encodes a `Schedule` request from changes that `encodeChange` has already encoded. */
 export function encodeScheduleRequest(
   { topic, create }: Omit<ScheduleRequest, "changes">,
   changes: readonly Uint8Array[],

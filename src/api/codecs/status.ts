@@ -77,8 +77,8 @@ export const WIRE_STATUS: Readonly<Record<ErrorCode, WireStatus>> = Object.freez
 });
 
 /**
- * The closest error code for a gRPC status without proglog's details, which comes from a proxy,
- * from grpc-js, or from another server.
+ * Returns the closest error code for a gRPC status. Used for errors that carry no proglog error details, because they
+ * come from a proxy, from grpc-js, or from a server other than proglog.
  */
 export function codeOfGrpcStatus(status: number): ErrorCode {
   return FOREIGN[status] ?? "INTERNAL";

@@ -68,7 +68,10 @@ function entryOf({ json }: Field, value: unknown): [string, unknown] {
   return [json, isInvalid ? String(value) : value];
 }
 
-/** The JSON text of a response. `subject` is the topic or the group of the request, for `echo`. */
+/**
+ * Encodes a response as JSON. `subject` is the topic or consumer group named in the request. If the method defines
+ * `echo`, the response repeats `subject` in a field of that name.
+ */
 export function responseToJson<Name extends ControlMethodName>(
   name: Name,
   response: ControlResponse<Name>,

@@ -41,7 +41,10 @@ export function toJson<Name extends keyof Messages>(
 
 interface Member {
   readonly field: Field;
-  /** The text before the value if the member is the first of its object, such as `"lease":`. */
+  /**
+   * The JSON text that precedes the field's value, such as `"lease":`. All but an object's first field use
+   * `labelWithComma`.
+   */
   readonly label: string;
   readonly labelWithComma: string;
 }
@@ -115,10 +118,12 @@ function valueToJson(field: Field, value: unknown, writers: object): string {
 }
 
 /**
- * Decodes a response, except for fields with `isNotInJson`. As in protobuf, a number, a string or a boolean
- * that an older server does not send is zero or empty, and unknown fields are ignored. Throws `INTERNAL` if a
- * list, an object or a required field is missing, or a value has another type. So a list or an object that
- * is added to a released response needs `absent` or `isSparse`.
+ * Decodes a JSON response, skipping unknown fields and those marked `isNotInJson`. As in protobuf, a missing number,
+ * string or boolean defaults to zero, empty or false.
+ *
+ * Throws `INTERNAL` if a value has the wrong type, or if a list, an object or a required field is missing. If you add a
+ * list or an object to a released response, mark it `absent` or `isSparse`. Otherwise responses from older servers fail
+ * to decode.
  */
 export function fromJson<Name extends keyof Messages>(
   message: Name,

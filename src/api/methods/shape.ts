@@ -34,8 +34,8 @@ export interface Field {
   readonly words?: readonly string[];
   readonly hasZeroWord?: boolean;
   /**
-   * The value used for an empty `string`, or for an `enum` number without a word. Without `fallback`, such a number is
-   * an error.
+   * The value that replaces an empty `string`, or an `enum` number that has no entry in `words`. Without `fallback`, an
+   * unknown enum number is an error.
    */
   readonly fallback?: string;
   /**
@@ -51,7 +51,10 @@ export interface Field {
   readonly isConverted?: boolean;
   /** A measured time in a response. It can be fractional, and is rounded down for protobuf. */
   readonly isMeasured?: boolean;
-  /** The range of a number. `min` is 0 by default, or the value of the field with the name `notBelow`. */
+  /**
+   * The allowed range of a numeric field. The minimum defaults to 0. `notBelow` names another field of the same
+   * message, whose value then serves as the minimum.
+   */
   readonly min?: number;
   readonly max?: number;
   readonly notBelow?: string;
@@ -59,13 +62,16 @@ export interface Field {
   readonly wordForAbsent?: string;
   /** JSON omits the field if it is false or an empty list. */
   readonly isSparse?: boolean;
-  /** JSON has null where the application has undefined. */
+  /** If true, an undefined value is written as `null` in JSON. */
   readonly isNullInJson?: boolean;
   /** The JSON object omits the field, because it is a query parameter or exists only in gRPC. */
   readonly isNotInJson?: boolean;
 }
 
-/** A field in the generated table, which browsers load. It omits the properties derivable from `protoName`. */
+/**
+ * The compact form of a `Field` in the generated table. Browsers load that table, so it omits every property that can
+ * be derived from `protoName`.
+ */
 export type FieldRow = readonly [
   number: number,
   protoName: string,

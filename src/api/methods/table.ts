@@ -10,7 +10,10 @@ export type ServerMethodName =
   "GetServerStatus" | "GetPermissions" | "GetTopicTotals" | "CallSchemaRegistry";
 export type LeaderMethodName = Exclude<ControlMethodName, ServerMethodName>;
 
-/** `log` names the topic if the scope of the method is `records`. Absent or empty: `default`. */
+/**
+ * A method's request. For a method with the scope `records`, `log` is the topic name. An absent or empty `log` selects
+ * the `default` topic.
+ */
 export type ControlRequest<Name extends ControlMethodName> = ControlMethods[Name]["request"] & {
   readonly log?: string | undefined;
 } & (Name extends "CreateTopic" ? Creator : unknown);
@@ -23,8 +26,13 @@ interface Creator {
 
 export interface Method<Name extends ControlMethodName> {
   /**
-   * The resource that the method acts on: the called `server`, the `cluster`, consumer `groups`, the `topic` in the
-   * field `name`, or the `records` or the retention of the topic in the field `log`.
+   * The resource that the method acts on.
+   *
+   * - `server`: the server that receives the call.
+   * - `cluster`: the whole cluster.
+   * - `groups`: consumer groups.
+   * - `topic`: the topic named in the request field `name`.
+   * - `records`: the records or the retention of the topic named in the request field `log`.
    */
   readonly scope: Name extends ServerMethodName
     ? "server"
@@ -46,11 +54,14 @@ export interface Method<Name extends ControlMethodName> {
   /** The method can read a whole topic, so it gets a longer deadline. */
   readonly slow?: true;
   /**
-   * Applications call the method for individual records, so it is not logged. The value says how large its response can
-   * be.
+   * Set for methods that applications call for individual records. Unlike operators' calls, these calls are not logged.
+   * The value classifies the response size: a follower forwards fewer `large` calls at a time.
    */
   readonly applicationCall?: "small" | "large";
-  /** The call blocks for up to the request's `waitMs`, so no other operation may wait for the call. */
+  /**
+   * Set if the call is a long poll, which can block for up to the request's `waitMs`. Other operations must not wait
+   * for such a call to finish, or they would be blocked for just as long.
+   */
   readonly longPoll?: true;
   /**
    * A leadership transfer does not wait for the call. The method only reads, and fails with `NOT_LEADER` if the
@@ -169,7 +180,8 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "GET /v1/topics/delayed",
     errors: [404],
   },
-  // A separate method, because an older leader would ignore `after` and `schedules` in `ListDelayed`.
+  // This is a separate method because `ListDelayed` could not be extended safely: an older leader would silently ignore
+  // the new request fields `after` and `schedules`.
   ListPending: { ...READS_PENDING, http: "GET /v1/topics/pending/list" },
   GetPending: { ...READS_PENDING, checked: withValidId, http: "GET /v1/topics/pending" },
   Reschedule: {

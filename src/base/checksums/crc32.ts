@@ -50,8 +50,9 @@ export const CRC32_FOLD_BYTES_MIN: number = 32 * 1024;
 const ZERO_REGISTER = 0xffffffff;
 
 /**
- * Makes zlib's `crc32` almost twice as fast for long input: Node builds it without the processor's instructions
- * for checksums. The caller passes it in, because web pages load this layer too.
+ * Wraps zlib's `crc32` so that long input is first shortened in WebAssembly (see `fold.ts`). This is almost twice as
+ * fast, because Node builds zlib without the CPU's checksum instructions. `crc32` is a parameter because browsers also
+ * load this folder, so it cannot import `node:zlib`.
  */
 export function withFolding(crc32: Crc32): Crc32 {
   return (bytes, before = 0) => {

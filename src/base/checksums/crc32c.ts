@@ -1,8 +1,10 @@
 /**
- * CRC-32C (Castagnoli), the checksum of a RecordBatch. Reflected polynomial 0x82f63b78 (RFC 3720,
- * appendix B.4). Twelve bytes per step by "slicing" (Kounavis and Berry, 2008). Sixteen are slower
- * in V8, which then runs out of registers. Long input is first shortened by WebAssembly, where that
- * is allowed.
+ * CRC-32C (Castagnoli), the checksum of a RecordBatch, with the reflected polynomial 0x82f63b78 (RFC 3720, appendix
+ * B.4).
+ *
+ * The loop processes 12 bytes per iteration with the "slicing" method (Kounavis and Berry, 2008). Processing 16 bytes
+ * is slower, because V8 runs out of registers. If WebAssembly is available, long input is first reduced to a short
+ * sequence with the same CRC (see `fold.ts`).
  */
 import { FOLD_BYTES_MAX, FOLD_BYTES_MIN, Folder, FOR_CRC32C } from "./fold.ts";
 
@@ -44,12 +46,12 @@ export function crc32c(bytes: Uint8Array, start = 0, end: number = bytes.length)
   return ~crc >>> 0;
 }
 
-/** The value of the register after the bytes from `start` to `end`. */
+/** Updates the running CRC `before` with the bytes from `start` to `end`, and returns the new value. */
 function advance(before: number, view: DataView, start: number, end: number): number {
   let crc = before;
   let at = start;
-  // The word that depends on the previous step comes last, so that the other lookups can run
-  // earlier.
+  // Each iteration reads three 32-bit words. Only the first depends on the previous iteration's CRC, so it is processed
+  // last. The CPU can then start the table lookups for the other two without waiting for that CRC.
   for (const last = end - SLICES; at <= last; at += SLICES) {
     let word = view.getInt32(at + 8, true);
     let sum =

@@ -10,9 +10,10 @@ export const FOLD_BYTES_MIN = 512;
 export const FOLD_BYTES_MAX: number = 256 * 1024;
 
 /**
- * The polynomials by which the input is divided, as lists of exponents: first for CRC-32C, then for CRC-32, as in
- * WebAssembly memory. Each is a multiple of its CRC's polynomial. The two highest exponents must differ by at least 16,
- * the size of a SIMD vector, and the highest must fit into a byte.
+ * The divisor polynomials for CRC-32C and CRC-32, in the order in which WebAssembly memory stores them. Each is written
+ * as a list of exponents, and is a multiple of its CRC's polynomial, so reducing the input by it preserves the CRC.
+ *
+ * The two highest exponents must differ by at least 16, the size of a SIMD vector. The highest must fit into a byte.
  */
 const DIVISORS = [
   [209, 144, 54, 39, 14, 0],
@@ -22,11 +23,14 @@ const DIVISOR_BYTES = 5;
 /** The address of each CRC's divisor in WebAssembly memory. Pass one of them to `fold` to select the CRC. */
 export const FOR_CRC32C = 0;
 export const FOR_CRC32: number = DIVISOR_BYTES;
-/** The highest degree in `DIVISORS`. A division leaves a remainder of about this many steps (see `LONG_STEP_BYTES`). */
+/**
+ * The highest exponent in `DIVISORS`. The length of a division's remainder is about `DEGREE` times the step size (see
+ * `LONG_STEP_BYTES`).
+ */
 const DEGREE = 209;
 /**
- * A *step* is the number of input bytes per power of x in the division (see `fold.wat`). With steps of one SIMD vector,
- * loads are aligned and the division is fastest.
+ * The polynomial division treats its input as blocks of equal size, one block per power of x (see `fold.wat`). The
+ * block size is called the *step*. A step of 16 bytes, one SIMD vector, is fastest because all loads are aligned.
  */
 const LONG_STEP_BYTES = 16;
 /** Inputs of at least this size are first divided with vector-sized steps. */
@@ -57,7 +61,9 @@ declare const WebAssembly: {
 };
 
 export class Folder {
-  /** Null until the first long input. */
+  /**
+   * This thread's instance, created on first use. Null before that, and undefined if the WebAssembly module cannot run.
+   */
   static #shared: Folder | undefined | null = null;
   readonly #divide: FoldExports["divide"];
   readonly #bytes: Uint8Array;

@@ -1,6 +1,6 @@
 /**
- * The call `Schedule`, for delayed records, schedules and deduplication. A delayed record is *pending*
- * until the leader *releases* it into its topic.
+ * Helpers for the `Schedule` call, which handles delayed records, recurring schedules and deduplication. A delayed
+ * record is *pending* until it is due and the leader appends it to its topic, which is called *releasing* the record.
  */
 import { ProglogError, rejected } from "../errors.ts";
 import { describeValue } from "../input/describe-value.ts";
@@ -11,7 +11,10 @@ import { checkRecord, recordBytes } from "../records/batch-write.ts";
 import { checkNotInternal, checkTopicName, DEFAULT_TOPIC } from "../topic.ts";
 import { utf8Length } from "../utf8.ts";
 
-/** The checks that need neither a clock nor the topic. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
+/**
+ * Validates a `Schedule` request, as far as is possible without the current time or the topic's state. Throws
+ * `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`.
+ */
 export function checkSchedule({ topic, changes }: ScheduleRequest): void {
   if (topic === DEFAULT_TOPIC) {
     throw rejected(
@@ -94,7 +97,10 @@ export function checkChange(change: ScheduleChange): void {
   checkRecord(record);
 }
 
-/** In UTF-8, all lone surrogates become the same character, so different ids would be equal. */
+/**
+ * Validates an optional string, such as a delayed record's id. Lone surrogates are rejected, because UTF-8 encoding
+ * replaces each with U+FFFD, so different ids could collide.
+ */
 function checkText(name: string, text: unknown): void {
   if (text === undefined) return;
   const isText = typeof text === "string" && text !== "" && !/\p{Surrogate}/u.test(text);

@@ -16,7 +16,7 @@ const LINK = "proglog-trace-link";
  */
 const PARENT_BYTES = 55;
 
-/** A record without a trace stays unchanged. */
+/** Returns the record with a `proglog-trace-link` header. A record without a `traceparent` is returned unchanged. */
 export function withTraceLink(record: RecordInput): RecordInput {
   const { key, value, timestampMs, headers = [] } = record;
   const parent = parentIn(headers);

@@ -9,7 +9,10 @@ export interface PasswordOptions {
   readonly password?: string | undefined;
 }
 
-/** Basic authentication allows no colon in a user name. This escape is unambiguous, as no user name contains `%`. */
+/**
+ * Replaces `:` in a user name, because Basic authentication uses the colon to separate the name from the password. The
+ * escape is unambiguous, because user names cannot contain `%`.
+ */
 export const ESCAPED_COLON = "%3A";
 
 /**

@@ -10,7 +10,7 @@ export interface SchemaVersion {
   readonly subject: string;
   readonly version: number;
   readonly id: number;
-  /** Older registries have none. */
+  /** Older schema registries do not send this field. */
   readonly guid?: string;
   /** Default: `AVRO`. */
   readonly schemaType?: string;

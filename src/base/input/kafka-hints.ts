@@ -1,6 +1,6 @@
 /**
- * proglog's equivalents of the settings, flags and tools that Kafka users know. They are hints for error messages, and
- * not aliases, because units, ports and file formats often differ.
+ * Maps Kafka's settings, flags and tools to their proglog equivalents, so that error messages can suggest them. The
+ * Kafka names are not accepted as aliases, because units, ports and file formats often differ.
  */
 
 interface SettingHint {
@@ -8,22 +8,23 @@ interface SettingHint {
   readonly names: string;
   /** The equivalent server setting, as a configuration file key. */
   readonly server?: string;
-  /** The equivalent for a single topic. */
+  /** The equivalent topic-level setting in proglog. */
   readonly topic?: string;
   /** How the equivalent differs, or why there is none. */
   readonly note?: string;
 }
 
 /**
- * Kafka's names, separated by spaces; the hint; and the proglog commands to which it applies, separated by commas
- * (default: all). The first matching row wins.
+ * A hint for a Kafka flag or tool. `names` is a space-separated list of the Kafka names that trigger the hint.
+ * `commands` is a comma-separated list of the proglog commands for which it is shown (default: all). The first matching
+ * hint is used.
  */
 type WordHint = readonly [names: string, hint: string, commands?: string];
 
 interface KafkaHints {
   readonly settings: readonly SettingHint[];
   readonly flags: readonly WordHint[];
-  /** Tools, without `kafka-` and `.sh`, and their actions. */
+  /** Hints for Kafka's tools, such as `topics` for `kafka-topics.sh`, and for tool actions such as `reset-offsets`. */
   readonly commands: readonly WordHint[];
 }
 
@@ -353,7 +354,7 @@ export function serverSettingHint(
     : `set it per topic, with proglog topic set NAME --set ${topic}=VALUE`;
 }
 
-/** The hint for a Kafka broker setting that was given to a topic. */
+/** Returns the hint to show when a user passes a Kafka broker setting as a topic setting. */
 export function topicSettingHint(name: string): string | undefined {
   const { server, topic, note } = findKafkaSetting(name) ?? {};
   if (topic !== undefined) return recommend(topic, note);

@@ -15,7 +15,10 @@ const OPTION = /^(delay.*|at|at_?ms|cron|repeat|start_?after|run_?at)$/i;
 const FIELD = /^(delay(_?ms)?|cron)$/i;
 const ADVICE = "to delay a record, use produce(record, { delayMs }), or its at or cron option";
 
-/** Throws `INVALID_ARGUMENT` if an unknown option looks like a delay, in a call that appends immediately. */
+/**
+ * Checks an unknown option of a call that does not support delays. Throws `INVALID_ARGUMENT` if the option appears to
+ * request a delay, because the record would otherwise be appended immediately.
+ */
 export function rejectDelayOption(call: string, name: string, value: unknown): void {
   if (!value || !(OPTION.test(name) || (typeof value === "number" && isMistyped(name)))) return;
   throw rejected(`${call} would ignore the option "${name}" and append immediately: ${ADVICE}`);

@@ -8,7 +8,10 @@ import { ProglogError } from "../errors.ts";
 import type { ErrorCode } from "../errors.ts";
 import { getUtf8, isUtf8 } from "../utf8.ts";
 
-/** The error code depends on the source: a request or input, or a configuration file. */
+/**
+ * The error code for invalid text: `CONFIGURATION` for a configuration file, and `INVALID_ARGUMENT` for a request or
+ * other input.
+ */
 export type TextErrorCode = Extract<ErrorCode, "INVALID_ARGUMENT" | "CONFIGURATION">;
 
 /** The bytes needed to detect the encoding: enough for any byte-order mark, or for two UTF-16 characters. */
@@ -22,9 +25,9 @@ type Decoder = InstanceType<typeof TextDecoder>;
 const NOTHING: Uint8Array = new Uint8Array(0);
 
 /**
- * Converts chunked text to UTF-8 without a byte-order mark. UTF-8 chunks are returned unchanged
- * and unchecked, because lines may contain any bytes. `push` and `end` throw for UTF-16 without a
- * mark, UTF-32, and invalid UTF-16.
+ * Converts a stream of text chunks to UTF-8, and strips the byte-order mark. Input that is taken to be UTF-8 is passed
+ * through without validation, because lines may contain arbitrary bytes. `push` and `end` throw for UTF-32, for invalid
+ * UTF-16, and for UTF-16 that lacks a byte-order mark.
  */
 export class TextBytes {
   readonly #name: string;
@@ -39,7 +42,10 @@ export class TextBytes {
     this.#code = code;
   }
 
-  /** Converts a chunk. The result may be empty; the text then follows with a later call. */
+  /**
+   * Converts a chunk to UTF-8. Bytes that cannot be converted yet are buffered for a later call, so the result may be
+   * empty.
+   */
   push(chunk: Uint8Array): Uint8Array {
     if (this.#start === undefined) return this.#utf8(chunk, true);
     const start = this.#start.length === 0 ? chunk : concatBytes([this.#start, chunk]);
@@ -52,7 +58,7 @@ export class TextBytes {
     return this.#begin(start);
   }
 
-  /** Returns the remaining text. */
+  /** Ends the input, and returns any buffered text as UTF-8. */
   end(): Uint8Array {
     const start = this.#start === undefined ? NOTHING : this.#begin(this.#start);
     return this.#utf16 === undefined ? start : concatBytes([start, this.#utf8(NOTHING, false)]);
@@ -93,7 +99,7 @@ export class TextBytes {
   }
 }
 
-/** Converts a stream. */
+/** Converts a stream of text chunks to UTF-8 without a byte-order mark. See `TextBytes`. */
 export async function* textChunks(
   chunks: AsyncIterable<Uint8Array>,
   name: string,
@@ -107,7 +113,7 @@ export async function* textChunks(
   if (rest.length > 0) yield rest;
 }
 
-/** Converts a complete text. */
+/** Converts text held in a single buffer to UTF-8 without a byte-order mark. See `TextBytes`. */
 export function textBytes(bytes: Uint8Array, name: string, code?: TextErrorCode): Uint8Array {
   const text = new TextBytes(name, code);
   const start = text.push(bytes);
@@ -116,8 +122,8 @@ export function textBytes(bytes: Uint8Array, name: string, code?: TextErrorCode)
 }
 
 /**
- * Decodes a small file and normalises its line endings to newlines. Also throws for invalid UTF-8
- * and for NUL bytes; the message contains the line number.
+ * Decodes a small text file, and normalises its line endings to `\n`. Unlike `textBytes`, this rejects invalid UTF-8
+ * and NUL bytes, with an error that gives the line number.
  */
 export function decodeText(bytes: Uint8Array, name: string, code?: TextErrorCode): string {
   const utf8 = textBytes(bytes, name, code);
@@ -154,15 +160,15 @@ function notText(bytes: Uint8Array): string | undefined {
 }
 
 /**
- * The number of bytes before the first invalid one. The binary search decodes each byte about
- * twice.
+ * Finds the length of the longest valid UTF-8 prefix by binary search. Each probe skips the part already known to be
+ * valid, so each byte is decoded only about twice.
  */
 function validBytes(bytes: Uint8Array): number {
   let valid = 0;
   let invalid = bytes.length;
   while (invalid - valid > 1) {
     const middle = (valid + invalid) >> 1;
-    // Start at the last character, which may still be incomplete.
+    // The valid prefix may end in the middle of a character, so resume decoding at the start of its last character.
     let start = Math.max(0, valid - 1);
     while (start > 0 && isContinuation(bytes[start] as number)) start -= 1;
     if (isBeginning(bytes.subarray(start, middle))) valid = middle;

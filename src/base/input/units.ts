@@ -22,8 +22,8 @@ export function parseSize(text: string): number | undefined {
 }
 
 /**
- * Offers both readings of a size such as `10G`, which is decimal in Kubernetes but binary in Docker and the JVM. The
- * result continues a sentence about the value. Returns undefined for any other value.
+ * Returns the error text for an ambiguous size such as `10G`, which is decimal in Kubernetes but binary in Docker and
+ * the JVM. The text begins with "is ambiguous", and suggests `10GB` or `10GiB`. Returns undefined for other values.
  */
 export function sizeAmbiguity(value: unknown): string | undefined {
   const match =

@@ -1,7 +1,7 @@
 /**
- * The error message for options that are not in `known`; undefined if there are none. It helps
- * JavaScript programs, which would otherwise run with defaults. `call` starts the message, for
- * example `connect()`.
+ * Returns an error message if `options` has a key that is not in `known`, and otherwise undefined. Plain JavaScript has
+ * no type check, so a misspelled option would otherwise silently leave the default in effect. `call` names the function
+ * in the message, for example `connect()`.
  */
 export function unknownOptions(
   call: string,

@@ -9,7 +9,7 @@ import { misconfigured } from "../errors.ts";
 export function asMeant(typed: string): string {
   const text = typed.trim();
   const [, quote = "", inner = ""] = /^(["'])(.*)\1$/s.exec(text) ?? [];
-  // `"a","b"` is a list whose elements have their own quotes.
+  // Keep the outer quotes if the same quote occurs inside. In `"a","b"`, they belong to different list items.
   return quote === "" || inner.includes(quote) ? text : inner;
 }
 
@@ -29,7 +29,7 @@ const CONTROL = /\p{Cc}/u;
  * exactly as typed is kept. Throws `CONFIGURATION` for text that cannot be a path.
  */
 export function pathAsMeant(typed: string, { home, exists }: FileLookups): string {
-  // Do not quote the value, because it may be a private key.
+  // Do not include the value in the error message, because it may be a private key.
   if (typed.includes("-----BEGIN")) {
     throw misconfigured("this is the text of a PEM file: pass its path instead");
   }
@@ -65,12 +65,18 @@ const MOMENT =
 
 const MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 const WEEKDAY = /^(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? /;
-/** What follows the weekday in `git log` and in patches. Without a zone, git prints local time, which is rejected. */
+/**
+ * The date formats of `git log` and of git patches (RFC 2822), without the leading weekday. A time zone is required,
+ * because a date that git prints without one is in local time.
+ */
 const GIT_LOG = /^(?<month>\w{3}) (?<day>\d\d?) (?<time>[\d:]+) (?<year>\d{4}) (?<zone>[+-]\d{4})$/;
 const RFC_2822 =
   /^(?<day>\d\d?) (?<month>\w{3}) (?<year>\d{4}) (?<time>[\d:]+) (?<zone>[+-]\d{4})$/;
 
-/** Rewrites `Sat Jan 31 12:00:00 2026 +0200` for `MOMENT`. An unknown month becomes 00, which does not exist. */
+/**
+ * Rewrites a git date, such as `Sat Jan 31 12:00:00 2026 +0200`, in the numeric form that `MOMENT` matches. An unknown
+ * month name becomes `00`, so that `parseMoment` rejects the date.
+ */
 function withNumericDate(text: string): string {
   const rest = text.replace(WEEKDAY, "");
   const parts = (GIT_LOG.exec(rest) ?? RFC_2822.exec(rest))?.groups;
@@ -93,7 +99,8 @@ export function parseMoment(text: string): number | undefined {
     match;
   const local = `${day}T${time}:${seconds}`;
   const localMs = Date.parse(`${local}Z`);
-  // A day or hour that does not exist gives a different text when it is formatted again.
+  // `Date.parse` turns a nonexistent date such as 30 February into a later one. Detect this by formatting the result
+  // and comparing it with the input.
   if (Number.isNaN(localMs) || new Date(localMs).toISOString().slice(0, 19) !== local) {
     return undefined;
   }

@@ -14,7 +14,10 @@ const FIELDS_OF_READ: readonly string[] = [
   "attempt",
 ];
 
-/** Warns about ignored input, once per warning. Such input is not an error, because released versions accepted it. */
+/**
+ * Warns about options and fields that are ignored. Each distinct warning is emitted only once. Throwing instead would
+ * break existing programs, because released versions accepted such input.
+ */
 export class Warnings {
   readonly #emit: (text: string) => void;
   readonly #emitted = new Set<string>();
@@ -23,7 +26,7 @@ export class Warnings {
     this.#emit = emit;
   }
 
-  /** `key` identifies the warning if its text can vary. */
+  /** Emits the warning, unless one with the same `key` was already emitted. Pass `key` if the text can vary. */
   once(text: string, key: string = text): void {
     if (!this.#isNew(key)) return;
     this.#emitted.add(key);
@@ -47,7 +50,10 @@ export class Warnings {
     }
   }
 
-  /** Like `ofOptions`, for a call that appends immediately. Throws for a delay. */
+  /**
+   * Warns about unknown options of a call that appends immediately. Throws instead if an option appears to request a
+   * delay.
+   */
   ofAppendOptions(call: string, options: object, known: Readonly<Record<string, true>>): void {
     for (const name in options) {
       if (known[name] === true) continue;
@@ -57,8 +63,8 @@ export class Warnings {
   }
 
   /**
-   * Warns about unknown record fields, and throws for a misplaced delay. `topicCall` names the call that selects a
-   * topic, such as `client.topic`.
+   * Warns about unknown fields in a record. Throws instead if a field appears to request a delay. `topicCall`, such as
+   * `client.topic`, is the function that the warning recommends for a `topic` or `partition` field.
    */
   ofFields(record: unknown, topicCall: string): void {
     if (typeof record !== "object" || Array.isArray(record) || ArrayBuffer.isView(record)) return;
@@ -86,7 +92,7 @@ export class Warnings {
   }
 }
 
-/** A sentence with a leading space; empty if no known word is similar. */
+/** Returns ` Did you mean "…"?` for appending to a message, or an empty string if no known word is similar. */
 export function didYouMean(word: string, known: Iterable<string>): string {
   const similar = nearest(word, known);
   return similar === undefined ? "" : ` Did you mean "${similar}"?`;

@@ -13,7 +13,10 @@ export function laneStateOf({ state, worker, failures, expiries }: GroupLane): G
   return failures + expiries > 0 ? "failing" : "postponed";
 }
 
-/** How long the current attempt has run. A 0.3 leader reports only the time of all attempts together. */
+/**
+ * Returns how long a worker has spent on its current attempt to process the lane's records. A 0.3 leader does not
+ * report this, so the total time of all attempts (`ageMs`) is used instead.
+ */
 export function runningMsOf({ state, worker, runningMs = 0, ageMs }: GroupLane): number {
   return state === undefined && worker !== null ? ageMs : runningMs;
 }

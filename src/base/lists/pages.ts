@@ -31,7 +31,10 @@ export const GROUP_SORTS: Readonly<Record<GroupSort, (row: GroupSummary) => numb
   dead: (row) => row.deadRecords,
 };
 
-/** Whether a query filters or sorts beyond a plain range of names. Its response then has `matches`. */
+/**
+ * Whether the query has a substring filter, or an order other than ascending by name. The response to such a query
+ * includes `matches`, the number of matching items across all pages.
+ */
 export function isListSearch({ contains = "", sort = "name", descending }: ListQuery): boolean {
   return contains !== "" || sort !== "name" || descending === true;
 }
@@ -65,7 +68,9 @@ export class PageSelector<Row extends SortPosition> {
     this.#first = new Firsts<Row>(rowsMax, this.#compare);
   }
 
-  /** Whether a name passes the filters. Only such rows may be added. */
+  /**
+   * Whether `name` matches the query's prefix and substring filters. Add a row only if this returns true for its name.
+   */
   accepts(name: string): boolean {
     if (!name.startsWith(this.#prefix)) return false;
     return this.#part === "" || name.toLowerCase().includes(this.#part);

@@ -3,7 +3,7 @@ export class Firsts<Item> {
   readonly #countMax: number;
   readonly #compare: (a: Item, b: Item) => number;
   #items: Item[] = [];
-  /** Items after this one cannot be among the first. */
+  /** The Nth item as of the last `#trim`. An item that sorts after it cannot be in the top N, and is discarded. */
   #last: Item | undefined;
 
   constructor(countMax: number, compare: (a: Item, b: Item) => number) {
@@ -16,7 +16,7 @@ export class Firsts<Item> {
     if (this.#items.push(item) >= 2 * this.#countMax) this.#trim();
   }
 
-  /** The first items, in their order. */
+  /** Returns the top N items, sorted by the comparator. */
   take(): readonly Item[] {
     this.#trim();
     return this.#items;

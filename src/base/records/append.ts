@@ -24,7 +24,7 @@ export interface ProducerIdentity {
 export interface AppendStream {
   /** The error of the first failed append. */
   failed?: ProglogError | undefined;
-  /** The reason why no more appends are accepted. Earlier accepted ones may still succeed. */
+  /** Once set, new appends on the stream are rejected for this reason. Appends accepted earlier may still succeed. */
   closed?: ProglogError | undefined;
 }
 
@@ -37,13 +37,13 @@ export interface AppendOrigin {
   /** The client's deadline in milliseconds since 1970; undefined if there is none. */
   readonly deadlineMs: number | undefined;
   /**
-   * Identifies the client's connection if it can carry several appends at once. Their order is
-   * kept.
+   * Identifies the client's connection, if that connection can have several appends in flight. Appends from the same
+   * connection are kept in order.
    */
   readonly connection?: string | undefined;
 }
 
-/** The partition of a topic that gets an append. */
+/** The topic and partition to append to. */
 export interface AppendTarget extends TopicPartition {
   /** Create the topic, with one partition and no settings, if it does not exist. */
   readonly create?: boolean | undefined;
@@ -62,7 +62,10 @@ export interface TargetedBatch {
 /** Makes an append a part of a transaction. Its batch must have the transactional attribute. */
 export interface TransactionalAppend {
   readonly transactionalId: string;
-  /** Transaction version 2: the batch adds its partition, and opens the transaction if needed. */
+  /**
+   * If true, the append implicitly adds its partition to the transaction, and opens the transaction if needed. This is
+   * the behavior of Kafka's transaction protocol version 2.
+   */
   readonly addsPartition: boolean;
 }
 
@@ -79,11 +82,15 @@ export interface AppendOptions {
   /** Marks a multi-topic append whose batches the leader built and size-checked itself. It is never forwarded. */
   readonly isOfServer?: boolean | undefined;
   /**
-   * Required for a batch that is transactional or carries a transactional producer's id. Such an append is never
-   * forwarded. Without `adoptsProducer`, the producer's first known batch in a partition must have sequence 0.
+   * The transaction to which the append belongs. Required if the batch is transactional, or carries a transactional
+   * producer's id. Followers never forward such an append to the leader. If the partition has no state for the
+   * producer, the batch must start at sequence 0, unless `adoptsProducer` is set.
    */
   readonly transaction?: TransactionalAppend | undefined;
-  /** The server has packed this batch from single records: those with the timestamp 0 get the time of the append. */
+  /**
+   * If true, records whose timestamp is 0 get the append time instead. Set for batches that the server has built from
+   * individual records.
+   */
   readonly assignsTimes?: boolean | undefined;
   /** Appends only at this offset; fails with `OFFSET_MISMATCH` otherwise. */
   readonly expectedOffset?: number | undefined;
@@ -95,8 +102,8 @@ export interface AppendOptions {
   readonly span?: Span | undefined;
   readonly origin?: AppendOrigin | undefined;
   /**
-   * Skips schema validation, because the server has already validated the records or wrote them itself. This option is
-   * not forwarded.
+   * If true, schema validation is skipped, because the server has already validated the records or created them itself.
+   * A follower drops this option when it forwards the append to the leader.
    */
   readonly isChecked?: boolean | undefined;
 }
@@ -104,8 +111,8 @@ export interface AppendOptions {
 /** Checks records against the schemas of a topic. Without `schema.validation`, all records pass. */
 export interface RecordValidator {
   /**
-   * Rejects with `INVALID_ARGUMENT` for the first invalid record, or with `RESOURCE_EXHAUSTED` if its check is too
-   * costly. The batch can have any codec.
+   * Validates every record in the batch, which may use any compression codec. Rejects with `INVALID_ARGUMENT` at the
+   * first invalid record, or with `RESOURCE_EXHAUSTED` if validating a record is too costly.
    */
   checkBatch(topic: string, batch: Uint8Array, subject: string): Promise<void>;
   /** Like `checkBatch`, but returns the error for each rejected record, keyed by its position. */
@@ -125,7 +132,9 @@ export interface AppendResponse {
    * was appended.
    */
   readonly timestampMs: number;
-  /** Whether the stamp was appended before. The offset is then that of the first attempt. */
+  /**
+   * True if the append was deduplicated as a producer's retry. The returned offset is then that of the original append.
+   */
   readonly duplicate: boolean;
   /** The epoch of the topic; undefined for `default`. */
   readonly topicEpoch?: number | undefined;
@@ -138,7 +147,7 @@ export interface AppendResponse {
 /** The result of one of several appends that succeed or fail separately. */
 export type AppendOutcome = AppendResponse | ProglogError;
 
-/** A batch of an append to several topics. */
+/** The result for one batch of a multi-topic append. */
 export interface AppendedBatch {
   /** The offset of its first record. */
   readonly baseOffset: number;

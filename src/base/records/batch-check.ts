@@ -124,7 +124,7 @@ function checkCounts(header: BatchHeader): void {
   }
 }
 
-/** 64-bit fields must be safe integers. */
+/** Checks that the timestamps and the producer id are safe integers, and that the producer stamp is valid. */
 function checkNumbers(header: BatchHeader): void {
   const { baseTimestamp, maxTimestamp, producerId, producerEpoch, baseSequence } = header;
   if (!Number.isSafeInteger(baseTimestamp) || !Number.isSafeInteger(maxTimestamp)) {
@@ -166,8 +166,8 @@ function hex(value: number): string {
 
 const VARINT_BYTES_MAX = 10;
 /**
- * The maximum size of a record besides key, value and headers: the length fields of all headers,
- * and its own fields.
+ * An upper bound on a record's encoding overhead: two length prefixes per header, plus the record's own lengths,
+ * attributes and deltas.
  */
 const RECORD_OVERHEAD_BYTES_MAX = VARINT_BYTES_MAX * (2 * recordHeadersMax + 8);
 
@@ -248,7 +248,7 @@ export class StreamingBatchCheck {
   }
 }
 
-/** Copies only if there is more than one part. */
+/** Concatenates the parts. A single part is returned without copying. */
 function joined(parts: readonly Uint8Array[]): Uint8Array {
   const [first] = parts;
   return parts.length === 1 && first !== undefined ? first : concatBytes(parts);

@@ -1,8 +1,10 @@
 /**
- * The protobuf codec of any message that has a shape. `npm run generate` derives the *shape*, a list of
- * fields, from the proto file. The codec of a call, such as `work-codec.ts`, adds *rules*: list limits, and conversions
- * for fields whose application type differs from their wire type. `plan.ts` joins both into a *plan*, which
- * `encoder.ts` and `decoder.ts` follow.
+ * A generic protobuf codec, driven by a description of each message type.
+ *
+ * A message's *shape* is its list of fields, which `npm run generate` derives from the proto file. A file such as
+ * `work-codec.ts` supplies the *rules*: list limits, and conversions for fields whose application type differs from
+ * their wire type. `plan.ts` combines the shape and the rules into a *plan*, which `encoder.ts` and `decoder.ts`
+ * interpret.
  */
 import { ElementBudget } from "#base";
 import type { Messages } from "#api/methods";
@@ -24,8 +26,10 @@ type Encodable<T> = T extends Date | Error | Uint8Array | string | number | bool
 export type Encoder<Name extends keyof Messages> = (message: Encodable<Messages[Name]>) => Buffer;
 
 /**
- * Throws `INVALID_ARGUMENT` for a malformed message, or one beyond a limit. Numeric ranges are not checked. Without
- * `budget`, a request gets the default budget. A response gets no budget, because it grows with the stored data.
+ * Decodes a message. Throws `INVALID_ARGUMENT` if it is malformed or exceeds a limit. Numeric ranges are not checked.
+ *
+ * `budget` limits the number of decoded elements, such as list items. If it is omitted, requests get the default limit.
+ * Responses are then unlimited, because their size grows with the stored data.
  */
 export type Decoder<Name extends keyof Messages> = (
   bytes: Uint8Array,

@@ -1,6 +1,7 @@
 /**
- * Counts the elements of a large request before it is decoded, so that a request with too many is rejected without
- * allocating them. Counting needs only the message's plan, so it also protects messages that have a generated decoder.
+ * Counts the elements (list items, map entries and headers) of a large request before decoding, so that a request with
+ * too many is rejected before they are allocated. Counting is a separate pass driven by the `MessagePlan`, so it works
+ * for both the generic decoder and the generated decoders.
  */
 import type { ElementBudget } from "#base";
 import * as limits from "../limits.ts";

@@ -1,10 +1,12 @@
 /**
- * Decodes protobuf by a plan, in two steps. `#readRaws` collects the *raw values* of a message, one for each
- * field: a later occurrence replaces a scalar or a `oneof`, extends a list, and is merged into an embedded
- * message. `objectOf` then converts them and fills in defaults for absent fields. Nothing is ever merged into a list
- * item, so each item is converted immediately.
+ * Decodes a protobuf message, as described by its `MessagePlan`, in two steps.
  *
- * Bytes and records are views of the message.
+ * First, `#readRaws` collects one unconverted *raw value* per field. A field can occur several times on the wire: a
+ * later occurrence replaces a scalar or a `oneof`, extends a list, or is merged into an embedded message. Second,
+ * `objectOf` converts the raw values to application types, and fills in defaults for absent fields. List items are
+ * converted as soon as they are read, because later input cannot change them.
+ *
+ * Decoded bytes and records share memory with the input.
  */
 import { invalid } from "#base";
 import { setWithoutValue } from "#api/methods";
@@ -34,13 +36,19 @@ export class MessageDecoder {
     this.#isLenient = isLenient;
   }
 
-  /** Runs both decoding steps, for a message into which no later occurrence can be merged. */
+  /**
+   * Reads a message and converts it to an application object. Use this only if `reader` covers the complete message.
+   * Protobuf merges repeated occurrences of an embedded message, and that is no longer possible after conversion.
+   */
   decode(plan: MessagePlan, reader: ProtoReader): object {
     if (plan.decode !== undefined) return plan.decode(reader, this, plan.fields);
     return objectOf(plan, this.#readRaws(plan, reader));
   }
 
-  /** Reads one occurrence of a field (the first decoding step), and returns the field's new raw value. */
+  /**
+   * Reads one occurrence of a field, and returns its unconverted value. `earlier` is the value from previous
+   * occurrences of the same field, which the new occurrence extends or replaces.
+   */
   readField(planned: PlannedField, reader: ProtoReader, earlier: unknown): unknown {
     if (planned.isList) {
       const items = (earlier ?? []) as unknown[];

@@ -1,7 +1,7 @@
 /**
- * Encodes protobuf by a plan, in two steps. An embedded message begins with its size, so the first step
- * checks and measures all values, and lists them as *chunks* in wire order. The second step writes the chunks into one
- * buffer of the exact size.
+ * Encodes a protobuf message, as described by its `MessagePlan`. This takes two passes, because an embedded message is
+ * prefixed with its size. The first pass validates and measures each value, and adds it to a list of *chunks* in wire
+ * order. The second pass writes the chunks into one buffer of the exact size.
  */
 import { highestOf } from "#api/methods";
 import type { Field, Plain } from "#api/methods";
@@ -30,7 +30,10 @@ interface Chunk {
 
 const DOUBLE_BYTES = 8;
 
-/** Encodes one message, including its embedded messages. The methods that add chunks return their size. */
+/**
+ * Encodes one message, including its embedded messages. Each method that adds a value returns the value's encoded size
+ * in bytes.
+ */
 export class MessageEncoder {
   readonly #chunks: Chunk[] = [];
 

@@ -19,7 +19,9 @@ export interface Conversion<Wire = unknown, Value = unknown> {
 
 export type ConversionOf<Key extends keyof WireOf> = Conversion<WireOf[Key], ValueOf[Key]>;
 
-/** The decoder rejects the first item beyond the limit without reading it. */
+/**
+ * A limit on the length of a list. The decoder throws as soon as it reaches an excess item, before decoding that item.
+ */
 export interface ListLimit extends ElementLimit {
   /** The limit applies to the total of all lists in a message that share it, instead of to each list. */
   readonly isTotal?: boolean;

@@ -102,7 +102,10 @@ function unknownWord(value: unknown, field: Field): ProglogError {
   return wrongField(field, choices, describe(value));
 }
 
-/** Encodes a string as UTF-8. A bytes field holds part of a record, so the record size limit applies. */
+/**
+ * Validates the value of a bytes field, converting a string to UTF-8. Such fields carry part of a record, so a value
+ * above the record size limit is rejected.
+ */
 export function bytesOf(value: unknown, field: Field): Uint8Array {
   const bytes = typeof value === "string" ? Buffer.from(value) : value;
   if (!ArrayBuffer.isView(bytes)) throw wrongField(field, "a string or bytes", describe(value));
