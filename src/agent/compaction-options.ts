@@ -4,7 +4,10 @@ import { processMeter } from "#server/service";
 import { COMPACTION_CODECS } from "./compaction-codecs.ts";
 import type { AgentConfig } from "./config/settings.ts";
 
-/** A compaction round shares the memory budget of client requests, which take priority. */
+/**
+ * Builds the compaction options from the settings. Compaction uses the same memory budget as client requests, and the
+ * requests take priority.
+ */
 export function compactionOptionsOf(config: AgentConfig): CompactionOptions {
   const limits = {
     intervalMs: config.compactionInterval,

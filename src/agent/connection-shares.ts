@@ -11,7 +11,7 @@ export class ConnectionShares {
   readonly #quota: Quota;
   readonly #observer: Observer;
   readonly #releases = new WeakMap<Duplex, () => void>();
-  /** Oldest first. */
+  /** The connections that have not sent their password yet, oldest first. */
   readonly #awaitingLogin = new Set<Duplex>();
 
   constructor(connectionsMax: number, observer: Observer) {
@@ -19,7 +19,10 @@ export class ConnectionShares {
     this.#observer = observer;
   }
 
-  /** Counts a connection until it is closed, or its subject changes. Returns false if the caller must close it. */
+  /**
+   * Counts a connection against the connection quota of `subject`, until the socket closes or is admitted under another
+   * subject. Returns false if the quota is exhausted, in which case the caller must close the socket.
+   */
   admit(socket: Duplex, subject: string): boolean {
     // Connections of anonymous clients are limited by each port instead.
     if (subject === "" || socket.destroyed) return true;
@@ -39,8 +42,9 @@ export class ConnectionShares {
   }
 
   /**
-   * Like `admit`, for a connection that has yet to send its password. All such connections count against a single
-   * share, so the oldest are closed to free capacity: otherwise idle connections would lock out every user.
+   * Like `admit`, for a connection that has not sent its password yet. All such connections share one quota. When that
+   * quota is exhausted, the oldest of them are closed to make room. Otherwise idle connections could fill the quota and
+   * prevent every user from logging in.
    */
   admitUntilLogin(socket: Duplex, subject: string): boolean {
     for (const oldest of this.#awaitingLogin) {

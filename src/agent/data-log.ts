@@ -12,7 +12,7 @@ import type { AgentConfig } from "./config/settings.ts";
 import type { AgentPorts } from "./environment.ts";
 import * as baseLimits from "../base/limits.ts";
 
-/** The file with the id of the cluster from whose archive a new server has filled its log. */
+/** When a new server builds its log from an archive, this file stores the id of the cluster that owns the archive. */
 export const PREPARED_FOR_FILE = "prepared-for";
 
 export type DataLogSettings = Pick<
@@ -33,8 +33,8 @@ export interface DataLogOptions {
   /** Default: the local file system. With any other `Disk`, the directory is not locked. */
   readonly disk?: Disk | undefined;
   /**
-   * Whether other servers have a copy of the log. If it is missing here, this server starts as damaged and copies it
-   * from them.
+   * Whether other servers have a copy of the log. If so, a missing local log is not fatal: this server marks the log as
+   * damaged, and repairs it from those servers.
    */
   readonly hasOthers?: boolean | undefined;
   /**
@@ -50,7 +50,9 @@ export interface DataLogOptions {
   readonly restores?: boolean | undefined;
   /** Do not modify any file. */
   readonly readOnly?: boolean | undefined;
-  /** Opened by a command, not by a server: the directory may belong to any user. */
+  /**
+   * Set when a CLI command opens the directory instead of a server. The directory may then be owned by another user.
+   */
   readonly offline?: boolean | undefined;
   /** See `LogOptions`. */
   readonly salvages?: boolean | undefined;
@@ -59,7 +61,7 @@ export interface DataLogOptions {
   readonly ports?: AgentPorts | undefined;
 }
 
-/** The log of a server, opened by this process without the server. */
+/** An open data directory, with its log and producer table. It can be used without a running server. */
 export interface DataLog extends AsyncDisposable {
   readonly directory: DataDirectory;
   readonly log: Log;
@@ -135,7 +137,10 @@ export async function openDataLog(
   }
 }
 
-/** Without fsync of directories, a power failure can lose a new file with acknowledged records. */
+/**
+ * Warns if the file system cannot fsync directories. A power failure could then lose a newly created file, including
+ * the acknowledged records in it.
+ */
 async function warnOfLostNames(directory: string, observer: Observer | undefined): Promise<void> {
   if (await syncDirectory(directory)) return;
   const reason =
@@ -165,7 +170,7 @@ async function rejectIfEmpty(directory: string): Promise<void> {
   throw new ProglogError("CONFIGURATION", `there is no log in ${directory}`);
 }
 
-/** Starts the replica of an opened log. All appends go through it, with or without a server. */
+/** Starts a Raft replica on an open log. All appends must go through the replica, even if no server is running. */
 export function startReplica(
   { log, producers, directory }: DataLog,
   options: Omit<ReplicaOptions, "log" | "producers" | "replicaId" | "name" | "inflate">,

@@ -8,9 +8,9 @@ import type { PeerDial } from "#cluster/transport";
 export interface AgentPorts {
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
-  /** Runs a task soon, after the input that has already arrived. */
+  /** Defers a task until the I/O events that are already pending have been handled. */
   readonly schedule?: ((task: () => void) => void) | undefined;
-  /** Runs the heavy steps of background work. Default: on the event loop. */
+  /** Runs expensive background computations, for example on worker threads. By default they run on the event loop. */
   readonly jobs?: JobRunner | undefined;
   /** Opens connections to other servers. Default: with TLS if certificates are configured. */
   readonly dial?: PeerDial | undefined;

@@ -36,7 +36,10 @@ export interface AgentGroups {
   /** Handles the calls of workers connected to this server, whichever server is the leader. */
   readonly work: WorkRouter;
   readonly updateMetrics: () => Promise<void>;
-  /** Call it after the ports are drained, so that the last results of workers are committed. */
+  /**
+   * Stops the groups. Call this after in-flight client calls have finished, so that the last results that workers sent
+   * are still committed.
+   */
   readonly close: () => void;
 }
 
@@ -59,8 +62,9 @@ export function startGroups(
     changeTopic: (change) => replica.appends.changeTopic({ isOfServer: true, ...change }),
     mayProduce: (subject, topic) => gate?.mayProduce(subject, topic) ?? true,
     onLeaderChange,
-    // Worker groups and Kafka groups share one namespace, so each checks the other. `groups` is defined by then: only a
-    // worker's call triggers this check, and none arrives before the ports open.
+    // A worker group and a Kafka group cannot have the same name, so each kind looks up names in the other. It is safe
+    // to refer to `groups` before its declaration: this callback runs only for a worker's request, and no request
+    // arrives before the ports open.
     isKafkaGroup: (name) => groups.isKafkaGroup(name),
     onRest: seam?.onRest,
     onScheduledAt: seam?.onScheduledAt,
@@ -122,10 +126,12 @@ export function startGroups(
     clock,
     observer,
   });
-  // On a nearly full disk, entries that record consumer progress may still use reserved space. Consumer outputs and
-  // delayed records are written in those same entries, so apply the normal disk space check to them here. Outputs are
-  // exempt if the consumed topic keeps unfinished records, because retention cannot delete those until they are
-  // finished.
+  // When the disk is nearly full, entries that record consumer progress are still accepted, using reserved space. Those
+  // entries can also carry new data: consumer outputs and delayed records. New data must not use the reserve, so apply
+  // the normal disk space check to it here.
+  //
+  // Outputs skip the check if the consumed topic keeps records until consumers have finished them. Rejecting the
+  // outputs would leave those records unfinished, so retention could not delete them to free space.
   const admission = () =>
     replica.appends.admitsProgress ? replica.appends.admission() : undefined;
   const work = new WorkRouter({
@@ -133,7 +139,8 @@ export function startGroups(
     topics,
     calls: links.calls,
     consumers: {
-      // Bypasses `transfers.admit`: a worker retries at the next leader, and a poll would delay a leadership transfer.
+      // Worker calls do not go through `transfers.admit`, because a leadership transfer would then have to wait for
+      // their long polls. If a transfer interrupts a call, the worker retries it on the new leader.
       work: (request, caller) => {
         const isNewData =
           request.results.some(({ outputs = [] }) => outputs.length > 0) &&

@@ -12,8 +12,9 @@ import * as limits from "./limits.ts";
 import type { Security } from "./security.ts";
 
 /**
- * The port for health checks and metrics, without TLS. It opens before the log, whose recovery can take minutes, and
- * closes last, because a server that does not respond to health checks could be restarted meanwhile.
+ * The plaintext port for health checks and metrics. It opens before log recovery, which can take minutes, and is the
+ * last port to close. Otherwise an orchestrator could restart the server for failing its health checks during startup
+ * or shutdown.
  */
 export class HealthListener {
   readonly #server: HealthServer;
@@ -42,7 +43,8 @@ export class HealthListener {
     const { healthPort, bindAddr } = config;
     if (healthPort === 0) return undefined;
     const host = parseAddress(bindAddr)?.host ?? "";
-    // No certificate protects this port against DNS rebinding, even if the other ports have one.
+    // The health port never uses TLS, so only the `Host` check protects it against DNS rebinding. Clear the certificate
+    // setting, because `acceptedHosts` would otherwise accept every host.
     const hostChecks = [acceptedHosts({ ...config, serverTlsCertFile: "" })];
     const allowedHosts = (name: string): boolean => hostChecks.some((accepts) => accepts(name));
     const origins = { allowedOrigins: config.httpAllowOrigin, allowedHosts };

@@ -1,4 +1,4 @@
-/** The interval at which waiting servers contact each other to form a cluster, and the timeout of those calls. */
+/** The interval at which new servers call each other while forming a cluster, and the timeout of each call. */
 export const bootstrapPauseMs = 300;
 export const bootstrapCallTimeoutMs = 2_000;
 /**
@@ -47,10 +47,13 @@ export const healthConnectionsMax = 256;
 /** The maximum number of warnings about ACL lines that have no effect. Further such lines are only counted. */
 export const policyWarningsMax = 20;
 
-/** The maximum duration of a graceful leave when the server stops. */
+/** How long a stopping server waits while it announces through gossip that it is leaving. */
 export const leaveTimeoutMs = 5_000;
 
-/** Attempts to find the leader for an operator's command. One leader change takes three attempts. */
+/**
+ * The maximum number of attempts to route an admin command to the leader. A single leader change can use up three
+ * attempts.
+ */
 export const controlAttemptsMax = 6;
 /**
  * How many commands a follower may have in flight to the leader, and how many it may queue. The in-flight limit is
@@ -65,7 +68,10 @@ export const forwardedCommandsWaitingMax = 1_024;
  */
 export const forwardedProgramCallsMax = 24;
 export const largeResponseSlots = 4;
-/** The time that a removed server waits to learn of its removal from the peers it contacts. */
+/**
+ * If a server is disconnected from the leader while forwarding the command that removes it, it waits this long for a
+ * peer to confirm the removal. See `OwnRemoval`.
+ */
 export const ownRemovalToldMsMax = 3_000;
 /** Before removing a server, the leader waits at most this long for it to complete its in-flight appends. */
 export const appendDrainAskedMsMax = 3_000;
@@ -88,14 +94,20 @@ export const localSegmentsMin = 8;
  */
 export const localBytesExcessRatio = 1.5;
 
-/** The number of worker calls that a follower may have in flight to the leader. The leader accepts 64. */
+/**
+ * The maximum number of worker calls that a follower may have in flight to the leader. This is below the leader's own
+ * limit of 64.
+ */
 export const forwardedWorkCallsMax = 32;
 /** A forwarded request takes one slot per this many bytes. A response above this size is fetched in chunks. */
 export const forwardedWorkCallBytes: number = 128 * 1024;
 /** The size of a response chunk, and the number of chunks in flight. */
 export const forwardedWorkChunkBytes: number = 1024 * 1024;
 export const forwardedWorkChunksMax = 2;
-/** The total size of the responses that the leader keeps for one follower to fetch. Only large records reach this. */
+/**
+ * The maximum total size of the responses that the leader buffers for one follower, until that follower has fetched
+ * their chunks. The limit is reached only if the responses contain large records.
+ */
 export const forwardedWorkKeptBytesMax: number = 50 * 1024 * 1024;
 /** The number of worker calls that may be queued on a follower, waiting to be forwarded. */
 export const forwardedWorkWaitingMax = 40_000;
@@ -108,7 +120,7 @@ export const heldPollsMax = 20_000;
  */
 export const pollRepeatMs = 250;
 export const idlePollTicks = 4;
-/** How long a worker's call waits for a new leader. */
+/** How long a call from a consumer worker waits for a new leader to be elected. */
 export const workLeaderWaitMs = 2_000;
 
 /** The range and the default of `archive-interval`. Each upload makes two requests, which object stores charge for. */
@@ -140,8 +152,9 @@ export const peerReportTimeoutMs = 5_000;
 /** How long a peer's report that it is in service is cached for the requests of Kafka clients. */
 export const peerHealthAgeMsMax = 1_000;
 /**
- * How long an out-of-service report hides a server from Kafka clients. This exceeds the timeout of the next call, so
- * that a frozen server stays hidden.
+ * How long a peer that was found to be out of service stays unavailable to Kafka clients. This must exceed
+ * `peerReportTimeoutMs`. Otherwise a hung peer would appear available again while the next health request to it is
+ * still waiting to time out.
  */
 export const peerOutOfServiceAgeMsMax: number = 2 * peerReportTimeoutMs;
 /** How long the status waits for the count of inodes and file descriptors. */
@@ -165,8 +178,8 @@ export const speedBeatMs = 100;
 export const speedReportMs = 1_000;
 export const speedReportKeptMs = 15_000;
 /**
- * How long the status reports that a limit has dropped something. Longer than `statusWindowMs`, because the affected
- * client may notice the loss late.
+ * How long the status keeps warning after the server has dropped a client's data to stay within a limit. This is longer
+ * than `statusWindowMs`, because the client may not notice the loss until much later.
  */
 export const statusDropsWindowMs = 3_600_000;
 /**
@@ -201,7 +214,10 @@ export const keysStuckMs = 5_000;
 /** The transaction age at which `transaction-open` warns: twice the default transaction timeout of Kafka producers. */
 export const transactionLongMs = 120_000;
 
-/** The configurable ranges for compaction. The key table's size is capped because positions in it have 28 bits. */
+/**
+ * The minimum and maximum values of the compaction settings. Compaction's in-memory key table uses 28-bit positions,
+ * which limits its size.
+ */
 export const compactionIntervalMsMin = 10;
 export const compactionIntervalMsMax = 3_600_000;
 export const keyTableBytesLowest = 1_024;

@@ -35,7 +35,10 @@ export interface KafkaListener {
   readonly advertisedHost: string;
 }
 
-/** The open ports, as `host:port`, with the host name of this machine in place of 0.0.0.0 or ::. See `Agent`. */
+/**
+ * The listeners' addresses, as `host:port`. A wildcard host (`0.0.0.0` or `::`) is replaced by this machine's host
+ * name. `Agent` documents each field.
+ */
 export interface ListenerAddresses {
   readonly rpcAddress: string;
   readonly httpAddress: string | undefined;
@@ -63,7 +66,7 @@ interface ListenersOptions extends Required<
   readonly security: Security;
   /** If undefined, every client has all permissions. */
   readonly gate: Gate | undefined;
-  /** A `host:port` that another server has announced. */
+  /** Looks up the `host:port` that the named server has announced for its clients. */
   readonly clientAddressOf: (name: string, kind: ClientAddress) => string | undefined;
   readonly availability: Availability;
   readonly kafkaListener?: KafkaListener | undefined;
@@ -156,7 +159,10 @@ export class Listeners {
     return { isAt, addressOf };
   }
 
-  /** Returns a lookup of the `kind` address by server name. This server's own address is known before gossip starts. */
+  /**
+   * Returns a function that maps a server's name to its client address of the given `kind`. This server's own address
+   * is read locally, so it is available even before gossip starts.
+   */
   #addresses(kind: ClientAddress, options: ListenersOptions): ExternalPort["addressOf"] {
     const { name: own, clientAddressOf } = options;
     return (name) =>
@@ -259,7 +265,7 @@ export class Listeners {
     };
   }
 
-  /** Wraps a protocol so that it closes connections that exceed their subject's share. */
+  /** Wraps a protocol so that a new connection is closed if its client has exhausted its connection quota. */
   #shared(protocol: Protocol): Protocol {
     const gate = this.#gate;
     const { logins } = this.#security;
@@ -314,9 +320,11 @@ export class Listeners {
   }
 
   /**
-   * Closes Kafka's ports during an outage of this server. kafkajs reconnects to the same bootstrap server for as long
-   * as that server accepts TCP connections, even if it resets each one. Each call retries a port that could not be
-   * reopened.
+   * Closes the Kafka ports while this server is out of service, and reopens them afterwards. If reopening a port fails,
+   * the next call to this method tries again.
+   *
+   * Resetting each connection would not be enough: kafkajs keeps reconnecting to the same bootstrap server for as long
+   * as that server accepts TCP connections.
    */
   setOutage(isOutage: boolean): void {
     // A test server manages its ports itself, so they are not closed here.

@@ -7,7 +7,7 @@ import type { AgentConfig } from "./config/settings.ts";
 import * as replicaLimits from "../cluster/replica/limits.ts";
 import { LimitLog } from "./report/limit-log.ts";
 
-/** Options for logs, metrics and traces that are not settings. */
+/** Logging, metrics and tracing options that are passed in code, rather than through the server's configuration. */
 export interface ObservationOptions extends Pick<TelemetryOptions, "spanExporters" | "env"> {
   /** An additional observer that receives all events and metrics. */
   readonly observer?: Observer | undefined;
@@ -120,7 +120,10 @@ interface TracedAppend {
   readonly startedAtMs: number;
 }
 
-/** The spans of waiting appends. Each gets a child span for every fsync of the log, because appends share fsyncs. */
+/**
+ * Tracks the tracing spans of in-flight appends. One fsync serves many appends, so each fsync is recorded as a child
+ * span of every append that is in flight.
+ */
 export class AppendSpans {
   readonly #clock: Clock;
   readonly #open = new Set<TracedAppend>();
@@ -130,7 +133,8 @@ export class AppendSpans {
   }
 
   /**
-   * Called when an fsync completes. For an append that arrived during the fsync, the child span starts at its arrival.
+   * Adds a child span for a completed fsync to every traced append. If an append arrived during the fsync, its child
+   * span covers only the time since the append arrived.
    */
   synced(seconds: number): void {
     if (this.#open.size === 0) return;
@@ -140,7 +144,10 @@ export class AppendSpans {
     }
   }
 
-  /** Returns the span of `begin`, or undefined if `replicaLimits.tracedAppendsMax` appends are already traced. */
+  /**
+   * Starts tracing an append, using the `begin` callback to create its span. Returns undefined if
+   * `replicaLimits.tracedAppendsMax` appends are already being traced.
+   */
   begin(begin: () => Span | undefined): Span | undefined {
     if (this.#open.size >= replicaLimits.tracedAppendsMax) return undefined;
     const span = begin();

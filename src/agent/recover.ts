@@ -16,12 +16,14 @@ export interface RecoveredLog {
 }
 
 /**
- * Makes the stopped server of a data directory the only voter of a new cluster with its records, even if the log is
- * damaged. Acknowledged records that only other servers have are lost. Throws `LOCKED` if a server has the directory
- * open, `CONFIGURATION` if it has no log, and the errors of `openDataLog`.
+ * Turns a stopped server's data directory into a new single-voter cluster. The cluster keeps the records in that
+ * directory, even if its log is damaged. Acknowledged records that exist only on other servers are lost.
+ *
+ * Throws `LOCKED` if a server has the directory open, `CONFIGURATION` if the directory has no log, and the errors of
+ * `openDataLog`.
  */
 export async function recoverDataLog(dataDir: string, observer?: Observer): Promise<RecoveredLog> {
-  // With `hasOthers`, lost data is marked as damaged instead of being an error.
+  // Set `hasOthers` so that the log opens even if data is missing. The missing data is then marked as damaged.
   const options = { mustExist: true, hasOthers: true, offline: true, salvages: true, observer };
   await using data = await openDataLog(offlineSettings(dataDir), options);
   const { directory, log } = data;

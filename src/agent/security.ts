@@ -33,7 +33,10 @@ import * as limits from "./limits.ts";
 export interface SecurityOptions {
   /** The cluster name in the data directory. Peer certificates must contain it. */
   readonly clusterName: string;
-  /** The server name in the data directory. If absent, the name in this server's certificate is not checked. */
+  /**
+   * The server name stored in the data directory. If this option is omitted, the name in this server's certificate is
+   * not checked.
+   */
   readonly name?: string | undefined;
   readonly logName: string;
   readonly observer: Observer;
@@ -227,7 +230,10 @@ export class Security implements Disposable {
     this.close();
   }
 
-  /** Logs a warning if other servers would reject the certificate, because they log the reason only on their side. */
+  /**
+   * Logs a warning if other servers would reject this server's certificate. Without the warning, the reason for the
+   * rejection would appear only in their logs.
+   */
   #warnIfNotAccepted({ name, observer }: SecurityOptions, hasOthers: boolean): void {
     const files = this.#files.peer ?? this.#files.server;
     if (name === undefined || files === undefined) return;
@@ -249,9 +255,9 @@ export class Security implements Disposable {
     const peerCas = peer?.value.authorities ?? [];
     return {
       clusterName: this.#clusterName,
-      // If the client and peer CA settings name the same file, each still reloads it separately. Between the two
-      // reloads, a new CA could appear only in `peerCas`, and would be trusted as a peer-only CA. Merging the lists
-      // prevents that.
+      // The client and peer CA lists are reloaded separately, even if both settings name the same file. A newly added
+      // CA could therefore briefly be in `peerCas` but not in `clientCas`, and be mistaken for a CA that signs only
+      // server certificates. Merge the lists to prevent that.
       clientAuthorities: this.#hasOneCaFile ? [...clientCas, ...peerCas] : clientCas,
       peerAuthorities: peerCas,
       allowsSharedPeers: this.#allowsSharedPeers,
@@ -337,8 +343,8 @@ function maySendPassword(socket: Socket, { insecurePasswords }: AgentConfig): bo
 }
 
 /**
- * Logs a warning for ACL lines that cannot match any request. Such a line is not an error, because it may name a log
- * that exists only in another version of the server.
+ * Logs a warning for each ACL line that cannot match any request. Such a line is not treated as an error, because the
+ * log name in it may be valid in another proglog version.
  */
 async function warnOfUnmatched(
   policy: Policy,

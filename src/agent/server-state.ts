@@ -4,7 +4,8 @@ import type { Readiness } from "#protocols/http";
 export type { Readiness };
 
 /**
- * Whether the server is starting, ready, stopping or has failed. It is created first, because the health port needs it.
+ * Tracks whether the server is starting, ready, stopping or has failed. This object is created before the other
+ * components, because the health port reports its state.
  */
 export class ServerState {
   readonly #onFailure: ((error: ProglogError) => void) | undefined;
@@ -20,7 +21,7 @@ export class ServerState {
     this.#onFailure = onFailure;
   }
 
-  /** Sets why the server is not ready as a member of its cluster; undefined if it is ready. */
+  /** Sets the cluster-related reason why the server is not ready, such as a missing leader. Undefined clears it. */
   setClusterReason(reason: string | undefined): void {
     this.#clusterReason = reason;
     this.#notify();

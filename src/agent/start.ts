@@ -99,7 +99,10 @@ export async function startAgent(
   }
 }
 
-/** Each step gets the parts that it needs as arguments, so it cannot use one that starts later. */
+/**
+ * Runs the startup steps in order. Each step receives its dependencies as arguments, so it cannot use a component that
+ * has not started yet.
+ */
 async function start(config: AgentConfig, options: AgentOptions, stops: StopStack): Promise<Agent> {
   const startup = await startMonitoring(config, options, stops);
   const storage = await openStorage(startup);
@@ -164,7 +167,10 @@ interface Startup {
   readonly seam: TestSeam | undefined;
 }
 
-/** Logs, metrics and the health port. They come first, because the recovery of a log can take minutes. */
+/**
+ * Starts logging, metrics and the health port. This is the first startup step, so that the server can be monitored
+ * during log recovery, which can take minutes.
+ */
 async function startMonitoring(
   config: AgentConfig,
   options: AgentOptions,
@@ -236,7 +242,10 @@ async function openStorage(startup: Startup): Promise<Storage> {
   return { data, store, archiving, security, jobs };
 }
 
-/** A test server has no threads: its data is small, and each of a suite's servers would start its own. */
+/**
+ * Starts the worker thread pool. A test server runs its jobs on the main thread instead, because it has little data,
+ * and a test suite would otherwise start one pool per server.
+ */
 function startJobs({ stops, telemetry: { observer }, seam }: Startup): JobRunner {
   if (seam !== undefined) return sameThread;
   const pool = new ThreadPool({ observer });
@@ -265,7 +274,7 @@ function startsAs({ startJoinAddrs, bootstrapExpect, dataDir }: AgentConfig) {
   };
 }
 
-/** The replica of this server. It has no connections to other servers before `joinOthers`. */
+/** Starts this server's Raft replica. The replica does not connect to other servers until `joinOthers` runs. */
 async function startCluster(
   { config, options, stops, drains, telemetry: { observer }, state, onFailure, seam }: Startup,
   { data, archiving, security, jobs }: Storage,
@@ -344,8 +353,8 @@ function startServices(
     levelRejection: () => replica.levels.rejection(SCHEMAS_LEVEL),
     clusterId: () => data.directory.meta.clusterId,
   });
-  // The registry reads its schemas from the log whose appends it checks, so it starts after the replica. Until the
-  // validator is set, topics with validation reject records.
+  // The replica needs the schema registry to validate appends, but the registry reads its schemas from the replica's
+  // log. So the validator can only be set now. Until then, topics with schema validation reject all records.
   replica.appends.validator = registry.validator;
   stops.started(() => registry[Symbol.asyncDispose]());
   const tails = new Tails(topics, {
@@ -423,7 +432,7 @@ interface Reports {
   readonly peers: PeerReports;
 }
 
-/** The status and the warnings of this server, and those of the others. */
+/** Starts the components that build this server's status and warnings, and that fetch those of the other servers. */
 function startReport(
   { config, options, stops, telemetry, state }: Startup,
   { data, archiving }: Storage,
@@ -467,7 +476,7 @@ function startReport(
   return { report, peers };
 }
 
-/** The servers of all protocols. No request reaches them before `openPorts`. */
+/** Creates the gRPC, HTTP and Kafka servers. They receive no requests until `openPorts` runs. */
 function createListeners(
   { config, options, stops, drains, telemetry, state, seam }: Startup,
   { data, security }: Storage,
@@ -534,7 +543,7 @@ function collectGauges(
   });
 }
 
-/** The ports for clients and other servers. */
+/** Opens the ports for clients and other servers, and returns their addresses. */
 async function openPorts(
   { options, stops }: Startup,
   cluster: Cluster,

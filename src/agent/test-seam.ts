@@ -1,4 +1,4 @@
-/** The hooks through which a test server modifies and controls its agent. Other programs cannot pass them. */
+/** The hooks through which `startTestServer` modifies and controls its agent. They are not part of the public API. */
 import type { Clock } from "#base";
 import type { Replica } from "#cluster/replica";
 import type { PortOpener } from "#cluster/transport";
@@ -31,7 +31,7 @@ export interface TestControls {
   readonly topics: Topics;
   /** Undefined without a Kafka port. */
   readonly coordinator: Coordinator | undefined;
-  /** Resends the polls held on this follower to the leader. */
+  /** Makes this follower resend its workers' waiting long polls to the leader, to check for new work. */
   repeatPolls(): void;
   /** Stops without notifying the other servers: no leadership transfer, and no gossip leave. */
   crash(): Promise<void>;

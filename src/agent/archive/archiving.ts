@@ -48,7 +48,7 @@ export interface ArchivingOptions {
  * not archived yet.
  */
 export class Archiving {
-  /** Supplies entries for a repair if no other server can. */
+  /** Reads entries from the archive to repair this server's log, if no other server can supply them. */
   readonly entries: EntrySource;
   readonly #config: AgentConfig;
   readonly #observer: Observer;
@@ -103,8 +103,9 @@ export class Archiving {
       reliance: relianceOf(data),
       beginsTiering: localBytes > 0 ? isSupported : undefined,
       isReserved: !config.archiveRestore,
-      // With `archive-restore`, losing the archive is fatal: the next start from an empty directory would lack every
-      // record that this server acknowledges afterwards.
+      // With `archive-restore`, this server must exit if another server takes over the archive. It could no longer
+      // upload the records that it acknowledges, so they would be missing after the next restore into an empty
+      // directory.
       onLost: config.archiveRestore ? this.#guard.onLost : undefined,
     });
   }
@@ -151,8 +152,10 @@ export class Archiving {
   }
 
   /**
-   * Uploads the last entries if this server leads, and closes. With `archive-restore` the directory may be discarded
-   * next, so this repairs lost objects too, and rejects if the archive lacks entries.
+   * Uploads the remaining entries if this server is the leader, then stops archiving.
+   *
+   * With `archive-restore`, the data directory may be discarded after shutdown, so the archive must be complete. This
+   * method then also repairs objects that the archive has lost, and rejects if any entries remain unarchived.
    */
   async finish(): Promise<void> {
     const failure = await this.#flush(limits.archiveFlushMsMax, this.#config.archiveRestore);

@@ -72,7 +72,8 @@ export async function checkColdArchive(
     );
   }
   const head = await headAtStart(store, observer);
-  // The cluster may have started a new archive while this server was down. `ColdPacks` decides whether it can be used.
+  // Accept any archive that this cluster owns, even with a different archive id: the cluster may have started a new
+  // archive while this server was down. `ColdPacks` checks later whether the new archive is usable.
   if (head?.owner === data.directory.meta.clusterId) return;
   const wrong = head && wrongArchive(store, head, archiveId);
   if (wrong !== undefined) throw wrong;

@@ -1,7 +1,10 @@
 import { ProglogError } from "#base";
 import type { Clock } from "#base";
 
-/** Runs `work` and returns its error, or undefined on success. The signal `late` is aborted after the timeout. */
+/**
+ * Runs `work`, and resolves with the `ProglogError` that it throws, or with undefined if it succeeds. `work` receives a
+ * signal that is aborted after `timeoutMs`.
+ */
 export async function failureWithin(
   clock: Clock,
   timeoutMs: number,

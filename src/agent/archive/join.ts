@@ -54,11 +54,12 @@ export async function prepareJoin(
 }
 
 /**
- * Whether the archive has the only copy of older records, and some of its packs are lost or frozen (see `isFrozen`).
- * The leader cannot replicate the entries of those packs, so a new server must then build its log from the archive even
- * without `local-bytes`.
+ * Whether the archive holds the only copy of older records, and has packs that are lost or in offline storage (see
+ * `isFrozen`). The leader cannot read those packs, so it cannot replicate its whole log to a new server. The new server
+ * must then build its log from the archive, even if it does not set `local-bytes`.
  *
- * Such a server does not otherwise need the object store, so this returns false if the store fails or is slow.
+ * Returns false if the object store fails or times out, because a server without `local-bytes` can normally join
+ * without the store.
  */
 export async function hasUnreadablePacks({ store, observer }: StartOptions): Promise<boolean> {
   let hasLosses = false;
@@ -73,8 +74,8 @@ export async function hasUnreadablePacks({ store, observer }: StartOptions): Pro
 }
 
 /**
- * Throws `CONFIGURATION` if a new cluster would start with an archive that holds the only copy of another cluster's
- * records.
+ * Checks that a new cluster may use the configured archive. Throws `CONFIGURATION` if the archive holds the only copy
+ * of another cluster's records.
  */
 export async function checkNewCluster(options: StartOptions): Promise<void> {
   const { store } = options;
@@ -92,8 +93,9 @@ export async function checkNewCluster(options: StartOptions): Promise<void> {
 }
 
 /**
- * Reads the archive's `head`, retrying while the store is unavailable. A server that started without reading it would
- * download the whole history, or start a second log.
+ * Reads the archive's root object, `head`, retrying while the object store is unavailable. A new server must not skip
+ * this step. It would otherwise copy the cluster's whole log to its disk, or create a new log although the archive
+ * already holds one.
  */
 async function headOf(options: StartOptions): Promise<HeadSummary | undefined> {
   try {

@@ -8,7 +8,10 @@ import { failureWithin } from "./failure-within.ts";
 
 const LOSS_FILE = "archive-lost";
 
-/** `cause` is the error with which this server's claim on the archive was rejected. */
+/**
+ * Builds the error that tells the operator that another server has taken over the archive. `cause` is the original
+ * error from the ownership check.
+ */
 function replaced(
   { location, directory, reliance }: LossGuardOptions,
   cause: ProglogError,
@@ -54,8 +57,8 @@ export class LossGuard {
   };
 
   /**
-   * Rejects if the server must not start. An unreachable store prevents the start only if an earlier loss of the
-   * archive is recorded.
+   * Checks at startup whether another server has taken over the archive, and rejects if so. If the object store is
+   * unreachable, this rejects only if the data directory records an earlier takeover.
    */
   async admit(writer: ArchiveWriter, signal?: AbortSignal): Promise<void> {
     const { directory, location, clock, observer } = this.#options;
@@ -84,7 +87,10 @@ export class LossGuard {
     throw new ProglogError("CONFIGURATION", text, { cause: failure });
   }
 
-  /** Never rejects: the server must exit even if its disk is full. */
+  /**
+   * Records the takeover in the data directory, and returns the error to report. A failed write is ignored, because the
+   * server must exit even if its disk is full.
+   */
   async #remember(cause: ProglogError): Promise<ProglogError> {
     const { location } = this.#options;
     const error = replaced(this.#options, cause);

@@ -23,7 +23,7 @@ export function packSourceOf(
   });
 }
 
-/** The source from which this server streams backups. */
+/** Returns the interface through which backup requests read this server's log. */
 export function backupsOf(data: DataLog, replica: Replica): BackupControl {
   const source = (): BackupControl => packSourceOf(data, (signal) => replica.readBarrier(signal));
   return {

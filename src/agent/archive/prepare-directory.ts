@@ -5,9 +5,9 @@ import { nameRestored, restoreForStart } from "./restore.ts";
 import type { StartOptions } from "./restore.ts";
 
 /**
- * Fills an empty data directory from the archive if the settings ask for it, and assigns the server and cluster names
- * to a restored directory. With `waitsIfNew`, a new server waits for other servers instead of creating a cluster on its
- * own.
+ * Fills an empty data directory from the archive if the settings require it, and stores the server and cluster names in
+ * a restored directory. `waitsIfNew` is true if a server with an empty directory will wait for other servers, rather
+ * than create a cluster on its own.
  */
 export async function prepareDirectory(
   config: AgentConfig,

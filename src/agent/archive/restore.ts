@@ -66,7 +66,7 @@ export interface RestoreDirectoryOptions {
    */
   readonly takeOver?: boolean | undefined;
   /**
-   * Allows `takeOver` even if the original cluster uses tiered storage, and keeps older records only in the archive.
+   * Allows `takeOver` even if the archive holds the only copy of the original cluster's older records (tiered storage).
    */
   readonly force?: boolean | undefined;
   /**
@@ -97,7 +97,10 @@ export interface RestoredDirectory {
   readonly coldBytes?: number;
   /** What the restore skipped because packs were missing, damaged or frozen (see `isFrozen`). Absent if nothing. */
   readonly losses?: LossReport;
-  /** The ranges of entries that an operator of the original cluster has given up as lost; absent if there are none. */
+  /**
+   * The index ranges whose permanent loss an operator had accepted in the original cluster (`GiveUpRecords`). Absent if
+   * there are none.
+   */
   readonly givenUp?: readonly { readonly fromIndex: number; readonly toIndex: number }[];
   /** Set if the restored log may lack schema registry changes that were made after the restore target. */
   readonly lacksSchemas?: true;
@@ -119,15 +122,16 @@ export async function restoreDataDirectory(
     throw invalid(text);
   }
   await checkAllowances(options, access);
-  // Plan first, so that a wrong location or time changes neither the directory nor the owner.
+  // Plan the restore before modifying anything. A wrong archive location or target time then fails without changing the
+  // data directory or the archive's owner.
   const checked = await planRestore({ ...access, target, allowLostErasures, allowLostPacks });
   if (target.kind === "end") warnIfUnfinished(checked, observer);
   if (options.takeOver === true && isBackup(checked.view.head)) {
     const text = `${store.location} contains backups, but only a continuous archive can be taken over: restore without --take-over`;
     throw invalid(text);
   }
-  // A takeover stops the previous owner, which may be the only server that can repair the archive. So check the packs
-  // first.
+  // Check the packs before taking over the archive. After the takeover, the previous owner can no longer write to the
+  // archive, and it may be the only server that could repair a lost pack.
   const survey = allowLostPacks ? new Survey(access) : undefined;
   if (options.takeOver === true) {
     const { view } = checked;
@@ -296,8 +300,8 @@ async function bindIfOnlyCopy(
 }
 
 /**
- * The store access for all steps of a restore, which share their downloads. A failed request is retried for a minute.
- * Each retry is logged, so that the process does not appear to hang.
+ * Wraps the object store so that all steps of a restore share their downloads. A failed request is retried for a
+ * minute. Each retry is logged, so that the process does not appear to hang.
  */
 export function accessTo(
   options: Pick<RestoreDirectoryOptions, "store" | "observer" | "signal">,
@@ -359,7 +363,7 @@ export async function nameRestored(
 
 export interface TakenOver {
   readonly clusterId: string;
-  /** The last entry of the archive. The server uploads the later ones. */
+  /** The index of the archive's last entry. The server will upload the entries after that index. */
   readonly archivedIndex: number;
 }
 

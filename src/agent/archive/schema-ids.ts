@@ -61,7 +61,10 @@ export function reserveLostIds(options: SchemaIdOptions): Promise<boolean> {
   return control.featureLevel < SCHEMAS_LEVEL ? Promise.resolve(false) : reserve(options, topics);
 }
 
-/** `latest` is the newest known state of the archive's topics. */
+/**
+ * Appends a schema registry record that reserves an id above all ids in the archive. Resolves with whether it did so.
+ * `latest` is the newest known state of the archive's topics.
+ */
 async function reserve(options: SchemaIdOptions, latest: TopicTable): Promise<boolean> {
   const { log } = options;
   const { topics } = log;
@@ -90,8 +93,8 @@ function registryIn(topics: TopicTable): Partition | undefined {
 }
 
 /**
- * Finds the highest schema id by reading the registry's records from the archive. The number of records is not an upper
- * bound for the id, because an imported schema can have any id.
+ * Finds the highest schema id by reading the schema registry's records from the archive. Counting the records would not
+ * be enough, because an imported schema can have an arbitrarily high id.
  */
 async function highestId(options: SchemaIdOptions, latest: TopicTable): Promise<number> {
   const { plan, log, signal = new AbortController().signal } = options;

@@ -4,8 +4,9 @@ import type { AppendGate } from "#cluster/replica";
 import * as limits from "../limits.ts";
 
 /**
- * Stops appends on a server before it is removed from its cluster. After the removal, the leader does not respond to
- * the appends that this server has forwarded, so they are completed first. Clients send new ones to another server.
+ * Drains a server's appends before the server is removed from its cluster. The leader does not respond to a removed
+ * server, so appends that were already forwarded must finish before the removal. New appends are rejected, and clients
+ * retry them on another server.
  */
 export class AppendDrain implements AppendGate {
   readonly #clock: Clock;
@@ -37,7 +38,7 @@ export class AppendDrain implements AppendGate {
     return this.#idle.promise;
   }
 
-  /** The server was removed, so it never accepts appends again. */
+  /** Rejects appends permanently. Called once the server has been removed from the cluster. */
   complete(): void {
     void this.begin();
     this.#cancelReturn();

@@ -80,8 +80,8 @@ export class Bootstrapper {
     });
     if (bytes !== undefined) bootstrapper.#state = decodeBootstrapState(bytes);
     const state = bootstrapper.#state;
-    // If the log was deleted, the bootstrap file may be left over from a previous replica in this directory. This
-    // replica never agreed to that proposal, so discard it.
+    // If the log was deleted, this server has a new replica id, but the bootstrap file may still hold a proposal from
+    // before. Discard a proposal that does not list the current replica, which never agreed to it.
     const isOwn = state.kind === "idle" || isNamed(deps.own, state.proposal);
     if (state.kind === "proposed" || !isOwn) await bootstrapper.#save(IDLE);
     else if (state.kind === "committed") await bootstrapper.#adopt(state.proposal);
@@ -164,7 +164,7 @@ export class Bootstrapper {
     const { own, observer } = this.#deps;
     const clusterId = newClusterId(this.#random);
     const proposal: Proposal = { clusterId, proposer: own, members };
-    // A leader may have added this server to its cluster meanwhile.
+    // Check `hasState` again before proposing, because an existing cluster may have added this server in the meantime.
     const bound = await this.#change((state) =>
       state.kind === "idle" && !this.#deps.hasState() ? { kind: "proposed", proposal } : state,
     );
@@ -189,8 +189,8 @@ export class Bootstrapper {
   }
 
   /**
-   * Asks all members for the outcome. Only the proposer can say that the proposal was aborted. Each member can say that
-   * it was committed, in case the proposer has lost its disk since.
+   * Asks the proposed members whether the proposal was committed or aborted. "Aborted" is accepted only from the
+   * proposer. "Committed" is accepted from any member, because the proposer may have lost its disk after committing.
    */
   async #askOutcome({ proposer, clusterId, members }: Proposal): Promise<void> {
     const id = Buffer.from(clusterId, "hex");
@@ -253,8 +253,8 @@ export class Bootstrapper {
     calls.handle("bootstrapDecide", async (payload, caller) => {
       const { clusterId, outcome } = decodeOutcome(payload);
       const state = this.#state;
-      // Compare both the name and the replica id: certificates prove only the name, and no configuration maps names to
-      // ids yet.
+      // Accept the decision only from the proposer, identified by both name and replica id. A certificate authenticates
+      // only the name, and there is no Raft configuration yet that maps names to ids.
       const isProposer =
         state.kind === "granted" &&
         state.proposal.proposer.replicaId === caller.replicaId &&
@@ -297,7 +297,8 @@ export class Bootstrapper {
     try {
       await this.#deps.store.save(encodeBootstrap(state));
     } catch (error) {
-      // It is unknown which state the next start will read, so this server must not send anything more.
+      // After a failed write, the file may hold either the old or the new state. Stop bootstrapping, because any
+      // further message could contradict the state that this server loads after a restart.
       this.#failed(error);
     }
     this.#state = state;
@@ -305,7 +306,8 @@ export class Bootstrapper {
 
   #failed(error: unknown): never {
     const told = ProglogError.from(error, "STORAGE_FAILED");
-    // Treat a full disk as fatal. It is usually temporary, but a server without a cluster cannot continue.
+    // A full disk is normally a temporary error. Here it is fatal, because the server cannot form a cluster without
+    // saving its bootstrap state.
     const failure =
       told.code === "RESOURCE_EXHAUSTED"
         ? new ProglogError("STORAGE_FAILED", told.message, { cause: told })

@@ -11,7 +11,10 @@ interface ForwardingDeps {
   readonly appendDrain: AppendDrain;
 }
 
-/** Opens the log of the cluster. From now on, appends are forwarded to the leader, and accepted from other servers. */
+/**
+ * Creates the `ClusterLog`. From then on, this server forwards appends to the leader while it is a follower, and
+ * handles the appends that other servers forward to it.
+ */
 export function openClusterLog(
   { replica, calls, appendDrain }: ForwardingDeps,
   observer: Observer,

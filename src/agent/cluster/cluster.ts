@@ -37,7 +37,7 @@ export interface ClusterOptions {
   readonly fsyncRelaxed: boolean;
   /** Called with the reason why this server is not ready as a cluster member, or with undefined if it is ready. */
   readonly onReadiness: (reason: string | undefined) => void;
-  /** Supplies entries for a log repair if no other server can. */
+  /** The fallback source of entries for repairing this server's log, used if no other server can supply them. */
   readonly lastSource?: EntrySource | undefined;
   readonly observer: Observer;
   readonly onFailure: (error: ProglogError) => void;
@@ -47,7 +47,7 @@ export interface ClusterOptions {
   readonly catchUpBytesPerSecond?: number | undefined;
   /** The limit on the total size of all segments. 0 means no limit. */
   readonly retentionTotalBytes?: number | undefined;
-  /** The version of the package, which the other servers show. */
+  /** The proglog version that this server runs. It is sent to the other servers, which display it. */
   readonly version?: string | undefined;
   /** No leader raises the log above this feature level while this server is a member. */
   readonly heldLevel?: number | undefined;
@@ -83,7 +83,7 @@ export class Cluster {
   readonly links: Links;
   readonly servers: KnownServers;
   readonly readiness: ClusterReadiness;
-  /** Stops appends before this server is removed. */
+  /** Rejects new appends and waits for in-flight ones, before this server is removed from the cluster. */
   readonly appendDrain: AppendDrain;
   readonly ownRemoval: OwnRemoval;
   readonly bootstrapper: Bootstrapper;
@@ -105,7 +105,10 @@ export class Cluster {
     this.#metrics = parts.metrics;
   }
 
-  /** A sole voter is the leader when this resolves. Other servers are connected as soon as gossip finds them. */
+  /**
+   * Starts the replica. If this server is the only voter, it is already the leader when the promise resolves.
+   * Connections to other servers are opened later, as gossip discovers them.
+   */
   static async start(data: DataLog, options: ClusterOptions): Promise<Cluster> {
     const { observer, onReadiness, onRemoved } = options;
     const clock = options.ports?.clock ?? systemClock;
@@ -162,8 +165,9 @@ export class Cluster {
   }
 
   /**
-   * For a component that starts later, and whose work may be blocked until the replica closes. `close` calls the
-   * listener before it closes the replica, and awaits its result afterwards.
+   * Registers a shutdown callback for a component that starts after the cluster. `close` calls `listener` before
+   * closing the replica, but awaits its promise only afterwards, because the component's work may be blocked until the
+   * replica closes.
    */
   onClosing(listener: () => Promise<void>): void {
     this.#closingListeners.push(listener);
@@ -182,9 +186,11 @@ export class Cluster {
   }
 
   /**
-   * Completes the calls of the other servers before the port closes. Each connected server may have calls in flight,
-   * whatever this server's role was at `retire`: it can win an election while it stops, and a follower that has not yet
-   * heard of the new leader still forwards its appends to the old one.
+   * Waits for the calls that other servers have in flight to this one, before the RPC port closes.
+   *
+   * This covers every connected server, even if this server was not the leader when `retire` ran. It may have won an
+   * election during shutdown. And a former leader still receives forwarded appends from followers that have not yet
+   * learned of the new leader.
    */
   drainPeers(): Promise<void> {
     return this.links.calls.announceStop(this.links.callers);

@@ -45,7 +45,7 @@ export class DivergenceMarker {
     this.#saving = this.#write();
   }
 
-  /** Waits for the write, and retries it if it has failed. */
+  /** Waits for a pending write of the marker file. If that write failed, tries once more. */
   async close(): Promise<void> {
     await this.#saving;
     if (this.#unsavedIndex > 0) await this.#write();

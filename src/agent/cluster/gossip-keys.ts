@@ -14,8 +14,9 @@ const MODE = 0o600;
 const READ = fs.constants.O_RDONLY | fs.constants.O_NOFOLLOW;
 
 /**
- * The gossip keys, including changes at run time (`serf keys`). Changes are written to a file, so that a server does not
- * use a removed key after a restart. When the configured keys change, they replace those of the file.
+ * Holds the gossip encryption keys, which an operator can change at run time with `serf keys`. Such changes are saved
+ * to a file, so that a restart does not bring back a removed key. If the keys in the server's configuration are
+ * changed, they take precedence over the saved keys.
  */
 export class GossipKeyring implements GossipKeys {
   readonly keyring: Keyring;

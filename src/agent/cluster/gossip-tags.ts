@@ -10,7 +10,7 @@ export const TAG = {
   kafkaExternalAddress: "kafka_ext",
   /** The value of `--bootstrap-expect`. Informational only: bootstrapping queries each server directly. */
   expect: "expect",
-  /** `relaxed`, or absent. */
+  /** This tag has the value `relaxed` if the server runs with `--fsync relaxed`, and is absent otherwise. */
   fsync: "fsync",
 } as const;
 

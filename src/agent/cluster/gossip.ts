@@ -127,7 +127,10 @@ export async function hadOthers(dataDir: string, name: string): Promise<boolean>
   return text !== undefined && (readSnapshot(text, name)?.addresses.length ?? 0) > 0;
 }
 
-/** Resolves when each seed has been tried once, and continues to join in the background. */
+/**
+ * Joins the gossip network through the seed addresses. Resolves once each seed has been tried. Further attempts
+ * continue in the background.
+ */
 async function lookForOthers(membership: Membership, seeds: readonly string[]): Promise<void> {
   if (seeds.length > 0) {
     await membership.joinOnce(seeds).catch((error: unknown) => {
@@ -137,7 +140,10 @@ async function lookForOthers(membership: Membership, seeds: readonly string[]): 
   void membership.keepJoined(seeds);
 }
 
-/** Without a key, gossip uses the loopback address, even if the other ports are open to the network. */
+/**
+ * Opens the gossip socket. Without a gossip key, traffic is unencrypted, so the socket binds to loopback even if the
+ * server's other ports are open to the network.
+ */
 async function openSocket(
   config: AgentConfig,
   { keyring }: GossipKeyring,

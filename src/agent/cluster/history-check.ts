@@ -24,9 +24,9 @@ export class HistoryCheck {
   #leadership = "";
   #running: AbortController | undefined;
   /**
-   * The index of the entry to compare: this follower's commit index at the leader change. Later entries came from the
-   * new leader, so they cannot reveal a divergence. If the leader changes again before the check ends, the index is
-   * kept.
+   * The index of the entry to compare: this follower's commit index at the time of the leader change. Later entries
+   * came from the new leader, so they cannot reveal a divergence. If the leader changes again before the comparison is
+   * done, the same index is compared with the next leader.
    */
   #uncheckedIndex: number | undefined;
 

@@ -29,7 +29,8 @@ export class LeadershipTransfers {
 
   /** Runs `call` once no transfer attempt is in progress. `call` must first check that this server still leads. */
   async admit<T>(call: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-    // The iterator also visits the attempts that begin meanwhile.
+    // A `Set` iterator includes items added during the loop, so this also waits for attempts that start in the
+    // meantime.
     for (const attempt of this.#attempts) await unlessAborted(attempt, signal);
     this.#count(1);
     try {
@@ -52,9 +53,11 @@ export class LeadershipTransfers {
   }
 
   /**
-   * Must be called within `admit`. Transfers the leadership to `target`, or by default to a voter that has caught up.
-   * Retries until `signal` is aborted, or for `limits.transferMsMax`. Resolves with the new leader, or undefined if no
-   * voter took over in time.
+   * Transfers the leadership to `target`, or by default to a voter that has caught up. Retries until `signal` is
+   * aborted or `limits.transferMsMax` has passed. Resolves with the new leader, or undefined if no voter took over in
+   * time.
+   *
+   * Call this only from a callback passed to `admit`.
    */
   async transferTo(
     target: number | undefined,
@@ -77,8 +80,9 @@ export class LeadershipTransfers {
   }
 
   /**
-   * If `name` is a learner, waits briefly for its promotion. Each server applies a promotion after its own write of the
-   * configuration, so a learner can report itself as a voter before its leader does.
+   * If the named server is a learner, waits briefly for its promotion to voter. The promotion may already be under way:
+   * each server applies it only after writing the new configuration to its own disk, so the learner can report itself
+   * as a voter while this leader still lists it as a learner.
    */
   async untilPromoted(name: string): Promise<void> {
     const replica = this.#replica;
@@ -120,8 +124,8 @@ export class LeadershipTransfers {
       if (next === undefined) return;
       const { consensus } = this.#replica;
       consensus.transferLeadership(next.replicaId);
-      // Wait for a full election timeout: with slow disks, trying a second target sooner would split the vote with the
-      // first.
+      // Give the target a full election timeout to win. With slow disks, its election can take that long. Asking a
+      // second voter to take over sooner would create two candidates, which would split the vote.
       const electionMs = Math.min(consensus.timeoutMs, endMs - this.#clock.monotonic());
       await this.#succession(Math.max(limits.transferTimeoutMs, electionMs));
     } finally {

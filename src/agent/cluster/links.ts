@@ -126,7 +126,7 @@ export class Links {
     return this.#listener.protocol;
   }
 
-  /** The servers that have a connection on which they can call this one. */
+  /** The servers that can send calls to this one, because they have opened a connection on the `data` channel. */
   get callers(): readonly ConfigurationMember[] {
     return this.#listener.hellos
       .filter(({ channel }) => channel === "data")
@@ -157,7 +157,10 @@ export class Links {
     return older;
   }
 
-  /** Throws if a server's version cannot read the log. As a member, it would never respond to the leader. */
+  /**
+   * Throws if the given server runs a version that does not support the log's feature level. Such a server must not be
+   * added to the cluster, because it would never respond to the leader.
+   */
   checkReadsLog({ name, replicaId }: ConfigurationMember): void {
     const level = this.#replica?.levels.current ?? 0;
     const { supportedLevel = level } = this.releaseOf(replicaId) ?? {};
@@ -185,7 +188,10 @@ export class Links {
     replica.onChange(() => this.#listener.membersChanged());
   }
 
-  /** Lets `admission` decide about hellos, and about joining the cluster of a leader. Call it before the port opens. */
+  /**
+   * Sets the policy that decides which peer handshakes to accept, and whether this server may join the cluster of a
+   * leader that contacts it. Call this before the RPC port opens.
+   */
   admitBy(admission: PeerAdmission): void {
     this.#admission = admission;
   }
@@ -194,7 +200,7 @@ export class Links {
     this.#responseListeners.push(listener);
   }
 
-  /** Stores the cluster id. Must resolve before a message of that cluster is processed. */
+  /** Joins a cluster by persisting its id. Await this before processing any message from that cluster. */
   join(clusterId: string): Promise<void> {
     this.#joining ??= this.#join(clusterId);
     return this.#joining;
@@ -255,7 +261,8 @@ export class Links {
     const { clusterId } = hello.from;
     return whenFree(() => this.join(clusterId)).then(
       () => {
-        // Leaders of two clusters may send messages at the same time: this server joins the first one.
+        // The leaders of two clusters may contact this server at the same time, and it joins only the first cluster.
+        // Drop the message if it came from the other cluster.
         if (this.#directory.meta.clusterId === clusterId) this.#replica?.consensus.receive(message);
       },
       (error: unknown) => this.#options.onFailure(ProglogError.from(error, "STORAGE_FAILED")),
@@ -276,7 +283,8 @@ export class Links {
   }
 
   /**
-   * Stops the server if the leader sends an entry that this version does not know, because entries must not be skipped.
+   * Stops the server if the leader has sent an entry in a format that this version cannot decode. A replica must not
+   * skip an entry, so it cannot continue.
    */
   #receiveFailed(hello: Hello | undefined, error: ProglogError): void {
     if (error.code !== "UNSUPPORTED_FORMAT" || hello === undefined) return;

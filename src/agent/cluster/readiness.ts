@@ -53,7 +53,7 @@ export class ClusterReadiness {
   #isBehind = true;
   #barrier: { readonly leader: number; isConfirmed: boolean; lagMs: number } | undefined;
   #leaderlessMs = 0;
-  /** How long this server has been rejecting reads or cut off. */
+  /** How long this server has been out of service, either rejecting reads or without a leader (see `isCutOff`). */
   #unservedMs = 0;
   #hasServed = false;
   #onOutage: ((isOutage: boolean) => void) | undefined;
@@ -81,7 +81,8 @@ export class ClusterReadiness {
    */
   get readRejection(): ProglogError | undefined {
     if (this.#rejection === undefined) return undefined;
-    // With `notAppended`, the clients of all releases avoid this server for a while.
+    // Set `notAppended` although this is a read error. The flag makes clients of every release avoid this server for a
+    // while.
     return new ProglogError("UNAVAILABLE", `${this.#rejection}: read from another server`, {
       notAppended: true,
     });
@@ -123,7 +124,7 @@ export class ClusterReadiness {
     if (this.#update() === CATCHING_UP) void this.#passBarrier();
   }
 
-  /** Returns the reason why the server is not ready. */
+  /** Recomputes the readiness. Returns the reason why the server is not ready, or undefined if it is ready. */
   #update(): string | undefined {
     if (this.#ended.signal.aborted) return undefined;
     const { configuration, leader, divergedIndex = 0 } = this.#replica.status;
@@ -201,8 +202,8 @@ export class ClusterReadiness {
    */
   async #passBarrier(): Promise<void> {
     const { leader } = this.#replica.status;
-    // Replace an unconfirmed barrier after a leader change: a request to the previous leader is retried only after an
-    // election timeout.
+    // If a barrier is already in flight, start another only if the leader changed before confirming it. The old
+    // barrier's request went to the previous leader, and would not be retried until an election timeout has passed.
     if (this.#barrier?.isConfirmed === true || this.#barrier?.leader === leader) return;
     const barrier = { leader, isConfirmed: false, lagMs: 0 };
     this.#barrier = barrier;

@@ -24,7 +24,7 @@ export interface ReconcilerDeps {
 export class Reconciler {
   readonly #deps: ReconcilerDeps;
   readonly #loop: BackgroundLoop;
-  /** Servers that have accepted our connection and had no cluster then. */
+  /** The replica ids of servers that accepted this server's handshake and reported that they belong to no cluster. */
   readonly #new = new Set<number>();
   readonly #unsubscribe: readonly (() => void)[];
   /** Why a server was not added, by its replica id. Logged again only if the reason changes. */
@@ -43,7 +43,7 @@ export class Reconciler {
     this.look();
   }
 
-  /** Called when a server has accepted or rejected our hello. */
+  /** Handles a peer's response to this server's handshake. A peer without a cluster becomes a candidate to add. */
   responded({ replicaId }: ConfigurationMember, response: HelloResponse): void {
     const isNew = response.kind === "welcome" && response.from.clusterId === "";
     if (!isNew) {
@@ -57,7 +57,8 @@ export class Reconciler {
   /** Checks soon whether a server can be added or promoted. */
   look(): void {
     if (!this.#deps.replica.isLeading) return;
-    // A step can itself trigger `look`. If that woke the loop, a rejected server could be retried without a pause.
+    // A reconciliation step can itself trigger `look`. In that case, wait for the normal interval. Waking the loop
+    // immediately could cause a busy loop of attempts to add a server that keeps being rejected.
     if (this.#loop.isStepping) this.#loop.start(limits.reconcileIntervalMs);
     else this.#loop.wake();
   }
@@ -78,7 +79,10 @@ export class Reconciler {
     return [...membersOf(configuration), ...this.#seen].some((member) => !isVoter(member));
   }
 
-  /** Returns the delay until the next step. The loop repeats as long as any server is not a voter. */
+  /**
+   * Reconciles the membership once, and returns the delay until the next run. The leader keeps repeating this until
+   * every server is a voter.
+   */
   async #step(): Promise<number> {
     await this.#reconcile();
     const isDone =

@@ -50,8 +50,8 @@ export class Removals {
   /** Why a hello is rejected; undefined if it is accepted. */
   rejects({ from }: Hello): Rejected | undefined {
     const { clusterId, replicaId, name } = from;
-    // Check `#members` before `#removed`. A member's id can be in both, if another server connected with that id before
-    // the member was added.
+    // Accept a current member even if its replica id is also in `#removed`. The id can be there if another server used
+    // it to connect before the member was added, and was classified as removed.
     if (clusterId === "" || this.#members.has(replicaId)) return undefined;
     if (this.#removed.has(replicaId)) {
       return { rejection: "removed", text: `${name} was removed from the cluster` };
@@ -86,8 +86,9 @@ export class Removals {
   }
 
   /**
-   * Whether this server is the leader, or is in contact with a leader other than `replicaId`. Then it is a member, and a
-   * server that says otherwise has older data, for example because its disk was reset to an earlier state.
+   * Whether to ignore a claim by the peer `replicaId` that this server was removed. This server must still be a member
+   * if it is the leader, or is in contact with a leader other than that peer. The peer then has outdated data, for
+   * example because its disk was reverted to an earlier state.
    */
   #isMemberDespite(replicaId: number): boolean {
     const { replica } = this.#deps;
@@ -149,7 +150,7 @@ export class Removals {
   }
 }
 
-/** Adds an id, and drops the oldest one above the limit. */
+/** Adds a replica id to the set. If the set then exceeds `peersLearnedMax`, evicts its oldest id. */
 function remember(ids: Set<number>, replicaId: number): void {
   ids.add(replicaId);
   const [oldest] = ids;
@@ -157,9 +158,9 @@ function remember(ids: Set<number>, replicaId: number): void {
 }
 
 /**
- * Produces the response when an operator's remove command is sent to the very server that is being removed. This server
- * forwards the command to the leader, and is disconnected before the leader's response arrives. Instead it learns that
- * it was removed, and responds before it exits.
+ * Handles the case where an operator sends a remove command to the very server that is being removed. That server
+ * forwards the command to the leader, but the removal disconnects it before the leader's response arrives. So the
+ * server reports success to the operator as soon as it learns that it was removed, and then exits.
  */
 export class OwnRemoval {
   readonly #clock: Clock;
@@ -169,7 +170,10 @@ export class OwnRemoval {
     this.#clock = clock;
   }
 
-  /** Resolves to the leader's response, or to `done` when this server learns of its removal. */
+  /**
+   * Waits for the outcome of the forwarded remove command. Resolves with the leader's `response`, or with the
+   * substitute result `done` if this server first learns that it has been removed.
+   */
   async asked<Result>(response: Promise<Result>, done: Result): Promise<Result> {
     const told = this.#told.promise.then(() => done);
     try {

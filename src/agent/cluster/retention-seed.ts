@@ -3,8 +3,9 @@ import type { Observer } from "#base";
 import type { Replica, RetentionRule } from "#cluster/replica";
 
 /**
- * Applies the retention settings to a new log. After that, the retention is stored in the log, is the same on all servers,
- * and is changed by `proglog cluster set`. For an existing log, different settings only cause a warning.
+ * Writes this server's retention settings to a new log. From then on, all servers use the values stored in the log,
+ * which an operator changes with `proglog cluster set`. If the log is not new, this only warns about settings that
+ * differ from the stored values.
  */
 export async function seedRetention(
   replica: Replica,

@@ -37,7 +37,7 @@ export class TopicMetrics {
       };
       shown.set(name, { labels, partition });
     }
-    // Remove the series of partitions that are no longer shown first, because the number of series is limited.
+    // The number of time series is limited, so remove the obsolete series before adding new ones.
     for (const [name, { labels }] of this.#shown) if (!shown.has(name)) this.#show({ labels });
     for (const each of shown.values()) this.#show(each);
     this.#shown = shown;

@@ -60,7 +60,7 @@ const OTHER_VARIABLES = new Set([
 /** Error messages truncate values to this length, which is enough to recognise them. */
 const SHOWN_CHARS_MAX = 80;
 
-/** Expands `~`, and finds out whether a path exists. */
+/** The system lookups needed to interpret a path setting: the home directory for `~`, and an existence check. */
 const PATH_LOOKUP = { home: homedir, exists: pathExists };
 
 const NAMES = Object.keys(SETTINGS) as SettingName[];
@@ -179,8 +179,8 @@ async function readConfigFile(file: string): Promise<unknown> {
 }
 
 /**
- * The message of a parser without the quoted part of the file, which may be a gossip key. `yaml` appends lines of
- * the file, and `JSON.parse` quotes some characters.
+ * Removes excerpts of the configuration file from a parser's error message, because they could reveal a gossip key. The
+ * `yaml` package appends whole lines of the file, and `JSON.parse` quotes a few characters.
  */
 function withoutExcerpt(message: string): string {
   const [line = ""] = message.split("\n", 1);
@@ -211,7 +211,10 @@ function isProperties(text: string): boolean {
   return /^[\w.-]+ *=/.test(first ?? "");
 }
 
-/** The equivalents of the Kafka settings in a properties file. Values are left out, because they may be secret. */
+/**
+ * Returns a hint for each Kafka setting in a properties file, naming the proglog equivalent. The hints omit the
+ * settings' values, which may be secret.
+ */
 function propertiesHints(text: string, file: string): string[] {
   return [...new Set(text.match(/^[\w.-]+(?= *=)/gm))].flatMap((key) => {
     const hint = NAMES_BY_KEY.has(key) ? undefined : serverSettingHint(key, (each) => each);
@@ -220,8 +223,9 @@ function propertiesHints(text: string, file: string): string[] {
 }
 
 /**
- * Warns about variables of Kafka's container images whose equivalent is not set. They are not errors, because they may
- * be meant for another program. TLS and SASL variables are skipped, because Kafka clients use the same names.
+ * Returns a warning for each `KAFKA_*` environment variable, as used by Kafka's container images, unless the equivalent
+ * proglog setting is also set. Such a variable is not an error, because it may be meant for another program. TLS and
+ * SASL variables cause no warning, because Kafka clients use the same names.
  */
 function ignoredKafkaVariables(env: NodeJS.ProcessEnv, { given }: Gathered): string[] {
   return Object.keys(env).flatMap((variable) => {
@@ -235,7 +239,8 @@ function ignoredKafkaVariables(env: NodeJS.ProcessEnv, { given }: Gathered): str
 function takeVariables(env: NodeJS.ProcessEnv, { given, problems }: Gathered): void {
   const names = new Map(NAMES.map((name) => [variableOf(name), name]));
   for (const [variable, value] of Object.entries(env)) {
-    // Compose files and charts set a variable to nothing when it has no value, so an empty one is ignored.
+    // Treat an empty variable as unset, because Docker Compose files and Helm charts pass unset values as empty
+    // strings.
     if (!variable.startsWith("PROGLOG_") || asMeant(value ?? "") === "") continue;
     if (OTHER_VARIABLES.has(variable) || isServiceLink(variable, value ?? "")) continue;
     const name = names.get(variable);

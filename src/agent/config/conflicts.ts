@@ -233,8 +233,8 @@ const ADVERTISED: readonly Advertised[] = [
 const FOR_SERVERS: readonly Advertised[] = ["advertiseRpcAddr", "advertiseGossipAddr"];
 
 /**
- * Problems of the advertised addresses: no port, an unspecified address such as 0.0.0.0, a loopback address
- * where other machines need this server, and the same address for gossip and another protocol.
+ * Yields a message for each unusable advertised address. An address is unusable if it has port 0 or a wildcard host
+ * such as 0.0.0.0, or if it is a loopback address although servers on other machines must connect to it.
  */
 function* advertisedProblems(config: AgentConfig): Generator<string> {
   const bound = parseAddress(config.bindAddr);

@@ -10,10 +10,12 @@ const DATA_FILES = ["meta.json", "logs"] as const;
 const WRITABLE_BY_OTHERS = 0o022;
 
 /**
- * The data directory of a server without `--data-dir`: `.proglog/data` in the home directory of the user.
+ * Returns the data directory to use if `--data-dir` is not set: `~/.proglog/data`.
  *
- * Version 0.1.0 used `proglog` in the temporary directory, which a reboot may empty. Data there is still used, if it
- * belongs to this user, no other user may write to it, and the home directory has none. Nothing is moved or deleted.
+ * Version 0.1.0 defaulted to `proglog` in the temporary directory, which a reboot may empty. That old directory is
+ * still used if it contains data and the new one does not. It must also belong to this user, and not be writable by
+ * others. No data is moved or deleted.
+ *
  * Throws `CONFIGURATION` if the user has no writable home directory, and `STORAGE_FAILED` for a read error.
  */
 export function defaultDataDir(): string {
@@ -74,8 +76,9 @@ function legacyDataDir(): string {
 }
 
 /**
- * Whether a directory contains proglog data. If access is denied, assume that it does, provided that the parent
- * directory is known to exist. That is not the case inside another user's private home directory, for example.
+ * Whether a directory contains proglog data. If access is denied, this returns true as long as the parent directory is
+ * known to exist. If even the parent cannot be checked, as inside another user's private home directory, it returns
+ * false.
  */
 function hasData(directory: string): boolean {
   const ifDenied = pathExists(path.dirname(directory));

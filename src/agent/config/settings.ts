@@ -36,11 +36,11 @@ export interface AgentConfig {
   readonly kafkaExternalPort: number | "auto";
   /** Create topics that Kafka's clients ask for. */
   readonly kafkaCreateTopics: boolean;
-  /** The defaults of topics that Kafka's clients create. A retention of 0: no limit. */
+  /** The default settings of topics created by Kafka clients. A retention of 0 means unlimited. */
   readonly kafkaTopicPartitions: number;
   readonly kafkaTopicRetentionMs: number;
   readonly kafkaTopicRetentionBytes: number;
-  /** In milliseconds. */
+  /** How long a new Kafka consumer group waits for more members before its first rebalance, in milliseconds. */
   readonly kafkaGroupDelay: number;
   /** The timeouts that Kafka clients may request, in milliseconds. */
   readonly kafkaSessionTimeoutMin: number;
@@ -50,7 +50,7 @@ export interface AgentConfig {
   readonly kafkaUsersFile: string;
   /** Accept the users of `kafkaUsersFile` on the ports for HTTP and gRPC too. */
   readonly basicAuth: boolean;
-  /** Accept passwords in clear text beyond loopback. */
+  /** Whether to accept passwords on unencrypted connections from non-loopback addresses. */
   readonly insecurePasswords: boolean;
   /** Serve the console under `/console`. */
   readonly console: boolean;
@@ -84,46 +84,46 @@ export interface AgentConfig {
   readonly advertiseHttpAddr: string;
   /** Empty: the address that the server gossips on. */
   readonly advertiseGossipAddr: string;
-  /** Empty: none. Required with `externalPort`. */
+  /** The address advertised to clients of `externalPort`. Required if that port is enabled; empty if unset. */
   readonly advertiseExternalAddr: string;
-  /** Empty: the host of the address for gRPC. */
+  /** The address advertised to Kafka clients. If empty, its host is taken from the gRPC address. */
   readonly advertiseKafkaAddr: string;
-  /** Empty: none. Required with `kafkaExternalPort`. */
+  /** The address advertised to clients of `kafkaExternalPort`. Required if that port is enabled; empty if unset. */
   readonly advertiseKafkaExternalAddr: string;
   readonly startJoinAddrs: readonly string[];
   /** In base64. The first key encrypts, all of them decrypt. Empty: plaintext, on loopback only. */
   readonly gossipKey: readonly string[];
-  /** Empty: off. */
+  /** The address on which to serve the Serf CLI. An empty string disables it. */
   readonly serfRpcAddr: string;
   /** Empty: no token is required. */
   readonly serfRpcAuth: string;
   readonly fsync: "always" | "relaxed";
   readonly segmentBytes: number;
-  /** The retention of the topic `default`. 0: no limit, for both. */
+  /** The size and age limits of the `default` topic. 0 disables a limit. */
   readonly retentionBytes: number;
   readonly retentionMs: number;
-  /** The defaults for new topics. 0: no limit, for both. */
+  /** The default age and size limits of new topics. 0 disables a limit. */
   readonly topicRetentionMs: number;
   readonly topicRetentionBytes: number;
   /** The size limit of all topics together. 0: no limit. */
   readonly retentionTotalBytes: number;
-  /** 0: off. */
+  /** The read rate of the background scan for corrupted data. 0 disables the scan. */
   readonly scrubBytesPerSecond: number;
-  /** 0: no limit. */
+  /** The rate limit for reading old entries for a server that is behind. 0 means unlimited. */
   readonly catchUpBytesPerSecond: number;
-  /** In milliseconds. */
+  /** The Raft election timeout, in milliseconds. */
   readonly electionTimeout: number;
   readonly featureLevelMax: number;
-  /** In milliseconds. */
+  /** The interval between scans for partitions to compact, in milliseconds. */
   readonly compactionInterval: number;
-  /** 0: no limit. */
+  /** The rate limit for compaction. 0 means unlimited. */
   readonly compactionBytesPerSecond: number;
-  /** 0: no limit. */
+  /** 0 disables this limit. */
   readonly compactionExtraBytesPerHour: number;
   readonly compactionKeyTableBytes: number;
   /** `s3://bucket/prefix` or a directory. Empty: none. */
   readonly archive: string;
-  /** The interval and the retention are in milliseconds. */
+  /** The time between archive uploads, and the point-in-time recovery window. Both are in milliseconds. */
   readonly archiveInterval: number;
   readonly archiveRetention: number;
   readonly archiveRestore: boolean;
@@ -134,7 +134,7 @@ export interface AgentConfig {
   /** `default`: the bucket's own setting applies. */
   readonly archiveEncryption: "default" | "AES256" | "aws:kms" | "aws:kms:dsse";
   readonly archiveKmsKey: string;
-  /** 0: the whole log stays on the disk. */
+  /** With tiered storage, roughly how much of the log to keep on the local disk. 0 keeps the whole log there. */
   readonly localBytes: number;
   /** In bytes, for the whole process. 0: the limit of the container, or the memory of the machine. */
   readonly memoryLimit: number;
@@ -142,7 +142,7 @@ export interface AgentConfig {
   /** `auto`: text on a terminal, JSON elsewhere. */
   readonly logFormat: "auto" | "json" | "text";
   readonly accessLog: "off" | "errors" | "all";
-  /** Metrics and traces. */
+  /** Whether metrics and traces are enabled. */
   readonly telemetry: boolean;
   /** The fraction of calls to trace, from 0 to 1. `auto` uses `OTEL_TRACES_SAMPLER`, or 0.01 if that is unset. */
   readonly traceSampling: number | "auto";
@@ -162,7 +162,7 @@ export interface Setting<T> {
   readonly fallbackText?: string;
   /** The value is the path of a file or a directory. */
   readonly isPath?: boolean;
-  /** Messages must not contain the value. */
+  /** Whether the setting's value is a secret, which must not appear in error or log messages. */
   readonly isSecret?: boolean;
   /** Whether the setting is a retention limit. A value of 0 then causes a warning that it means "keep everything". */
   readonly isRetention?: boolean;
@@ -658,7 +658,7 @@ function retention(
   return { ...type, description, fallback: () => 0, fallbackText };
 }
 
-/** `dataDir` → `data-dir`: the key in a file, and with two hyphens the flag. */
+/** Converts a setting name to its configuration file key: `dataDir` → `data-dir`. The flag is `--` plus that key. */
 export function keyOf(name: string): string {
   return name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 }

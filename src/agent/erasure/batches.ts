@@ -30,8 +30,8 @@ export class Batches {
   }
 
   /**
-   * The batches of a range that retention has not deleted. Offsets that cannot be read are passed to `onUnreadable`,
-   * with an error that names them.
+   * Yields the batches in an offset range, skipping any that retention has deleted. If some offsets cannot be read,
+   * calls `onUnreadable` with an error that names those offsets.
    */
   async *read(
     records: PartitionRecords,

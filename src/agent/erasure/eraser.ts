@@ -166,7 +166,10 @@ export class Eraser {
   readonly #locks = new Map<string, { readonly lock: Semaphore; count: number }>();
   /** The work that `close` waits for, because it reads the log. */
   readonly #running = new Set<Promise<unknown>>();
-  /** The searches for consumer error messages that have not started yet, by the topic whose records were erased. */
+  /**
+   * The queued searches (see `ErrorSearch`), keyed by the topic whose records were erased. A search is removed from
+   * this map when it starts.
+   */
   readonly #errorSearches = new Map<string, ErrorSearch>();
 
   constructor(deps: EraserDeps) {
@@ -502,7 +505,8 @@ export class Eraser {
     };
     const next: ErrorSearch = this.#errorSearches.get(topic) ?? {
       archiveFromIndex,
-      // `eraseKey` holds the lock of the topic, so this uses a separate lock. No topic has spaces in its name.
+      // Use a separate lock, because the caller `eraseKey` already holds the topic's lock. This lock's name cannot
+      // collide with a topic name, because it contains spaces.
       problems: this.#exclusively(`errors of ${topic}`, run),
     };
     this.#errorSearches.set(topic, next);
@@ -526,8 +530,9 @@ export class Eraser {
     const search = new Search(this.#deps, { kind: "errors", topicIds: [stateId], sourceIds });
     await search.searchReadable();
     await search.searchRemoved(archiveFromIndex);
-    // Check the erased-range quota of both topics. The new ranges result from an erasure in `topic`, but they are
-    // offsets of the consumer state topic, and will count against its quota afterwards.
+    // Erasing the error messages adds erased ranges, which are subject to a quota. Check the quota of `topic`, whose
+    // erasure caused them. Also check the quota of the consumer state topic, because the error messages are stored
+    // there, so the new ranges will count against that topic.
     for (const id of [topicId, stateId]) await this.#ensureCapacity(id, search.found.count);
     const end = search.found.all.at(-1)?.to ?? 0;
     const state = replica.topicTable.partition({ topicId: stateId, partition: 0 });

@@ -16,8 +16,8 @@ export const problemsShownMax = 20;
  */
 export const letterSearchesMax = 8;
 /**
- * The number of offset ranges in the archived consumer state that a server remembers as containing no errors. Ranges
- * beyond this limit are read again by each search.
+ * The maximum number of ranges in the `errorless` cache, which lists the archived offsets of the consumer state topic
+ * that contain no consumer error messages. Ranges that do not fit are read again by every search.
  */
 export const errorlessRangesMax = 50_000;
 /**

@@ -37,8 +37,9 @@ export class RangeShares {
     for (const id of this.#names.keys()) {
       if (!counts.has(id) && table.withId(id) === undefined) this.#names.delete(id);
     }
-    // A cluster administrator may administer every topic, so count only this topic's ranges against its quota.
-    // Otherwise, erasures by other teams could exhaust that quota.
+    // A client is normally charged for the erased ranges of every topic that it administers. For a cluster
+    // administrator that would be all topics, so other teams' erasures could exhaust its quota. Charge such a client
+    // only for the ranges of `topicId`.
     const isOwn = administers?.(DEFAULT_TOPIC) === false ? administers : () => false;
     const quota = new Quota(logLimits.erasedRangesMax);
     for (const [id, count] of counts) {

@@ -27,7 +27,9 @@ import * as limits from "./limits.ts";
 import { mayHaveLetters, testsOf } from "./sought.ts";
 import type { Sought } from "./sought.ts";
 
-/** Passes the archived batches that `search` selects to `search.take`. See `ArchivedBatches`. */
+/**
+ * Reads the batches that `search` selects from the archive, and calls `search.take` for each. See `ArchivedBatches`.
+ */
 export type ArchiveSearch = (search: BatchSearch) => Promise<void>;
 
 export interface SearchDeps {
@@ -54,7 +56,7 @@ interface PeerResponse {
 }
 
 export class Search {
-  /** The sought records that are not erased yet. */
+  /** The offset ranges of the matching records, excluding those that are already erased. */
   readonly found: Erasures = new Erasures();
   /** The records in `found` that are neither deleted nor compacted away. */
   readonly readable: Erasures = new Erasures();
@@ -260,7 +262,8 @@ export class Search {
       if (!(error instanceof ProglogError) || this.#isFull) throw error;
       if (this.#isDiskComplete) return;
       const { code, message: reason } = error;
-      // Only log the reason, because it names the bucket, which a topic's administrator need not know.
+      // Write the error to the server's log, but keep it out of the response. Its message names the bucket, which
+      // should not be revealed to a topic's administrator.
       observer.log("warn", "archive.failed", { task: "search", code, reason });
       this.#note(
         "The archive was not searched for deleted and compacted records: see archive.failed in the leader's log.",
@@ -300,8 +303,8 @@ export class Search {
         if (last?.to === offset) last.to += 1;
         else ranges.push({ from: offset, to: offset + 1 });
       });
-      // Try the erasure in memory: it is irreversible, and every server must be able to recompress the rest of the
-      // batch.
+      // Do a dry run on a compressed batch, to verify that its remaining records can be recompressed. A committed
+      // erasure cannot be undone, so every server must be able to apply it.
       if (ranges.length > 0 && isCompressed(batch)) await eraseRecords(batch, ranges);
     } catch (error) {
       if (!isUnreadable(error)) throw error;

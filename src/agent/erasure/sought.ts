@@ -1,4 +1,4 @@
-/** Which records an erasure looks for. Servers send each other a `Sought` as JSON. */
+/** Defines `Sought`, the criteria for the records to erase. Servers exchange these criteria as JSON. */
 import { limits, sourcesOf } from "#base";
 import type { RecordCursor } from "#base";
 import { keyOfPending, originOfLetter, positionOfError } from "#groups/consumers/driver";
@@ -46,7 +46,10 @@ export function mayHaveLetters(sought: Sought, name: string): boolean {
 /** Whether the cursor's current record matches the search. */
 export type RecordTest = (record: RecordCursor) => boolean;
 
-/** Returns a function that gives the record test for a topic, or undefined if no record of that topic can match. */
+/**
+ * Returns a function that maps a topic id to a predicate for the records that `sought` describes. That function returns
+ * undefined for a topic that cannot contain a match.
+ */
 export function testsOf(
   sought: Sought,
   table: TopicTable,

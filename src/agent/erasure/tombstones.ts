@@ -25,7 +25,7 @@ interface Last {
   readonly hasValue: boolean;
 }
 
-/** A key of the records to erase. */
+/** The state tracked for each distinct key among the records being erased. */
 interface Key {
   /** The key's last record in the erased range. */
   erased: Omit<Last, "hasValue">;
@@ -95,7 +95,8 @@ export class Tombstones {
     if (this.#keys.size === 0) return;
     const { partitions } = this.#erasedIn.topic;
     for (const partition of partitions) await this.#catchUp(partition);
-    // Filter the keys before any append, because the tombstones themselves would look like later records.
+    // A key needs a tombstone only if its latest record is being erased. Decide that for all keys before appending
+    // anything, because a new tombstone would itself count as its key's latest record.
     for (const [name, key] of this.#keys) if (!this.#isCurrent(key)) this.#keys.delete(name);
     for (const partition of partitions) {
       while (this.#revivedIn(partition).length > 0) await this.#appendSome(partition);
@@ -116,8 +117,8 @@ export class Tombstones {
       for (let attempt = 0; attempt < limits.tombstoneAttemptsMax; attempt++) {
         const expectedOffset = await this.#catchUp(partition);
         this.#dropPending(partition);
-        // Tables compare records of different partitions by timestamp. The tombstone takes the erased record's
-        // timestamp, so that a newer value in another partition still wins.
+        // Give each tombstone the timestamp of the erased record. Client-side tables order records from different
+        // partitions by timestamp, so a later timestamp could delete a newer value in another partition.
         const tombstones = this.#revivedIn(partition).map((name) => ({
           key: Buffer.from(name, "latin1"),
           timestampMs: Math.max(0, this.#keys.get(name)?.erased.timestampMs ?? 0),

@@ -30,7 +30,10 @@ export function erasureMethods(
   };
 }
 
-/** `access` is undefined if there is no ACL, or if a follower of release 0.3.0 has forwarded the command. */
+/**
+ * Whether the client may erase records in `topic`. Always true if `access` is undefined, which means that there is no
+ * ACL, or that a 0.3.0 follower forwarded the command.
+ */
 function allows(access: CallAccess | undefined, topic: string): boolean {
   return access?.allows(topic) ?? true;
 }

@@ -4,7 +4,9 @@ import type { LeaderMethodName } from "#api/methods";
 import { ProglogError } from "#base";
 import type { Caller } from "#server/service";
 
-/** The leader sends this to a server that it will remove. */
+/**
+ * The method that the leader calls on a server before removing it, so that the server finishes its in-flight appends.
+ */
 export const DEPART = "Depart";
 
 /**

@@ -79,12 +79,15 @@ export class LeaderMethods implements ClusterControl {
     deps.calls.handle("longPoll", (payload) => this.#respond(decodeForwardedCall(payload)));
   }
 
-  /** Rejects current and future long polls, because they would delay a graceful shutdown. */
+  /** Fails all waiting long polls and rejects new ones, so that they do not delay a graceful shutdown. */
   endWaits(): void {
     this.#stopping.abort();
   }
 
-  /** All parts register before the ports open, so no command arrives before its handler. */
+  /**
+   * Registers a component's command handlers. All components do so before the ports open, so a command cannot arrive
+   * before its handler is registered.
+   */
   register(handlers: SomeHandlers): void {
     for (const name of Object.keys(handlers)) {
       assert(!Object.hasOwn(this.#handlers, name), `${name} has only one handler`);
@@ -93,8 +96,8 @@ export class LeaderMethods implements ClusterControl {
   }
 
   /**
-   * Lets one handler call another directly. Through `ask`, the inner call could wait for a leadership transfer that is
-   * itself waiting for the outer call.
+   * Returns a method's handler, so that another handler can call it directly. Using `ask` for such a nested call could
+   * deadlock: the inner call would wait for a leadership transfer, while the transfer waits for the outer call.
    */
   handlerOf<Name extends LeaderMethodName>(name: Name): NonNullable<SomeHandlers[Name]> {
     const handler = this.#handlers[name];
@@ -146,7 +149,7 @@ export class LeaderMethods implements ClusterControl {
         return await this.#deps.ownRemoval.asked(response, {});
       } catch (error) {
         const { code, notAppended } = ProglogError.from(error);
-        // Without a leader, the status of this server is still useful.
+        // If the leader is unreachable, return this server's own status instead of an error.
         if (name === "GetStatus" && UNREACHABLE.has(code)) return this.#decide(name, request);
         // A method that only reads is safe to retry even if it has started. Long polls depend on this, because a
         // leader shuts down without waiting for them.
@@ -183,11 +186,13 @@ export class LeaderMethods implements ClusterControl {
     const { scope, slow = false, applicationCall, longPoll = false } = METHODS[name];
     const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
     const targetsTopic = scope === "topic" || topicOf(request) !== undefined;
-    // A leader of an earlier version would ignore the topic, and for example delete records of `default`.
+    // Do not forward a command about a topic until all servers support topics. An older leader would ignore the topic
+    // name and apply the command to the `default` topic, which could delete the wrong records.
     if (targetsTopic && topicsRejection !== undefined) throw topicsRejection;
     const log = topicOf(request) ?? "";
     const { creator = "", settings, waitMs = 0 }: CommonFields = request;
-    // An older leader would store the setting but keep deleting unfinished records.
+    // Reject the topic setting that keeps unfinished records until all servers support it. An older leader would store
+    // the setting, but would still delete records that consumers have not finished.
     const tooEarly =
       keepsUnfinished(settings) && this.#deps.replica.levels.rejection(KEEP_UNFINISHED_LEVEL);
     if (tooEarly) throw tooEarly;

@@ -50,7 +50,8 @@ export class MemberMethods {
   /** Adds a learner. The reconciler makes it a voter when it has caught up. */
   async #add({ name }: ControlRequest<"AddMember">): Promise<ControlResponse<"AddMember">> {
     const { replica, servers, links } = this.#cluster;
-    // The leader is reported like any other member, so that the response does not depend on which server leads.
+    // If the server to add is the leader itself, respond as for any other existing member. The result of the command
+    // must not depend on which server happens to lead.
     if (replica.leader?.name === name) {
       return { member: clusterMemberOf(this.#cluster, replica.leader) };
     }
@@ -66,8 +67,8 @@ export class MemberMethods {
   }
 
   /**
-   * A leader does not remove itself. It first transfers the leadership, and the new leader removes it, so that the
-   * remaining servers learn that the removal is committed.
+   * Removes the named member. If that member is this leader, it transfers the leadership instead, and the command is
+   * retried on the new leader. This ensures that the remaining servers learn that the removal is committed.
    */
   async #remove(
     { name, force = false }: ControlRequest<"RemoveMember">,
@@ -106,7 +107,10 @@ export class MemberMethods {
     }
   }
 
-  /** Rejects a removal after which no majority is reachable, because the cluster could not change anything any more. */
+  /**
+   * Throws unless a majority of the voters that remain after removing `gone` is reachable. Without that majority, the
+   * cluster could no longer commit anything.
+   */
   #checkMajorityWithout(gone: number): void {
     const { replica } = this.#cluster;
     const left = replica.status.configuration.voters.filter(({ replicaId }) => replicaId !== gone);

@@ -14,13 +14,18 @@ export interface CommonFields {
   readonly creator?: string | undefined;
 }
 
-/** The topic named by the `log` field; undefined for `default`, which predates topics and has its own retention. */
+/**
+ * Returns the topic that the request's `log` field names. Returns undefined for the `default` topic, which is handled
+ * separately because it predates named topics and has its own retention settings.
+ */
 export function topicOf({ log = "" }: CommonFields): string | undefined {
   return leaderTarget(partitionIn({ log }))?.topic;
 }
 
-/** Throws like `partitionIn`. */
+/**
+ * Returns the partition that a request targets. Throws `UNKNOWN_LOG` for a nonzero partition of the `default` topic.
+ */
 export function partitionOf({ log = "", topic, partition = 0 }: CommonFields): TopicPartition {
-  // Only in the field `log` does an empty name mean `default`.
+  // An empty `log` field means the `default` topic, but an empty `topic` field does not.
   return topic === "" ? { topic, partition } : partitionIn({ log: topic ?? log, partition });
 }

@@ -5,7 +5,7 @@ import type { ProducerTable } from "#cluster/replica";
 import { openDataLog } from "../data-log.ts";
 import type { DataLog, DataLogOptions, DataLogSettings } from "../data-log.ts";
 
-/** The log of a server, opened by this process without the server. */
+/** An open data directory and its log, for use without a running server. */
 export interface ReleasedDataLog extends AsyncDisposable {
   readonly directory: DataDirectory;
   readonly log: ReleasedLog;

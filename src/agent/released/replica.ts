@@ -100,13 +100,13 @@ type Members = Pick<
   | "silentMs"
 >;
 
-/** The members of a partition that `read` and `readCached` use. */
+/** The properties and methods of `CommittedPartition` that `read` and `readCached` use. */
 type CommittedRecords = Pick<
   CommittedPartition,
   "highWatermark" | "lowestOffset" | "readBatches" | "readCached"
 >;
 
-/** Starts the replica of an opened log. All appends go through it, with or without a server. */
+/** Starts a Raft replica on an open log. All appends must go through the replica, even if no server is running. */
 export async function startReleasedReplica(
   data: ReleasedDataLog,
   options: Parameters<typeof startReplica>[1],
@@ -183,7 +183,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.consensus.commitIndex;
   }
 
-  /** Whether this replica leads and can decide appends and membership changes. */
+  /** Whether this replica is the leader and is ready to process appends and membership changes. */
   get isLeading(): boolean {
     return this.#replica.isLeading;
   }
@@ -203,7 +203,10 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.appends.notLeader();
   }
 
-  /** Whether this is a new replica that still has to ask the others for entries that the archive has lost. */
+  /**
+   * Whether this new replica still has to copy entries from other replicas, because they were missing from the archive
+   * from which it built its log.
+   */
   get isIncomplete(): boolean {
     return this.#replica.peerEntries.isIncomplete;
   }
@@ -274,7 +277,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.topicTable;
   }
 
-  /** The committed records of a partition in `topicTable`; undefined if it is not there. */
+  /** Returns a partition's committed records, or undefined if `topicTable` has no such partition. */
   recordsAt(of: TopicPartition): CommittedPartition | undefined {
     return recordsAt(this.#replica, of);
   }
@@ -346,7 +349,10 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.levels.isPlacementChecked;
   }
 
-  /** Whether every server performs the check of `isPlacementChecked`, so that it survives a leader change. */
+  /**
+   * Like `isPlacementChecked`, but true only if every server validates `partitionCount`. Appends are then still
+   * validated after a leader change.
+   */
   get isPlacementAlwaysChecked(): boolean {
     return this.#replica.levels.isPlacementAlwaysChecked;
   }
@@ -404,12 +410,18 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.log.committedTopics.erasures;
   }
 
-  /** Whether a record of the range may have changed since `erasures` had this value. */
+  /**
+   * Whether any record in `range` may have changed since an earlier read. Pass the value that the `erasures` property
+   * had at the time of that read.
+   */
   hasChanged(erasures: number, of: PartitionId, range: OffsetRange): boolean {
     return this.#replica.log.committedTopics.changes.hasSince(erasures, of, range);
   }
 
-  /** Erases the content of records permanently. `prepare` runs between the checks and the erasure. */
+  /**
+   * Permanently erases the content of the records in `range`. `prepare` is called after the request has been validated,
+   * and before anything is erased.
+   */
   eraseRecords(
     of: TopicPartition,
     range: OffsetRange,
@@ -419,8 +431,8 @@ export class ReleasedReplica implements AsyncDisposable {
   }
 
   /**
-   * Erases committed records whose erasure the caller has already tested in memory. Rejects like
-   * `checkRoomForErasures`.
+   * Erases the given ranges of committed records. The caller must first have verified, with a dry run in memory, that
+   * their batches can be rewritten. Rejects with `RESOURCE_EXHAUSTED` if the log cannot track that many more ranges.
    */
   eraseAll(erasures: readonly Erasure[]): Promise<void> {
     return this.#replica.eraser.eraseAll(erasures);

@@ -73,7 +73,10 @@ const ANNOUNCED: Readonly<Record<ListenerFlag, ClientAddress>> = {
   "external-port": "externalAddress",
 };
 
-/** The members that lack a listener which others have. Members that gossip does not know are ignored. */
+/**
+ * Returns the names of the members that do not have the listener `flag`, provided that at least one member does.
+ * Members that gossip has not discovered are ignored.
+ */
 export function membersWithout({ replica, servers }: ClusterParts, flag: ListenerFlag): string[] {
   const known = membersOf(replica.status.configuration).filter((each) => servers.describe(each));
   const names = [...new Set(known.map(({ name }) => name))];

@@ -11,8 +11,8 @@ interface PendingRequest extends Leadership {
 }
 
 /**
- * The leader's response to `GetStatus`, for a follower. A dead leader does not respond for many seconds, so callers
- * wait only briefly, and then get the previous response. At most one call to a leader is in flight.
+ * Fetches and caches the leader's `GetStatus` response on a follower. A call to a dead leader takes many seconds to
+ * fail, so callers wait only briefly, and then use the cached response. At most one call per leader is in flight.
  */
 export class LeaderStatus {
   readonly #ask: () => Promise<ClusterStatus>;

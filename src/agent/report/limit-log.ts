@@ -2,13 +2,13 @@ import { LIMIT_REACHED, remedyFor } from "#base";
 import type { Clock, Fields, Observer, SharedLimit } from "#base";
 import * as limits from "../limits.ts";
 
-/** A limit that has recently rejected or dropped something. */
+/** A resource limit that recently caused the server to reject a request or to drop data. */
 export interface ReachedLimit {
   readonly limit: SharedLimit;
   /** How often the limit was reached. The count restarts after a whole window without an occurrence. */
   readonly count: number;
   readonly isDrop: boolean;
-  /** The subject of the latest occurrence. */
+  /** The client that most recently reached the limit. */
   readonly subject: string;
 }
 
@@ -21,7 +21,7 @@ interface History {
   omitted: number;
 }
 
-/** Rate-limits the log event `limit.reached`, and keeps its occurrences for the status. */
+/** Rate-limits the `limit.reached` log event, and tracks recently reached limits for the server's status warnings. */
 export class LimitLog {
   readonly #clock: Clock;
   readonly #byLimit = new Map<SharedLimit, History>();
@@ -45,7 +45,7 @@ export class LimitLog {
       .map(({ latest }) => latest);
   }
 
-  /** Returns the fields of the event; undefined if it is omitted. */
+  /** Counts a `limit.reached` event. Returns the fields to log, or undefined if the rate limit suppresses the event. */
   #note(fields: Fields): Fields | undefined {
     const nowMs = this.#clock.monotonic();
     const limit = fields["limit"] as SharedLimit;
@@ -63,7 +63,8 @@ export class LimitLog {
       history.loggedAtMs = nowMs;
       logged.clear();
     }
-    // The rate limit is per subject, so that one client's flood of events does not hide another client's loss.
+    // Rate-limit each client separately. Otherwise a flood of events from one client could suppress the log line that
+    // reports another client's dropped data.
     if (logged.has(subject) || logged.size >= limits.limitSubjectsLoggedMax) {
       history.omitted += 1;
       return undefined;

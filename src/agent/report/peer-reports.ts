@@ -69,8 +69,8 @@ export class PeerReports {
   }
 
   /**
-   * Whether the other server with this name is connected and in service. A replaced server and its replacement share a
-   * name for a while.
+   * Whether the named peer is connected and in service. While a server is being replaced, the old and the new member
+   * have the same name, and it is enough that either is available.
    */
   isAvailable(name: string): boolean {
     return this.#others.some(
@@ -127,9 +127,10 @@ export class PeerReports {
         .then(end, (error: unknown) => {
           if (!(error instanceof ProglogError)) reject(ProglogError.from(error));
           const { code } = ProglogError.from(error);
-          // Too many pending calls say nothing about the other server's health.
+          // `RESOURCE_EXHAUSTED` only means that too many calls are pending, so keep the peer's previous report.
           if (code === "RESOURCE_EXHAUSTED") end();
-          // Servers before 0.6.0 make no reports, so they count as in service while they are connected.
+          // Any other failure marks the peer as out of service, except `UNKNOWN_METHOD`. That error only means that the
+          // peer runs a release before 0.6.0, which does not support reports.
           else end({ isOutOfService: code !== "UNKNOWN_METHOD" });
         });
     });

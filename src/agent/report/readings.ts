@@ -23,7 +23,7 @@ export interface Recent {
 export class Readings {
   readonly series: (name: string) => readonly Series[];
   readonly #clock: Clock;
-  /** Totals at earlier calls of `recent`, the oldest first. */
+  /** Snapshots of the cumulative counters, taken by earlier calls to `recent`. The oldest comes first. */
   #samples: { readonly atMs: number; readonly totals: Recent }[] = [];
 
   constructor(read: Telemetry["read"], clock: Clock) {

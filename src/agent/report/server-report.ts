@@ -82,7 +82,8 @@ export class ServerReport {
   /** The warnings of this server, for its response to `GetStatus`. */
   async warnings(own: ClusterStatus): Promise<StatusWarning[]> {
     const { config, state, log, replica, readings, speed } = this.#deps;
-    // Called to refresh the free disk space, which an idle log does not check by itself.
+    // The result of `admission` is unused. The call measures the free disk space again, which an idle log does not do
+    // by itself.
     log.space.admission();
     replica.appends.reportTables();
     replica.compaction.collect();
@@ -174,7 +175,11 @@ export class ServerReport {
     });
   }
 
-  /** An update takes longer with more groups, so the pause after it is proportional to its duration. */
+  /**
+   * Updates the consumer group gauges, unless the previous update was too recent. With many groups an update is slow,
+   * so the minimum pause is proportional to the previous update's duration. This bounds the share of time spent on
+   * updates.
+   */
   async #updateGroups(): Promise<void> {
     const startedAtMs = this.#clock.monotonic();
     if (startedAtMs < this.#groupsDueAtMs) return;
@@ -193,7 +198,7 @@ export class ServerReport {
 function membersOf(own: ClusterStatus, leaderStatus: ClusterStatus | undefined): MemberStatus[] {
   const { members, commitIndex } = leaderStatus ?? own;
   return members.map(({ name, role, isLeader, rpcAddress, matchedIndex, silentMs, ...told }) => {
-    // A leader of an older release does not report the members' releases.
+    // An older leader does not report which release each member runs, so fall back to this server's own information.
     const release =
       told.release ?? own.members.find(({ replicaId }) => replicaId === told.replicaId)?.release;
     const isKnown = leaderStatus !== undefined && silentMs !== undefined;

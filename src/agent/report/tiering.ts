@@ -2,7 +2,7 @@
 import type { Observer, Tiering } from "#base";
 import type { TieringStatus } from "#storage/log";
 
-/** Undefined for a server that keeps its whole log on its disk. */
+/** Builds the tiered storage section of the status. Returns undefined if the server keeps its whole log on disk. */
 export function tieringOf(tiering: TieringStatus): Tiering | undefined {
   const { limitBytes, coldBytes, lostSegments } = tiering;
   if (limitBytes === 0 && tiering.coldSegments === 0) return undefined;

@@ -17,7 +17,7 @@ import type { SystemResources } from "./system-resources.ts";
 import { evictionAdvice, isAboveLimit, isTiered, diskSpaceAdvice } from "./tiering-advice.ts";
 import type { Views } from "./tiering-advice.ts";
 
-/** What a server knows besides its response to `GetStatus`. */
+/** The local state from which warnings are computed, in addition to the fields of the `GetStatus` response. */
 export interface ServerFacts {
   readonly config: Pick<
     AgentConfig,
@@ -27,7 +27,7 @@ export interface ServerFacts {
   /** See `ReplicaStatus.divergedIndex`. */
   readonly divergedIndex?: number | undefined;
   readonly system?: SystemResources | undefined;
-  /** The members that lack a listener which others have. */
+  /** Returns the names of the members that do not have the listener `flag`, although other members do. */
   readonly withoutListener?: ((flag: ListenerFlag) => readonly string[]) | undefined;
   /** On a follower: a recent response of the leader to `GetStatus`, if there is one. */
   readonly leaderStatus?: ClusterStatus | undefined;
@@ -47,7 +47,10 @@ export interface ServerFacts {
   readonly nowMs: number;
 }
 
-/** The listeners that clients need on every server, because any server can lead. */
+/**
+ * If one server has one of these listeners, all servers need it, because clients must be able to reach whichever server
+ * becomes the leader.
+ */
 const LISTENER_FLAGS = ["kafka-port", "kafka-external-port", "external-port"] as const;
 export type ListenerFlag = (typeof LISTENER_FLAGS)[number];
 
@@ -233,7 +236,8 @@ function* diskWarnings(status: ClusterStatus, facts: ServerFacts, views: Views):
     );
   }
   const { damagedFiles = [], orphanedFile } = facts.damage ?? {};
-  // Take the larger number: the counter includes only damage found by the scrub, and the list only unrepaired damage.
+  // Neither count is complete, so use the larger one. The metric counts only damage that the background scrub found,
+  // and `damagedFiles` omits damage that has already been repaired.
   const ranges = Math.max(
     facts.readings.sum("log_scrub_damaged_ranges_total"),
     damagedFiles.length,
@@ -554,14 +558,18 @@ function* archiveWarnings(
 }
 
 /**
- * These tables shrink only by eviction, so a warning about their size would never clear. `limitWarnings` reports evictions.
+ * The internal tables that get no "nearly full" warning. They remove items only to make room for new ones, so that
+ * warning would never clear. `limitWarnings` reports the evictions instead.
  */
 const EVICTING_TABLES: ReadonlySet<string> = new Set<SharedTable>([
   "producers",
   "transactional_ids",
 ]);
 
-/** Only the leader has these gauges. */
+/**
+ * Warns about problems caused by the clients' workload, such as long-running transactions. These warnings arise only on
+ * the leader, because followers do not have the underlying gauges.
+ */
 function* clientWarnings({ readings }: ServerFacts, views: Views): Warnings {
   for (const { labels, value } of readings.series("table_used_ratio")) {
     const table = labels["table"] ?? "";
@@ -672,7 +680,7 @@ function heldText(readings: ServerFacts["readings"]): string {
 type Samples = ReturnType<ServerFacts["readings"]["series"]>;
 type Labels = Samples[number]["labels"];
 
-/** Looks up the value of a group in a topic; 0 if it has none. */
+/** Indexes metric samples by topic and consumer group. The returned lookup function gives 0 for a missing sample. */
 function byGroup(samples: Samples): (labels: Labels) => number {
   const keyOf = ({ topic, group }: Labels): string => `${topic}/${group}`;
   const values = new Map(samples.map(({ labels, value }) => [keyOf(labels), value]));

@@ -1,7 +1,10 @@
 /** The messages between the pool and its threads. */
 import { AssertionError, errorText, isError, ProglogError } from "#base";
 
-/** A request without a `name` aborts the job or ends the session with this id. */
+/**
+ * A message from the pool to a worker thread. If `name` is set, the thread runs that job. Otherwise it aborts the job,
+ * or ends the `JobSession`, that `id` identifies.
+ */
 export interface Request {
   readonly id: number;
   readonly sessionId?: number | undefined;
