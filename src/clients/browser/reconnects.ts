@@ -18,7 +18,7 @@ export class Reconnects {
     this.#retries = endpoint.retries(follow);
   }
 
-  /** A record has arrived, so the next failure counts as the first. */
+  /** Call this when a record arrives. Resets the retry count and the backoff delay. */
   progressed(): void {
     this.#retries.reset();
   }
@@ -36,8 +36,9 @@ export class Reconnects {
     if (code !== "UNAVAILABLE" && code !== "DEADLINE_EXCEEDED") return false;
     // A long-lived connection counts as healthy, so that occasional restarts over days do not use up the attempts.
     if (performance.now() - this.#connectedAtMs > limits.sseHeartbeatMs) return true;
-    // A stream that the server closed after a temporary error looks like one that a proxy closed. A read without
-    // `follow` tells the two apart: its response is empty only if the server is up to date and has no further record.
+    // The stream may have been closed by a proxy because it was idle, or by the server after a temporary error. Both
+    // look the same to the client, so repeat the read without `follow`. An empty response shows that the stream was
+    // idle: the server is up to date and has no further record.
     const query = queryOf(path);
     query.set("follow", "false");
     query.set("limit", "1");

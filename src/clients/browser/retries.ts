@@ -1,6 +1,6 @@
 import { backoffMs, limits, pause, type ProglogError } from "#base";
 
-/** The delays between attempts: exponential, bounded, and with jitter in the upper half. */
+/** Bounded exponential backoff between attempts. Jitter shortens each delay by up to half. */
 export class Retries {
   readonly #attemptsMax: number;
   #failures = 0;
@@ -9,7 +9,7 @@ export class Retries {
     this.#attemptsMax = attemptsMax;
   }
 
-  /** After progress, the next failure counts as the first. */
+  /** Resets the retry count and the backoff delay. Call this when the operation has made progress. */
   reset(): void {
     this.#failures = 0;
   }

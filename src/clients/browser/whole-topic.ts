@@ -273,8 +273,8 @@ export class HttpWholeTopic {
         await reconnects.failed(caught, path());
       }
     }
-    // Report the records that an open transaction kept out of this read. There are none for a linearizable read, which
-    // has waited for open transactions, or for a read from the end, which requests no existing records.
+    // Report the records that this read omitted because they come after an open transaction. A linearizable read omits
+    // none, because it waits for open transactions. A read from "end" omits none, because it wants only new records.
     if (mustBeFresh || limit <= 0 || options.from === "end") return;
     const heldBack = ends.flatMap((each, at) => heldRange(at, each, position[at] ?? 0));
     reportIncomplete(this.#name, heldBack, options, warn);

@@ -9,7 +9,9 @@ export interface KnownOffsets {
   readonly partition: number;
   /** The offsets reported by one server, which may lag behind the others. */
   readonly offsets: Pick<Offsets, "lowest" | "atTimestamp"> & PartitionEnds;
-  /** The end offsets from a later, linearizable call, if there was one. */
+  /**
+   * The partition's end offsets from a linearizable request. Set only if the client made one after fetching `offsets`.
+   */
   readonly latest?: PartitionEnds | undefined;
   /** The read must include the records below this offset: see `neededEnd`. */
   readonly needed: number;
@@ -60,7 +62,8 @@ export function planRead(
   let start: number;
   if (from === "start") start = lowest;
   else if (from === "end") start = readEnd;
-  // If the server has no record at or after that time, the first match may be a record that it does not have yet.
+  // If the server found no record at or after the requested time, start at that server's end offset. The server may be
+  // lagging, so starting any later could skip a matching record.
   else if (typeof from === "object") start = atTimestamp ?? next;
   else start = from;
   const end = follow === true ? Infinity : readEnd;
@@ -70,8 +73,8 @@ export function planRead(
 }
 
 /**
- * Whether an offset is past all known records. Another client may have got it from a server that is ahead, so only the
- * `latest` ends can show that it is out of range.
+ * Whether an offset is past the highest known end offset. The offset may still be valid, because it can come from a
+ * server that is further ahead. Fetch the linearizable end offsets (`latest`) before rejecting it as out of range.
  */
 export function isBeyondEnd(offset: number, known: KnownOffsets): boolean {
   return offset > logEndOf(known);
@@ -86,8 +89,9 @@ export function checkStart(start: number, known: KnownOffsets): void {
 }
 
 /**
- * One past the last record that a read must include: the caller's `minOffset`, and the client's own appends to the
- * topic with this epoch. Another server may have acknowledged them, and the server being read may not have them yet.
+ * Returns the offset after the last record that a read must include. A read must include the record at `minOffset`, and
+ * this client's own appends unless the topic has been recreated since. The end offset of the server being read is not
+ * enough, because that server may not have replicated these records yet.
  */
 export function neededEnd(
   own: OwnEnd | undefined,

@@ -18,7 +18,7 @@ export interface TopicOptions {
    */
   readonly partition?: number | undefined;
   /**
-   * Appends create a missing topic, with one partition and no settings.
+   * If true, appending to a missing topic creates it, with one partition and no settings.
    * @defaultValue `false`
    */
   readonly create?: boolean | undefined;
@@ -57,9 +57,9 @@ export type Position = number | "start" | "end" | Date;
 
 export interface StreamOptions extends SignalOptions, IncompleteOptions {
   /**
-   * Waits for new records. If false, the read stops at the end offset from when the loop started, or earlier at an open
-   * transaction. If it must include records after that transaction, such as this client's own appends, it waits for the
-   * transaction to end.
+   * If true, the read keeps waiting for new records. If false, it stops at the end offset as of the start of the read,
+   * or earlier at the first open transaction. The read waits for that transaction to end only if it must include later
+   * records, such as this client's own appends.
    * @defaultValue `false`
    */
   readonly follow?: boolean | undefined;
@@ -103,7 +103,9 @@ export function streamOf<T>(
 export interface OwnEnd {
   /** One past the highest acknowledged offset, or 0 if there is none. */
   readonly next: number;
-  /** A recreated topic has a higher epoch, and its offsets begin at 0. */
+  /**
+   * The epoch of the topic to which `next` refers. Recreating a topic raises its epoch and restarts its offsets at 0.
+   */
   readonly topicEpoch?: number | undefined;
 }
 

@@ -24,7 +24,9 @@ interface AnyScheduleOptions extends DelayOptions {
   readonly timeZone?: string | undefined;
   /** Skips an occurrence of `cron` while a consumer group of the topic has not finished the previous one. */
   readonly overlap?: "skip" | undefined;
-  /** An idempotency key: further records with this value are dropped for `dedupeMs`, so retries are safe. */
+  /**
+   * An idempotency key. For `dedupeMs`, the server drops further records with the same `dedupeId`, so retries are safe.
+   */
   readonly dedupeId?: string | undefined;
   /**
    * The deduplication window, at most 7 days.
@@ -50,7 +52,7 @@ export interface ScheduleAnswer {
   readonly id: string;
   /** When the record is due. For a duplicate, the due time of the original record. */
   readonly at: Date;
-  /** The `dedupeId` was used within its window, so the record is dropped. */
+  /** True if the record was dropped because its `dedupeId` had already been used within the deduplication window. */
   readonly duplicate: boolean;
 }
 
@@ -67,9 +69,9 @@ const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
 };
 
 /**
- * Whether `produce` must send a `Schedule` request instead of a plain append. An `id` without other scheduling options
- * is enough if it is a non-empty string and the topic is not `default`, which cannot have pending records. Any other
- * lone `id` is treated as an unknown option.
+ * Whether `produce` must send a `Schedule` request instead of a plain append. It must if any of `SCHEDULING_OPTIONS` is
+ * set, or if `id` is a non-empty string. `id` does not count for the `default` topic, which cannot have delayed
+ * records. A plain append treats `id` as an unknown option.
  */
 export function isScheduled(options: object, topic: string): options is ScheduleOptions {
   const { id }: AnyScheduleOptions = options;
@@ -84,8 +86,9 @@ function hasSchedulingOptions({ delayMs, at, cron, dedupeId }: AnyScheduleOption
 }
 
 /**
- * Adds the `ScheduleAnswer` fields to the result. With `delayMs` or `at` explicitly undefined, the append is an
- * ordinary one, but the caller's overload still promises those fields.
+ * Adds the `ScheduleAnswer` fields to the result of a plain append if the options contain `delayMs: undefined` or
+ * `at: undefined`. Such a call has no delay, but TypeScript selects the `produce` overload that returns a
+ * `ScheduleAnswer`.
  */
 export function withScheduleFields<Result extends object>(
   options: object,
@@ -96,9 +99,11 @@ export function withScheduleFields<Result extends object>(
 }
 
 /**
- * Removes delay fields from the record if the options also give a time, as in `produce(job, { at: job.at })`. Such
- * fields are normally rejected: they have no effect on a record, so the job would silently run early. Here the options
- * supply the delay, so the fields are harmless.
+ * Strips delay fields such as `at` from the record if the options specify a delay, as in
+ * `produce(job, { at: job.at })`.
+ *
+ * A record with such a field is normally rejected, because only the options can delay it, and the job would silently
+ * run early. That risk does not exist when the options specify the delay.
  */
 export function withoutRepeatedDelay(
   record: ProducerRecord,
@@ -113,7 +118,7 @@ export function withoutRepeatedDelay(
   return record;
 }
 
-/** Fractions of a millisecond are rounded up. `checkChange` checks the result. */
+/** Converts the options to a `Delay`, rounding up to whole milliseconds. Validate the result with `checkChange`. */
 export function delayOf(options: AnyScheduleOptions): Delay {
   const { id, at, cron } = options;
   const isNow = id !== undefined && at === undefined && cron === undefined;

@@ -63,9 +63,9 @@ export async function* searchPages<Found>(
   let first: SearchPage<Found> | undefined;
   for (;;) {
     const page = await ports.ask(request).catch(explainOldServer);
-    // Report the records that an open transaction kept out of the search (`heldBack`). Only the first response lists
-    // them, because later requests reuse its end offsets. With `newestFirst`, they would have been the first results,
-    // so report them now instead of at the end.
+    // `heldBack` lists the records that the search omits because they come after an open transaction. Only the first
+    // response has this list, because later requests reuse that response's end offsets. With `newestFirst`, the omitted
+    // records would have come first, so report them now instead of after the last page.
     if (first === undefined && query.newestFirst) report(page.heldBack);
     first ??= page;
     yield page;

@@ -1,6 +1,6 @@
 /**
- * Detects failures of an application's `decode` that do not mean that the record is invalid, such as an unreachable
- * registry.
+ * Distinguishes temporary failures of an application's `decode` function, such as an unreachable schema registry, from
+ * failures caused by an invalid record.
  */
 import { errorText, ProglogError, readError } from "#base";
 

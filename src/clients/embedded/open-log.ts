@@ -47,12 +47,12 @@ export interface OpenLogOptions extends Omit<
   | "sortedChunkBytes"
 > {
   /**
-   * Deletes old segments as long as this many bytes remain. 0 also keeps everything.
+   * Deletes the oldest segments, but keeps at least this many bytes. 0 means `"unlimited"`.
    * @defaultValue `"unlimited"`
    */
   readonly retentionBytes?: RetentionLimit;
   /**
-   * Deletes segments whose last record is older than this. 0 also keeps everything.
+   * Deletes segments whose last record is older than this. 0 means `"unlimited"`.
    * @defaultValue `"unlimited"`
    */
   readonly retentionMs?: RetentionLimit;

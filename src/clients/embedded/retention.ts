@@ -115,7 +115,10 @@ export class EmbeddedRetention {
     await this.#writer.sync();
   }
 
-  /** Applies each topic's retention settings, and then deletes the emptied topics whose settings call for it. */
+  /**
+   * Applies each topic's retention settings. Then deletes the topics that have become empty and are configured for
+   * automatic deletion.
+   */
   async #removeFromTopics(): Promise<void> {
     const { log, clock } = this.#writer;
     if (log.topics.size === 0) return;

@@ -76,8 +76,8 @@ export class EmbeddedTruncation {
     const previous = new TopicTable();
     previous.restore(topicsIn(before.state));
     for (const { id } of [...this.#table.all]) {
-      // Up to 0.6.0, a rejected truncation left `deletions.side` behind, so the log can have topics that are newer than
-      // that file.
+      // Keep topics that were created after `deletions.side` was written (a topic's id is an entry index). Such topics
+      // can exist because releases up to 0.6.0 did not remove the file after a rejected truncation.
       if (id >= before.firstIndex || previous.withId(id) !== undefined) continue;
       this.#writer.put(ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId: id }));
     }

@@ -17,7 +17,10 @@ import { fieldWarnings } from "./warnings.ts";
 
 const utf8 = (text: string): Uint8Array => Buffer.from(text);
 
-/** The time between two truncations or resets. Only running readers keep earlier epochs in memory. */
+/**
+ * The period between two truncations or resets of the log. Epochs form a forward-linked list, so a past epoch is
+ * garbage collected once no running reader needs it.
+ */
 interface Epoch {
   next?: Epoch;
   /** The end offsets of each topic's partitions after the truncation that has ended this epoch. */
@@ -50,7 +53,8 @@ export class EmbeddedWriter {
   }
 
   /**
-   * Returns a function that reports the lowest end offset to which the partition has been truncated since this call.
+   * Starts tracking truncations of a partition. The returned function gives the lowest offset at which the partition
+   * has been truncated since tracking began, or `Infinity` if there was no truncation.
    */
   watchTruncations({ topic, partition }: TopicPartition): () => number {
     let epoch = this.#epoch;
@@ -70,7 +74,10 @@ export class EmbeddedWriter {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  /** Passes the records as one batch to `appendEntry`, which puts them into an entry, and syncs it. */
+  /**
+   * Encodes the records as one batch, and calls `appendEntry` to add the batch to the log. Then fsyncs the log, and
+   * resolves with the result of `appendEntry`.
+   */
   async append<T>(
     records: readonly ProducerRecord[],
     appendEntry: (batch: Uint8Array, nowMs: number) => T,
@@ -131,7 +138,10 @@ export class EmbeddedWriter {
     });
   }
 
-  /** Appends entries that remove these erasure ranges from the topic table, after their records have been deleted. */
+  /**
+   * Appends entries that remove the given erasure ranges from the topic table. Pass only ranges whose records have
+   * already been deleted.
+   */
   putForgotten(ranges: readonly Erasure[]): void {
     if (ranges.length > 0) this.raiseLevel(SPARSE_LEVEL);
     for (let at = 0; at < ranges.length; at += REMOVALS_MAX) {
@@ -149,8 +159,8 @@ export class EmbeddedWriter {
   }
 
   /**
-   * Syncs the log, and makes all durable entries readable. The commit index of the log is not changed: it belongs to
-   * servers, which never truncate what they have committed.
+   * Fsyncs the log, and makes all durable entries readable. Only servers advance the Raft commit index. It stays
+   * unchanged here, because committed entries can never be truncated.
    */
   async sync(): Promise<void> {
     await this.log.sync().catch(throwToCaller);
@@ -176,9 +186,9 @@ export class EmbeddedWriter {
   }
 
   /**
-   * Runs work that must see the log either before or after a truncation, because offsets and topic ids are reused. If a
-   * truncation overlaps the work, the result is discarded. The second attempt locks out truncations, so it cannot
-   * starve.
+   * Runs `work` so that its result is not affected by a concurrent truncation, after which offsets and topic ids are
+   * reused. The first attempt takes no lock. If a truncation overlaps that attempt, the result is discarded, and `work`
+   * runs again with truncations locked out, so two attempts are always enough.
    */
   async betweenTruncations<T>(work: () => Promise<T>): Promise<T> {
     const epoch = this.#epoch;
@@ -228,8 +238,8 @@ export class EmbeddedWriter {
 
   /** Resolves when the running changes are complete. Later ones are rejected with `CLOSED`. */
   async close(): Promise<void> {
-    // Set before waiting: the log closes when it has nothing to write, and new appends would
-    // prevent that.
+    // Reject new appends first. `log.close` waits until no writes are pending, so continued appends could delay it
+    // forever.
     this.#isClosed = true;
     await this.#changed;
     await this.log.close();

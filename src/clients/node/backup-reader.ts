@@ -48,7 +48,7 @@ export class BackupReader {
     return this.#lock.run(() => this.#barrier(signal));
   }
 
-  /** The position before an entry; undefined if the server does not have it. */
+  /** Returns the backup cursor just before the entry at `index`, or undefined if the server lacks that position. */
   cursorAt(index: number, signal?: AbortSignal): Promise<BackupCursor | undefined> {
     return this.#lock.run(async () => {
       await this.#send({ kind: "cursor", index }, signal);
@@ -72,13 +72,14 @@ export class BackupReader {
         else isComplete = true;
       }
     } finally {
-      // The rest of the pack would look like the response to the next request.
+      // Close the session if the pack was not read completely. Otherwise its remaining chunks would be mistaken for the
+      // response to the next request.
       if (!isComplete) this.close();
       this.#lock.release();
     }
   }
 
-  /** Frees the slot of this backup on the server. */
+  /** Ends the session, so that it no longer counts against the server's limit on concurrent backups. */
   close(): void {
     this.#session?.release();
     this.#session = undefined;

@@ -2,9 +2,10 @@ import { ProglogError, type Semaphore, unlessAborted } from "#base";
 import { notSent } from "./not-sent.ts";
 
 /**
- * Runs a call when `semaphore` allows it. Rejects like the call, or if the signal is aborted. With tens
- * of thousands of calls started together, the event loop would not read responses in time, and the
- * connection would fail its keepalive.
+ * Runs `call` once `semaphore` has a free slot. Rejects if the call fails or the signal is aborted.
+ *
+ * Without this limit, tens of thousands of concurrent calls would keep the event loop from reading responses in time,
+ * and the connection's keepalive would time out.
  */
 export function withinLimit<T>(
   semaphore: Semaphore,

@@ -123,14 +123,13 @@ export class Client extends Topic implements AsyncDisposable {
   /**
    * Registers a zod, Valibot or ArkType schema for a topic's values, and returns a codec for `typed`.
    *
-   * The schema's input type is registered as JSON Schema draft 7, and a new subject gets the `LENIENT`
-   * policy. The codec adds a `__value_schema_id` header, and reads JSON with or without Confluent's
-   * prefix. With `validate: true`, Confluent's JavaScript deserializer needs `validateFormats: false` for
-   * types such as `z.uuid()`.
+   * The schema's input type is registered as JSON Schema draft 7, and a new subject gets the `LENIENT` policy. The
+   * codec adds a `__value_schema_id` header, and reads JSON with or without Confluent's prefix. With `validate: true`,
+   * Confluent's JavaScript deserializer needs `validateFormats: false` for types such as `z.uuid()`.
    *
-   * A schema library accepts more than its JSON Schema does, because it trims, coerces and applies
-   * fallbacks. In a topic with `schema.validation`, the codec therefore stores the trimmed text, the
-   * number or the fallback. It rejects a value that would then be read back differently.
+   * A schema library can trim strings, coerce types and substitute fallback values, so it accepts input that the
+   * registered JSON Schema rejects. In a topic with `schema.validation`, the codec therefore stores the converted value
+   * instead of the input. The codec rejects the input if this conversion would change the value that is read back.
    *
    * @throws `INVALID_ARGUMENT` if the schema is incompatible with the topic's earlier schemas.
    * @example

@@ -10,15 +10,16 @@ import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { ConnectOptions } from "./options.ts";
 
-/** The methods that erase, with their fields. */
+/** The allowed request fields of each method that erases records. */
 const ERASURES: Partial<Record<ControlMethodName, Readonly<Record<string, true>>>> = {
   EraseRecords: { from: true, to: true, partition: true, log: true },
   EraseKey: { key: true, log: true },
 };
 
 /**
- * Calls any method of the `cluster.v1.Cluster` gRPC service, as `proglog cluster` does. Calls go to all
- * servers round robin, even one that was just removed, and are retried only if they have not started.
+ * Calls any method of the `cluster.v1.Cluster` gRPC service, as `proglog cluster` does. Calls are distributed round
+ * robin, and can reach a server that was just removed from the cluster. A call is retried only if no server has started
+ * processing it.
  *
  * @example
  * ```ts

@@ -47,7 +47,10 @@ export function defaultPassword(given: PasswordOptions): PasswordOptions {
   return { username, password: given.password ?? process.env["PROGLOG_PASSWORD"] };
 }
 
-/** `PROGLOG_PARTITION`. A value other than "all" only warns, because a program may use the name for itself. */
+/**
+ * Reads `PROGLOG_PARTITION`. A value other than "all" causes a warning instead of an error, because the application may
+ * use this environment variable for its own purposes.
+ */
 export function defaultPartition(): typeof ALL_PARTITIONS | undefined {
   const value = variable("PROGLOG_PARTITION");
   if (value === undefined || value === ALL_PARTITIONS) return value;

@@ -4,20 +4,26 @@ const KiB = 1024;
 const MiB = 1024 * KiB;
 
 /**
- * The size at which plain appends (`produce()` calls) are split into another batch or message, so that the server can
- * start early.
+ * Concurrent `produce()` calls are combined into batches and messages of up to this size. The limit lets the server
+ * start on the first records while the client is still sending the rest.
  */
 export const produceGroupBytesMax: number = 256 * KiB;
-/** The age at which a client replaces its `ProduceGroups` stream, because the leader may have changed. */
+/**
+ * A client reopens its `ProduceGroups` stream after this long, so that appends go directly to the new leader after a
+ * leader change.
+ */
 export const produceGroupsMs = 5_000;
 /** A `ProduceGroups` stream without pending requests is closed after this time, so that the process can exit. */
 export const produceGroupsIdleMs = 100;
 /**
- * If the servers do not support transient producers, plain appends are sent without a producer stamp (id, epoch and
- * sequence) for this long.
+ * If the servers do not support transient producers, the client waits this long before it tries one again. Meanwhile
+ * `produce()` sends batches without a producer id, epoch and sequence.
  */
 export const produceUnstampedMs = 10_000;
-/** How many times in a row a partition may replace a rejected producer before its queued appends are sent unstamped. */
+/**
+ * If the server rejects a transient producer, the client registers a new one. After this many consecutive replacements
+ * for one partition, the client sends that partition's queued appends without a producer id and sequence.
+ */
 export const produceRenewalsMax = 3;
 /**
  * The maximum number of partitions for which a transient producer tracks sequences. Above this, the client registers a
@@ -25,32 +31,38 @@ export const produceRenewalsMax = 3;
  */
 export const producePartitionsMax = 100_000;
 /**
- * A plain append waits this long beyond its deadline for its request to fail, because that error is more specific than
- * a timeout.
+ * How long past its deadline a `produce()` call waits before it reports a timeout. If the underlying request fails in
+ * that time, the caller gets the request's more specific error instead.
  */
 export const produceDeadlineGraceMs = 20;
 /**
- * How long a transient producer's first batch in a partition may be retried. This must stay below the two minutes for
- * which servers keep their deduplication state. After that, a retry could store the batch twice.
+ * How long the client may retry the first batch (sequence 0) that a transient producer sends to a partition. This must
+ * stay below two minutes, after which servers discard the producer's deduplication state. A server without that state
+ * accepts sequence 0 as new, so a later retry could store the batch twice.
  */
 export const produceRememberedMs = 100_000;
 /**
- * The client replaces its transient producer before appending to a partition that it has not used for this long.
- * Servers keep the producer's state for two minutes, so a batch sent within this limit still has time for retries.
+ * If the client has not appended to a partition for this long, it registers a new transient producer first. Servers
+ * discard an idle producer's deduplication state after two minutes, and this limit leaves time for retries before then.
  */
 export const produceIdleMsMax = 60_000;
 /**
- * Retrying a delayed append after its record has become due could add the record twice. A retry counts as safe only if
- * the due time is at least this long after the call's deadline. The margin allows for clock skew.
+ * Retrying a delayed append replaces the pending record with the same id. If that record is already due, the retry
+ * could append it twice. The client therefore treats a retry as safe only if the due time is at least this long after
+ * the call's deadline. The margin allows for clock skew.
  */
 export const scheduleRepeatMarginMs = 10_000;
 /**
- * The interval at which a client checks whether its process was frozen, and the gap between two checks after which it
- * reconnects. A server drops a connection that has not responded to a ping for ten seconds.
+ * A timer fires every `freezeCheckIntervalMs` to detect that the process was suspended. If `freezeMsMin` passes between
+ * two checks, the client reconnects, because a server drops a connection after ten seconds without a response to a
+ * ping.
  */
 export const freezeCheckIntervalMs = 2_000;
 export const freezeMsMin = 9_000;
-/** Workers send results on a stream if their calls are less than this far apart. Also the stream's idle timeout. */
+/**
+ * If `Work` calls with results are less than this far apart, the client sends them over a stream instead of as unary
+ * calls. The stream closes after being idle for the same time.
+ */
 export const workStreamIdleMs = 100;
 /** While the event loop is blocked, leases are extended for at most this multiple of their duration. */
 export const blockedLeasesMax = 10;
@@ -61,7 +73,10 @@ export const leaseChecksPerLease = 12;
  * length, plus the consumer's settings.
  */
 export const leasePlanBytesMax = 262_144;
-/** The maximum size of a gRPC response: the largest record of a compressed batch, with the tags of its headers. */
+/**
+ * The maximum size of a gRPC response. It must fit the largest record that a batch can decompress to, plus the protobuf
+ * overhead of each record header.
+ */
 export const grpcResponseBytesMax: number = readableBatchBytesMax + 8 * readableHeadersMax;
 /** The default timeout of a unary call, including all attempts. */
 export const callTimeoutMs = 30_000;
@@ -76,7 +91,10 @@ export const clientCallsMax = 1_000;
 export const clientPartitionsMax = 10_000;
 /** The timeout of one attempt of a call that is safe to retry. */
 export const attemptTimeoutMs = 10_000;
-/** No retry starts with less than this time left, because a timeout would turn a known outcome into an unknown one. */
+/**
+ * The client does not start a retry with less than this time left before the deadline. The retry would probably time
+ * out, and the caller would get a timeout with an unknown outcome instead of the previous attempt's error.
+ */
 export const attemptTimeMsMin = 200;
 /** The maximum number of servers that a client connects to. It guards against a wrong server list. */
 export const clientServersMax = 64;
@@ -96,7 +114,7 @@ export const serversRetryMsMax = 2_000;
 /** How long a client avoids a server that has rejected a call, or whose stream was silent. */
 export const leavingPassedOverMs = 2_000;
 /**
- * The maximum number of attempts for a `ClusterClient` call, which is retried only if it was rejected before it began.
+ * The maximum number of attempts for a `ClusterClient` call. Only calls that no server began to process are retried.
  */
 export const rejectedAttemptsMax = 5;
 /** The timeout of a server list request. */
@@ -163,21 +181,27 @@ export const tlsProbeTimeoutMs = 2_000;
 export const tlsHangUpsMin = 2;
 
 /**
- * The maximum number of in-flight batches per producer, across all its partitions. At 1,024, a server pauses the
- * stream.
+ * The maximum number of in-flight batches per producer, across all its partitions. It stays below 1,024, the number at
+ * which a server pauses the producer's stream.
  */
 export const producerBatchesSentMax = 1_000;
 /** Small batches share a message up to this size, measured before compression. */
 export const producerMessageBytesMax: number = 256 * KiB;
 /** The total size of the batch buffers that a producer keeps for reuse. */
 export const producerSpareBytesMax: number = 8 * MiB;
-/** While this fraction of the buffer is in flight, the batches of several partitions stay open and keep growing. */
+/**
+ * A producer with open batches for several partitions delays sealing them while at least this fraction of its buffer is
+ * in flight. The batches can then collect more records.
+ */
 export const producerSealedFraction: number = 1 / 4;
-/** When open batches fill this fraction of the buffer, `send` yields to the event loop so that some can be sent. */
+/**
+ * When unsealed batches fill this fraction of the producer's buffer, `send` yields to the event loop so that the
+ * producer can send some of them.
+ */
 export const producerGrownFraction: number = 5 / 8;
 /**
- * Prevents starvation: a due batch is sealed once the batches that have overtaken it total this many times the buffer
- * size.
+ * Keeps a batch from staying open forever while other partitions' batches fill up and are sent. The producer seals a
+ * batch once the data sealed since that batch was opened totals this many times the buffer size.
  */
 export const producerTurnoversMax = 2;
 /** The number of records that a whole-topic producer accepts before it knows the number of partitions. */
@@ -192,14 +216,18 @@ export const producerCompressionsMax = 2;
 export const partitionCountMs = 30_000;
 /** How long a reader waits for a partition count confirmed by the leader, before it accepts any server's count. */
 export const partitionCountTimeoutMs = 2_000;
-/** If a server rejects the stream of a whole topic, its partitions are read separately for this time. */
+/**
+ * If a server rejects a `ConsumeTopic` stream, the client stays in fallback mode for this long. In that mode it reads
+ * each partition with a separate stream.
+ */
 export const topicFallbackMs = 30_000;
 /** The number of partitions that are read concurrently in fallback mode (see `topicFallbackMs`). */
 export const topicStreamsMax = 32;
 /** The total bytes that the streams request in fallback mode. Each stream may exceed its share by one batch. */
 export const topicStreamsBytesMax: number = 32 * MiB;
 /**
- * The pause between the fallback's polls for end offsets: ten times the duration of the last poll, within these bounds.
+ * In fallback mode (see `topicFallbackMs`), the client polls for end offsets. It pauses for ten times the duration of
+ * the last poll, clamped to these bounds.
  */
 export const topicPollMsMin = 50;
 export const topicPollMsMax = 1_000;
@@ -207,16 +235,20 @@ export const topicPollPausePerDuration = 10;
 
 /** How often `UnnamedPartitions` rechecks the partition count of a topic that is used without naming a partition. */
 export const unnamedTopicMs = 60_000;
-/** The lookups that `UnnamedPartitions` makes in a burst, and the pause between further lookups. */
+/**
+ * Rate limit for the partition count lookups of `UnnamedPartitions`: the burst size, and the pause between lookups once
+ * the burst is used up.
+ */
 export const unnamedLookupsBurstMax = 16;
 export const unnamedLookupPauseMs = 1_000;
 /**
- * The page size of a lookup, per wanted topic. It exceeds 1 because unrelated topics can sort between the wanted names.
+ * When `UnnamedPartitions` looks up several topics with one `ListTopics` request, the page size is this many times the
+ * number of topics. The extra room is for unrelated topics whose names sort between the wanted names.
  */
 export const unnamedListedPerTopic = 4;
-/** Failed lookups in a row, after which the client gives up until `unnamedTopicMs` has passed. */
+/** After this many consecutive failed lookups, `UnnamedPartitions` stops trying until `unnamedTopicMs` has passed. */
 export const unnamedLookupAttemptsMax = 5;
-/** The time limit of a lookup, and the time that `close` waits for one. */
+/** The timeout of a partition count lookup, and how long a closing client waits for pending lookups. */
 export const unnamedLookupTimeoutMs = 2_000;
 export const unnamedCloseMs = 250;
 

@@ -55,7 +55,10 @@ import {
 
 /** What `Admin` needs from its client. */
 export interface AdminPorts {
-  /** Retries reads. Retries a change only if it certainly was not applied. */
+  /**
+   * Sends a request. Read-only requests are retried. Other requests are retried only if they certainly were not
+   * applied.
+   */
   call<Name extends ControlMethodName>(
     name: Name,
     request: ControlRequest<Name>,
@@ -131,8 +134,8 @@ export class Admin {
   }
 
   /**
-   * Adds partitions, or changes retention and other settings. Adding partitions moves keys, which breaks
-   * their order.
+   * Adds partitions, or changes retention and other settings. After partitions are added, a key can map to a different
+   * partition, so its new records are not ordered relative to its old records.
    *
    * @throws `UNKNOWN_LOG` if the topic does not exist.
    * @throws `INVALID_ARGUMENT` for fewer partitions, or an invalid setting or option.
@@ -240,7 +243,7 @@ export class Admin {
     return this.#ports.call("ListPending", { ...query, log: topic }, signal);
   }
 
-  /** Returns the latest reasons why the leader rejected records for a topic with `schema.validation`. */
+  /** For a topic with `schema.validation`, returns the reasons for the leader's most recent rejections of records. */
   async refusals(topic: string, options: SignalOptions = {}): Promise<Refusals> {
     checkOptions("refusals()", options, CALL_OPTIONS);
     checkName(topic);

@@ -67,7 +67,8 @@ export interface TopicRetention {
   readonly ms?: RetentionLimit | undefined;
   readonly bytes?: RetentionLimit | undefined;
   /**
-   * The limits delete a record only after every group of the topic has finished it. Use it for job queues.
+   * If true, retention deletes a record only after every consumer group of the topic has finished it. Use this for job
+   * queues.
    * @defaultValue `false`
    */
   readonly keepUnfinished?: boolean | undefined;
@@ -108,7 +109,7 @@ export interface ResetGroupOptions extends GroupTopicOptions {
    * @defaultValue all partitions
    */
   readonly partition?: number | undefined;
-  /** The next record to process. Optional with `order`. */
+  /** The position at which the group resumes. May be omitted if `order` is set. */
   readonly to?: GroupPosition | undefined;
   /** The new ordering mode of a worker group. */
   readonly order?: ConsumerOrder | undefined;
@@ -142,7 +143,7 @@ export interface PermissionsOptions extends SignalOptions {
 }
 
 export interface TransactionsOptions extends SignalOptions {
-  /** Only transactions with records in this topic, and only its partitions. */
+  /** Lists only transactions that have records in this topic, and omits their partitions in other topics. */
   readonly topic?: string | undefined;
   /**
    * The maximum number of transactions.

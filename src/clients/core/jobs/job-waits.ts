@@ -60,7 +60,8 @@ export class JobWaits {
 
   #sendAll(): void {
     this.#isCollecting = false;
-    // Sort by offset: adjacent jobs tend to finish together, so they complete one poll while the other polls stay open.
+    // Sort by offset, so that adjacent jobs share a long poll. They tend to finish together, so only that poll returns
+    // and the other polls can stay open.
     const waits = [...this.#unsent].sort((a, b) => a.position.offset - b.position.offset);
     this.#unsent.clear();
     while (waits.length > 0) void this.#send(waits.splice(0, limits.waitedJobsPerCallMax));

@@ -103,7 +103,10 @@ export class JobCalls {
     });
   }
 
-  /** Each partition has its own polls, so that an invalid partition number fails only its own waits. */
+  /**
+   * Returns the `JobWaits` for a group and partition. Partitions do not share long polls, because one invalid partition
+   * number would then fail the `waitForJob` calls for the valid partitions too.
+   */
   #waitsFor(log: string, group: string, { partition }: JobPosition): JobWaits {
     const key = `${log} ${group} ${partition}`;
     const poll: Poll = async (jobs, waitMs, signal) => {

@@ -1,4 +1,4 @@
-/** The rows of a table, and the offset that they have reached in each partition. */
+/** Stores a table's rows, and tracks the next offset to apply from each partition. */
 import {
   describeValue,
   getUtf8,
@@ -63,7 +63,8 @@ export class Rows<Value> {
   put(key: string, record: SourceRecord, value: Value | undefined): boolean {
     const { partition, offset, timestampMs } = record;
     const previous = this.byKey.get(key);
-    // A key can move when partitions are added. Across partitions, only timestamps order its records.
+    // Adding partitions can map a key to another partition, so a key can have records in several. Offsets are not
+    // comparable across partitions, so keep the record with the later timestamp.
     if (previous && previous.partition !== partition && previous.timestampMs > timestampMs) {
       return false;
     }

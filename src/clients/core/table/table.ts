@@ -116,7 +116,10 @@ class LiveTable<Value> implements Table<Value> {
   #rows: Rows<Value>;
   /** The last successful check. */
   #checked: Check | undefined;
-  /** The epoch in the first response. All reads send it, so that they fail if the topic is recreated. */
+  /**
+   * The topic epoch from the server's first response. Every read sends this epoch, so the read fails if the topic has
+   * been deleted and recreated.
+   */
   #topicEpoch: number | undefined;
   #mustLoad = true;
   #failure: ProglogError | undefined;
@@ -300,7 +303,9 @@ class LiveTable<Value> implements Table<Value> {
       }
       for (const [partition, end] of ends.entries()) rows.advance(partition, end);
       if (!isBehind || topic.tombstoneMs === Infinity) return true;
-      // During the read, compaction may have removed records whose replacements lie beyond the read's end.
+      // During the read, compaction may have removed a key's record in favor of a newer record beyond the read's end
+      // offset. The table would then have neither record. So if compaction has passed that offset, read on to the new
+      // end.
       const later = await this.#ends();
       if (!lacks(later.compactedTo)) return true;
       ({ ends } = later);
@@ -312,7 +317,8 @@ class LiveTable<Value> implements Table<Value> {
   async #load(topic: TopicEnds): Promise<void> {
     const { tombstoneMs } = topic;
     this.#mustLoad = true;
-    // Stop following first. Otherwise the old rows could get ahead of the new rows, and values would revert.
+    // Stop the stream that updates the old rows. Otherwise the old rows could get ahead of the rows being loaded, and
+    // keys would revert to older values when the new rows replace them.
     this.#follower?.stop.abort();
     await this.#follower?.done;
     for (let attempt = 0; attempt < limits.tableLoadAttemptsMax; attempt++) {

@@ -32,7 +32,7 @@ export interface TableRecord extends SourceRecord, ValueReader {
   readonly value: Uint8Array;
 }
 
-/** `value` is undefined if the key was deleted, and `previous` if it is new. */
+/** Called when a key changes. `value` is undefined for a deleted key, and `previous` is undefined for a new key. */
 export type TableListener<Value> = (
   key: string,
   value: Value | undefined,
@@ -40,14 +40,14 @@ export type TableListener<Value> = (
 ) => void;
 
 /**
- * The latest value of each key in a topic, in memory. It follows all partitions until it is closed. After
- * a fatal error, its methods throw that error instead of returning partial data.
+ * An in-memory map of the latest value of each key in a topic. The table follows all partitions until it is closed.
+ * After a fatal error, its methods throw that error instead of returning partial data.
  *
- * - Keys that retention has deleted, and erased values, leave the table within a minute.
- * - After being offline for half of the topic's `delete.retention.ms`, it reloads, because it may have
- *   missed deletions.
- * - Keys are strings. A key that is not UTF-8 is found by its bytes, and listed as U+DC00 and its hex
- *   digits.
+ * - If a key's record is erased or deleted by retention, the table removes it within a minute.
+ * - After being offline for half of the topic's `delete.retention.ms`, the table reloads, because it may have missed
+ *   deletions.
+ * - Keys are strings. To look up a key that is not valid UTF-8, pass its bytes. Iteration returns such a key as the
+ *   character U+DC00 followed by its bytes in hex.
  */
 export interface Table<Value = TableRecord> extends Iterable<[string, Value]>, AsyncDisposable {
   readonly size: number;
@@ -75,9 +75,9 @@ export interface SourceRecord extends DecodedRecord {
 export interface TopicEnds {
   /** The lowest offset of each partition. */
   readonly starts: readonly number[];
-  /** The next offset of each partition, linearizable. */
+  /** The end offset of each partition, fetched with a linearizable read. */
   readonly ends: readonly number[];
-  /** The end of the last compaction round in each partition. */
+  /** For each partition, the offset up to which it has been compacted. */
   readonly compactedTo: readonly number[];
   /** For each partition, a number that changes with each erasure. Always 0 from a 0.3.0 server. */
   readonly lastErasures: readonly number[];
@@ -88,7 +88,7 @@ export interface TopicEnds {
 }
 
 export interface SourceRange {
-  /** The start offset of each partition. Partitions beyond the end of the list are read from their lowest offset. */
+  /** The offset to start at, indexed by partition. A partition without an element is read from its lowest offset. */
   readonly from: readonly number[];
   /** If false, the read is linearizable, and stops at the topic's current end. */
   readonly follow: boolean;
@@ -101,6 +101,6 @@ export interface TableSource {
   readonly testServer?: LinkedServer | undefined;
   warn(text: string): void;
   ends(signal: AbortSignal): Promise<TopicEnds>;
-  /** Fails with `UNKNOWN_LOG` if the topic has a different epoch. */
+  /** Reads a range of records. Fails with `UNKNOWN_LOG` if the topic's current epoch is not `topicEpoch`. */
   records(range: SourceRange, topicEpoch: number | undefined): AsyncIterable<SourceRecord>;
 }

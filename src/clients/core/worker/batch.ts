@@ -11,7 +11,10 @@ interface Item {
 /** The records of one handler call. Records of the same lease are adjacent. */
 export type BatchCall = readonly [BatchHandling, ...BatchHandling[]];
 
-/** The leases of one response. They share one slot, even while the batch is bisected to find a failing record. */
+/**
+ * The leases that one `Work` response granted to a `runBatch` worker. Together they occupy one handler slot, even while
+ * the batch is bisected to find a failing record.
+ */
 export class Batch {
   /** The leases that the worker still holds. */
   readonly leases: Set<HeldLease>;
@@ -40,7 +43,8 @@ export class Batch {
   }
 
   /**
-   * Prepares the next handler call from `#parts`. Returns undefined if the worker no longer holds any of its leases.
+   * Takes the next group of records from `#parts`, and prepares a handler call for those that are still leased. Returns
+   * undefined if none of them is.
    */
   begin(ports: WorkerPorts, nowMs: number): BatchCall | undefined {
     const part = this.#parts.pop() as readonly Item[];

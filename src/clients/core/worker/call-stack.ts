@@ -1,9 +1,12 @@
 /**
- * Tells whether code runs within a handler, so that `close` does not wait for its own caller.
+ * Detects whether the running code was called by a handler. `close` normally waits for the handlers, which would
+ * deadlock if a handler is awaiting `close`.
  *
- * V8's stack traces include the functions that await the running function, at no cost until a trace is captured.
- * `AsyncLocalStorage` would slow down every promise of the program, and browsers lack it. In an engine without such
- * traces, a `close` that a handler awaits after another `await` blocks until it times out.
+ * Detection uses V8's async stack traces, which include the awaiting functions and cost nothing until a trace is
+ * captured. `AsyncLocalStorage` would slow down every promise in the program, and browsers lack it.
+ *
+ * In an engine without async stack traces, detection fails after the handler's first `await`. If the handler then
+ * awaits `close`, it blocks until `close` times out.
  */
 
 const FRAMES_MAX = 200;

@@ -126,8 +126,8 @@ export interface DelayOptions {
   /** The record is appended at this time, by the leader's clock. A number is in milliseconds since 1970. */
   readonly at?: Date | number | undefined;
   /**
-   * Identifies the record for `cancel`, and replaces the topic's pending record with this id. Without a
-   * time, the record is due now.
+   * Identifies the record for `cancel`. If the topic already has a pending record with this id, the new record replaces
+   * it. If you set no delay or time, the new record is due immediately.
    */
   readonly id?: string | undefined;
 }
@@ -171,7 +171,7 @@ export interface Delivery extends LeasedRecord, ValueReader {
    * ```
    */
   produce(topic: string, record: ProducerRecord, options?: OutputOptions): void;
-  /** Removes a topic's pending record with this id, in the same commit. */
+  /** Cancels the delayed record or schedule with this id in `topic`, in the commit that finishes the current record. */
   cancel(topic: string, id: string): void;
 }
 
@@ -198,9 +198,11 @@ export interface Consumer<R = Delivery> extends AsyncIterable<R>, AsyncDisposabl
    */
   run(handler: (record: R) => unknown, options?: RunOptions): Promise<void>;
   /**
-   * Like `run`, with the same errors, but passes several records per call, in order for each key. If the
-   * handler throws, it is retried with each half, down to the failing record, so it must be atomic or
-   * idempotent. After a failed, postponed or rejected record, later records with its key are redelivered.
+   * Like `run`, with the same errors, but passes several records per call. Records with the same key are in order.
+   *
+   * If the handler throws, the worker splits the batch in half and retries each half, until it has isolated the failing
+   * record. The handler must therefore be atomic or idempotent. If a record fails, or is postponed or rejected, later
+   * records with the same key are redelivered.
    *
    * @example
    * ```ts
@@ -210,8 +212,9 @@ export interface Consumer<R = Delivery> extends AsyncIterable<R>, AsyncDisposabl
    */
   runBatch(handler: (records: R[]) => unknown, options?: RunBatchOptions): Promise<void>;
   /**
-   * Shuts down gracefully: stops taking records, waits for running handlers, and commits their results. It
-   * does not wait for the body of a loop, or when called from a handler; the loop or `run` waits instead.
+   * Shuts down gracefully: stops taking records, waits for running handlers, and commits their results. If you call it
+   * from a handler, or while the body of a `for await` loop is running, it returns before the shutdown is complete.
+   * `run` or the loop then waits for the shutdown.
    *
    * @example
    * ```ts

@@ -205,7 +205,10 @@ class DeliveredRecord implements Delivery {
 
 readable(DeliveredRecord.prototype);
 
-/** Fails the record as if its handler had thrown. Loops need this, because an exception would end them. */
+/**
+ * Marks the record as failed, as if its handler had thrown. A `for await` consumer uses this for decoding errors,
+ * because throwing would end the application's loop.
+ */
 export function failDelivery(record: Delivery, reason: unknown): void {
   DeliveredRecord.fail(record as DeliveredRecord, reason);
 }
@@ -221,7 +224,10 @@ function checkOutputTopic(topic: string, method = "produce"): void {
   }
 }
 
-/** Copies the arrays that came with `input`: the program may reuse them before the record is sent. */
+/**
+ * Returns `record` with copies of the byte arrays that it shares with the application's `input`. The application may
+ * overwrite those arrays before the record is sent.
+ */
 export function unshared(record: RecordInput, input: ProducerRecord): RecordInput {
   const { value, key, headers, timestampMs } = record;
   return {

@@ -12,13 +12,14 @@ const MESSAGES_BYTES_MAX = (limits.laneErrorBytesMax * 3) / 4;
 const CAUSE_FIELDS = ["name", "code", "status", "statusCode", "message"];
 
 /**
- * Formats a thrown value with its causes and their codes. Each gets a share of the size limit, so that a long message
- * hides no cause.
+ * Formats a thrown value with its causes and their error codes. The size limit is divided among the messages, so that
+ * one long message still leaves room for the other causes.
  */
 export function describeError(thrown: unknown): string {
   const brief = textsOf(thrown, "without quoted");
   const fits = brief.reduce((sum, text) => sum + utf8Length(text), 0) <= MESSAGES_BYTES_MAX;
-  // Truncating a message can cut off the cause that it quotes, so all causes are listed in that case.
+  // `brief` omits causes that another message already quotes. Truncation could cut off such a quote, so list every
+  // cause if the messages must be truncated.
   return (fits ? brief : shortened(textsOf(thrown, "all"))).join("; cause: ");
 }
 

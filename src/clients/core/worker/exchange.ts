@@ -19,7 +19,10 @@ export interface WorkerIdentity {
   readonly worker: string;
   readonly settings: WorkerSettings;
   readonly follow: boolean;
-  /** The batch size. If set, a call requests one batch of up to this many records, which takes one slot. */
+  /**
+   * The batch size of `runBatch`. If set, each `Work` call requests at most one batch of up to this many records. A
+   * batch occupies one handler slot.
+   */
   readonly size?: number | undefined;
 }
 
@@ -89,7 +92,10 @@ export class WorkExchange {
   #afterQueue: (() => void)[] = [];
   #state: "leasing" | "draining" | "stopped" = "leasing";
   #hasResponse = false;
-  /** The server may list this worker as a group member. A call with no results that requests no leases removes it. */
+  /**
+   * Whether this worker may be in the server's list of group members. To leave the list, the worker sends a `Work` call
+   * that reports no results and requests no leases.
+   */
   #isListed = false;
   #topicEpoch: number | undefined;
   #isTopicMissing = false;
@@ -277,8 +283,8 @@ export class WorkExchange {
 
   #pollWaitMs(): number {
     if (!this.#identity.follow) return this.#hasResponse ? limits.workPollIntervalMsMin : 0;
-    // The poll's wait counts against the lease, because the worker cannot know at which point in the wait the lease
-    // began.
+    // Limit the long poll to one lease extension interval. The worker cannot know when the server granted a lease, so
+    // it measures the lease from when it sent the poll. A longer poll could use up most of the lease.
     const extensionMs = this.#settings.leaseMs / limits.extensionsPerLease;
     return Math.min(limits.workPollMs, Math.floor(extensionMs));
   }
@@ -316,8 +322,8 @@ export class WorkExchange {
         maxLeases: this.#state === "leasing" ? slots * (size ?? 1) : 0,
         maxRecords: size,
         runRecords,
-        // A retry asks for an immediate response instead of long polling. The failure may only have been a proxy
-        // closing an idle poll, and a prompt response keeps that from being reported as an outage.
+        // A retry does not long poll. The previous attempt may have failed only because a proxy closed the idle
+        // request. An immediate response shows that the server is reachable, so the worker does not report an outage.
         waitMs: this.#state === "leasing" && call.failures === 0 ? waitMs : 0,
         settings: this.#settings,
       }),
@@ -408,8 +414,8 @@ export class WorkExchange {
 
 /** Whether a retry can succeed without a change to the program. */
 function isRetryable(error: ProglogError, failures: number): boolean {
-  // These errors are temporary: an operator can free disk space, and another server takes over from a failed or removed
-  // one.
+  // These errors can be resolved on the server side. An operator can free disk space, and another server takes over if
+  // this server's storage has failed or it was removed from the cluster.
   if (error.retryable || error.code === "STORAGE_FAILED" || error.code === "REMOVED") return true;
   // Proxies and broken connections cause occasional `INTERNAL` errors.
   return error.code === "INTERNAL" && failures < limits.retryAttemptsMax;

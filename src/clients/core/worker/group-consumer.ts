@@ -133,7 +133,8 @@ export class GroupConsumer implements Consumer {
     if (this.#started === undefined) return;
     const { worker, ended } = this.#started;
     worker.close(options.timeoutMs);
-    // The caller may be the loop body or a handler. `ended` waits for both, so they must not await it.
+    // `ended` waits for running handlers and for the body of a `for await` loop. If `close` was called from either,
+    // awaiting `ended` would deadlock.
     if (this.#isInLoopBody) await new Promise<void>((resolve) => worker.afterResults(resolve));
     else if (!worker.isInHandler) await ended;
   }

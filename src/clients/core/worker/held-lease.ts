@@ -2,7 +2,8 @@ import { type Lease, type LeasedRecord, limits } from "#base";
 import type { Handling } from "./delivery.ts";
 
 /**
- * A lease that a worker holds. Outside of a batch, it takes one slot, and its records are handled one after the other.
+ * A lease that a worker holds. Except with `runBatch`, each lease occupies one handler slot, and the worker handles its
+ * records sequentially.
  */
 export class HeldLease {
   readonly lease: Lease;
@@ -10,11 +11,14 @@ export class HeldLease {
   next = 0;
   /** The records before this index have a result. */
   reported = 0;
-  /** The running handler call. In a batch, this is the `Handling` of the lease's first record in that call. */
+  /**
+   * The state of the record that a handler is currently processing. If a batch handler is processing several records of
+   * this lease, this is the state of the first.
+   */
   handling: Handling | undefined;
   /** The earliest time at which the lease can expire on the server. */
   deadlineMs = 0;
-  /** After this time, no record may start until the server confirms an extension. */
+  /** After this time, the worker starts no handler for this lease until the server confirms a lease extension. */
   startUntilMs = 0;
   /** The next record is waiting for the server to confirm an extension. */
   isStalled = false;
@@ -25,8 +29,9 @@ export class HeldLease {
    */
   isLost = false;
   /**
-   * Set if the server may have discarded a record's outputs along with a rejected result. The worker must send no more
-   * `done` results for this lease: they would also mark that record as finished, and its outputs would be lost.
+   * Set if the server rejected a result that may have carried outputs (records that the handler produced). The worker
+   * must then send no more `done` results for this lease. A `done` result also finishes all earlier records, so the
+   * record with the rejected result would be finished without its outputs.
    */
   isVoid = false;
   readonly takenMs: number;

@@ -7,9 +7,9 @@ let processId: string | undefined;
 let workersCount = 0;
 
 /**
- * `<host>:<id of the process>#<number>`. The server treats workers with the same name before the `#` as one process,
- * all of whose workers crash together on a poison record. The id is random, because containers reuse host names and
- * pids.
+ * Returns a worker name of the form `<host>:<process id>#<number>`. The part before `#` tells the server which workers
+ * share a process, and therefore crash together on a poison record. The process id is random, because containers reuse
+ * host names and pids.
  */
 export function nextWorkerName(host: string): string {
   processId ??= randomId(systemRandom).toString(36);

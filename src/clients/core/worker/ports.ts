@@ -20,18 +20,21 @@ export interface WorkerPorts {
   readonly nextTurn?: ((callback: () => void) => void) | undefined;
   /** The name of a new worker. Default: a random one. */
   readonly workerName?: (() => string) | undefined;
-  /** Called for each worker. Without it, leases are extended only while the event loop is not blocked. */
+  /** Creates a `LeaseKeeper` for a worker. If omitted, leases are not extended while the event loop is blocked. */
   readonly leaseKeeper?: (() => LeaseKeeper) | undefined;
   warn(text: string): void;
-  /** Called at the end of the topic if the server has not reported which records open transactions hold back. */
+  /**
+   * Fetches the offset ranges that open transactions are blocking. Called when a consumer stops at the end of the topic
+   * and the server's response did not include these ranges.
+   */
   readonly heldBack?: ((topic: string) => Promise<readonly HeldRange[]>) | undefined;
   /** Encodes the strings of an output. Throws `INVALID_ARGUMENT`. */
   inBytes(record: ProducerRecord): RecordInput;
   /** The bytes that the protocol adds to each output and each of its headers, beyond their size in a batch. */
   readonly framingBytes?: number | undefined;
   /**
-   * The client's `recordBytesMax` option. If it is above the default, it also determines the limit on one record's
-   * total outputs.
+   * The client's `recordBytesMax` option. A value above the default also determines the maximum total size of the
+   * records that a handler may produce for one input record.
    */
   readonly recordBytesMax?: number | undefined;
   /** Called when a consumer starts. The returned function is called when it has ended. */
@@ -44,7 +47,10 @@ export interface WorkerPorts {
 
 /** Extends leases from a separate thread, so that they do not expire while handlers block the event loop. */
 export interface LeaseKeeper {
-  /** Repeats this call from the monotonic time `fromMs` on, replacing the previous request. */
+  /**
+   * Sets the lease extension request, replacing any previous one. The keeper sends it repeatedly, starting at the
+   * monotonic time `fromMs`.
+   */
   keep(request: WorkRequest, fromMs: number): void;
   /** The leases that the keeper's latest call has extended. Undefined if there is no new response. */
   takeKept(): KeptLeases | undefined;
@@ -53,7 +59,7 @@ export interface LeaseKeeper {
 
 export interface KeptLeases {
   readonly leases: Iterable<string>;
-  /** The call was not sent before this time. */
+  /** A lower bound for the time at which the keeper sent the extension request. */
   readonly sentMs: number;
 }
 

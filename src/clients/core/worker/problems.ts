@@ -10,9 +10,9 @@ export class Problems {
   readonly #subject: string;
   readonly #listener: ConsumerErrorListener | undefined;
   #intervalEndMs = -Infinity;
-  /** The warnings about records in this interval, including omitted ones. */
+  /** The number of per-record warnings in the current rate-limiting interval, including suppressed warnings. */
   #count = 0;
-  /** For each wait reason, when a response last included it. */
+  /** Maps each reason why the group is blocked (`GroupWait.reason`) to the time when the server last reported it. */
   readonly #waitsSeenMs = new Map<string, number>();
 
   constructor(ports: WorkerPorts, subject: string, listener: ConsumerErrorListener | undefined) {
@@ -40,8 +40,8 @@ export class Problems {
   }
 
   /**
-   * Reports each wait reason once, and again only after it has been absent for an interval, because a group near a
-   * limit hits that limit repeatedly.
+   * Tells the application why the group is blocked. A group near a limit hits it repeatedly, so a reason is reported
+   * again only after the server has not mentioned it for `workerWarningsIntervalMs`.
    */
   reportWaits(waits: readonly GroupWait[], nowMs: number): void {
     for (const [reason, seenMs] of this.#waitsSeenMs) {
@@ -51,7 +51,8 @@ export class Problems {
     for (const { reason, message } of waits) {
       const isNews = !this.#waitsSeenMs.has(reason);
       this.#waitsSeenMs.set(reason, nowMs);
-      // Marked as not retryable, because programs treat a retryable error without a record as an outage.
+      // Mark the error as not retryable. If `onError` gets a retryable error and no record, applications assume that
+      // the cluster is unavailable.
       if (isNews) {
         this.reportWorkerError(
           new ProglogError("UNAVAILABLE", message, { details: { reason, ...NOT_RETRYABLE } }),

@@ -32,7 +32,10 @@ export class RepeatedCall {
     return this.#failures;
   }
 
-  /** Starts an attempt now, cancelling any attempt in flight. `timeoutMs` is added to the request's wait. */
+  /**
+   * Starts an attempt now, cancelling any attempt in flight. The attempt times out after the request's long poll time
+   * (`waitMs`) plus `timeoutMs`.
+   */
   send(timeoutMs: number = limits.workTimeoutMs): void {
     this.cancel();
     const request = this.#listener.request();

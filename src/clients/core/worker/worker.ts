@@ -36,35 +36,41 @@ export type WorkerOptions = WorkerIdentity &
   };
 
 /**
- * Thrown by the internal handler of a `for await` loop after `break` or an exception, which an iterator cannot tell
- * apart.
+ * Thrown by the worker's internal handler when the application exits its `for await` loop early. The cause may be
+ * `break` or an exception: an iterator cannot distinguish them.
  */
 export const LOOP_LEFT: unique symbol = Symbol("the loop was left");
 
 /**
- * Runs a handler for the records that it leases, until it is closed or fails.
+ * Leases records and runs a handler for them, until the worker is closed or fails.
  *
- * It holds at most one lease or batch for each handler that may run, starts no record after the deadline
- * of its lease, and reports no record as done before its handler has returned.
+ * Invariants:
+ *
+ * - The worker holds at most one lease or batch per handler slot.
+ * - No handler starts after the deadline of its record's lease.
+ * - No record is reported as done before its handler has returned.
  */
 export class Worker {
   /** Resolves when no handler, call or timer is left, with the error that ended the worker. */
   readonly ended: Promise<ProglogError | undefined>;
   /**
-   * The records that were held back when the worker closed itself at the end of the topic. Undefined if the server did
-   * not report them.
+   * The offset ranges that open transactions were blocking when a worker without `follow` reached the end of the topic
+   * and closed. Undefined if the server did not report them.
    */
   heldBack: readonly HeldRange[] | undefined = [];
   readonly #ports: WorkerPorts;
   readonly #options: WorkerOptions;
   readonly #problems: Problems;
   readonly #exchange: WorkExchange;
-  /** Each keeper repeats one call. Concurrent batches can hold more leases than fit into a single call. */
+  /**
+   * The keepers that extend leases while the event loop is blocked. Each repeats a single `Work` request, so several
+   * are needed if concurrent batches hold more leases than fit into one request.
+   */
   readonly #keepers: LeaseKeeper[] = [];
   readonly #handle: (held: HeldLease, handling: Handling) => Promise<void>;
   readonly #handleBatch: (batch: Batch, call: BatchCall) => Promise<void>;
   readonly #held = new Map<string, HeldLease>();
-  /** Leases whose next record can start. */
+  /** The leases whose next record is ready to be passed to the handler. */
   readonly #ready = new Deque<HeldLease>();
   /** In batch mode, this set replaces `#ready`. */
   readonly #batches = new Set<Batch>();
@@ -156,7 +162,10 @@ export class Worker {
     return this.#held.size > 0 && isCalledWithin(this.#handle.name);
   }
 
-  /** Stops starting records. If `close` is called several times, the earliest deadline applies. */
+  /**
+   * Begins a graceful shutdown: no new handlers start, and running handlers get `timeoutMs` to finish. If `close` is
+   * called several times, the earliest deadline applies.
+   */
   close(timeoutMs: number = limits.consumerCloseMs): void {
     if (this.#state === "ended") return;
     const { clock } = this.#ports;
@@ -171,7 +180,7 @@ export class Worker {
     this.#advance();
   }
 
-  /** Calls back when the records that are finished now are committed, or the worker has ended. */
+  /** Runs `callback` once the results of all records finished so far are committed, or the worker has ended. */
   afterResults(callback: () => void): void {
     this.#reportProgress();
     this.#exchange.afterResults(callback);
@@ -183,7 +192,8 @@ export class Worker {
     const running = [...this.#held.values()].flatMap(({ handling }) => handling ?? []);
     for (const held of this.#held.values()) {
       held.isLost = held.isVoid = true;
-      // Free the slot now, so that a handler that ignores its signal does not block the next test.
+      // Free the handler slot now. Otherwise a handler that ignores its abort signal would block the application's next
+      // test.
       if (held.handling !== undefined && !keepsSlots) {
         this.#leave(held, held.handling, reason.message);
       }
@@ -223,7 +233,8 @@ export class Worker {
       this.#problems.reportWaits(response.waits, nowMs);
     }
     this.#instructKeeper();
-    // After a slow response, a lease can expire before the extension timer fires.
+    // Reschedule the extension timer after a slow response. Lease deadlines count from when the request was sent, so a
+    // new lease could expire before the existing timer fires.
     const needsTimer = this.#cancelExtension === undefined || nowMs - sentMs > leaseMs / 2;
     if (needsTimer && this.#held.size > 0) this.#scheduleExtension();
     if (!this.#options.follow && response.lagRecords === 0 && taken.length === 0) {
@@ -277,8 +288,8 @@ export class Worker {
 
   #start(held: HeldLease, nowMs: number): void {
     if (held.next > 0 && nowMs - held.takenMs >= limits.runMsMax) {
-      // The handler has slowed down, so release the lease rather than make other partitions wait for its remaining
-      // records.
+      // Handling this lease is taking too long. Release its remaining records, so that records from other partitions do
+      // not have to wait for them.
       this.#adaptRuns(held);
       this.#giveUp(held, "release");
     } else if (nowMs >= held.startUntilMs) {
@@ -330,13 +341,15 @@ export class Worker {
   }
 
   /**
-   * Processes the outcome of a batch handler call. A failure counts as an attempt only if the call had a single record.
-   * That record's lease then ends, so later records with its key do not run.
+   * Processes the outcome of a batch handler call. If a call with several records fails, it is split and retried
+   * without counting an attempt. If a call with a single record fails, the attempt counts and the record's lease ends,
+   * so later records with the same key are not handled.
    */
   #callEnded(batch: Batch, call: BatchCall, failure: Batch["unexplained"]): void {
     const [first] = call;
     const error = this.#interruption?.message ?? (failure && describeError(failure.thrown));
-    // A handler that returns after an abort may have skipped records, even from leases that are still valid.
+    // Do not treat an aborted call as a success. All records of a call share one abort signal, so the handler may have
+    // returned early and skipped records whose leases are still valid.
     const isAborted =
       this.#interruption !== undefined ||
       (first.isInterrupted && (failure !== undefined || call.length > 1));
@@ -402,7 +415,10 @@ export class Worker {
     this.#advance();
   }
 
-  /** Finishes the record, or ends its lease with the verdict of its handler. */
+  /**
+   * Applies the outcome of a handler that returned normally. The record is finished, unless it was postponed, rejected
+   * or marked as failed. In those cases the lease ends with that outcome.
+   */
   #settle(held: HeldLease, handling: Handling): void {
     const { record, verdict, outputs, outputsBytes } = handling;
     if (verdict?.outcome === "reject") {
@@ -563,8 +579,8 @@ export class Worker {
     let deadlineMs = Infinity;
     for (const [lease, held] of this.#held) {
       if (held.isLost) continue;
-      // Use the lease's first offset. An extension also marks the records before its offset as finished, and their
-      // outputs may not have been sent yet.
+      // Send the lease's first offset instead of the current offset. The server marks all records before the given
+      // offset as finished, which is unsafe while their outputs may still be unsent.
       results.push({ lease, offset: held.offsetAt(0), outcome: "extend" });
       deadlineMs = Math.min(deadlineMs, held.deadlineMs);
     }

@@ -27,15 +27,17 @@ interface Watch {
 }
 
 /**
- * Notices a frozen leader, whose connection stays open until the keepalive timeout.
+ * Detects a frozen leader, whose connection would otherwise look usable until the keepalive timeout.
  *
- * A server is _silent_ if it has calls on the `leader` route, has sent nothing for an interval, and then misses a
- * health check. The check needs no disk, so a slow append is not silence. Silence alone never cancels a call, because
- * that would leave its outcome unknown, and a leader that was only blocked still responds.
+ * A server is _silent_ if it has pending calls on the `leader` route, has sent nothing for `healthIntervalMs`, and then
+ * does not respond to a health check. Health checks need no disk I/O, so a slow disk does not make a server silent.
+ *
+ * A silent server's calls are cancelled only once another server is the leader. Cancelling leaves a call's outcome
+ * unknown, whereas a leader that was only temporarily blocked will still respond.
  */
 export class AppendWatch {
   readonly #host: WatchHost;
-  /** An entry is removed at the first tick without calls. */
+  /** The watched servers. `#tick` removes a server when it finds that the server has no pending calls. */
   readonly #watches = new Map<ServerConnection, Watch>();
   #isClosed = false;
 
@@ -76,8 +78,8 @@ export class AppendWatch {
   }
 
   /**
-   * Schedules the next check. A silent server is rechecked immediately, because the apparent silence may have been a
-   * stall of this process's event loop.
+   * Schedules the next health check. A server that missed its check is rechecked immediately, because the timeout may
+   * have been caused by a stall of the client's own event loop.
    */
   #tickLater(server: ServerConnection, watch: Watch): void {
     if (this.#isClosed) return;

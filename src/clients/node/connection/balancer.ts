@@ -25,10 +25,10 @@ const BALANCER_ONLY_OPTIONS = ["grpc.internal.config_selector", "grpc.service_co
 /**
  * Connects to all servers of a cluster, and gives the channel a picker that chooses among them.
  *
- * It starts with the addresses of the target. Once the leader that the cluster names is connected,
- * connections to addresses that the cluster does not list are closed. While that leader is not
- * connected, the target's addresses are used again. So a client behind a tunnel works, and a server
- * with a wrong list cannot cut the client off.
+ * The balancer starts with the seed addresses that the application gave, and discovers the servers' advertised
+ * addresses. Once it is connected to the advertised leader, it closes connections to addresses that are not advertised.
+ * Whenever that leader is not connected, it uses the seed addresses again. The client therefore still works behind a
+ * tunnel, or if a server returns a wrong server list.
  */
 export class ClusterBalancer implements LoadBalancer {
   readonly #helper: experimental.ChannelControlHelper;
@@ -128,8 +128,7 @@ export class ClusterBalancer implements LoadBalancer {
     const address = formatHostPort(where);
     if (this.#connections.has(address)) return;
     const { [TLS_NAME]: given, [TLS_NAMES_OPTION]: areOurs } = this.#options;
-    // Each server's certificate must have its own name, unless the user gave one name for all
-    // servers.
+    // Verify the certificate against this server's host, unless the user configured one TLS name for all servers.
     const name = given ?? (areOurs === undefined ? where.host : tlsNameOf(where.host));
     const options = withFields(this.#options, { [TLS_NAME]: name });
     const connection = new ServerConnection(this.#helper, where, options, {

@@ -161,8 +161,8 @@ export class Connection {
   #reopen(): void {
     const before = this.#grpc;
     this.#grpc = this.#open();
-    // `close` rejects new calls and calls without a connection. Running calls continue on their
-    // connections.
+    // Closing the old channel fails only new calls and calls that are still waiting for a connection. In-flight calls
+    // continue on the old connections.
     before.close();
   }
 

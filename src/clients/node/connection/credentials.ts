@@ -88,9 +88,9 @@ function source(file: string | undefined, option: string, pem: Pem): PemSource {
 type CreateConnector = ChannelCredentials["_createSecureConnector"];
 
 /**
- * Adapts credentials that the application made, perhaps with another copy of grpc-js. grpc-js
- * checks credentials with `instanceof`, and the other copy does not support the scheme of our
- * addresses.
+ * Wraps credentials that the application created with its own copy of grpc-js, so that the bundled copy can use them.
+ * The wrapper passes the bundled copy's `instanceof` check. It also converts `proglog://` targets to `dns:` targets,
+ * because the application's copy does not support our scheme.
  */
 export function ownCredentials(credentials: ChannelCredentials): ChannelCredentials {
   const isOwn: boolean = credentials instanceof ChannelCredentials;

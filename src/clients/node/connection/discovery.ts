@@ -31,14 +31,14 @@ export class Discovery {
    * Addresses in the order of their last request, so that the next request goes to another server.
    */
   readonly #askedLast: string[] = [];
-  /** The request that the current round waits for. */
+  /** The in-flight `GetServers` request. `skip` stops waiting for its response, so that the next server is tried. */
   #awaited: { readonly server: ServerConnection; readonly skip: () => void } | undefined;
   #timer: NodeJS.Timeout | undefined;
   #dueMs = 0;
   #isAsking = false;
   #isSuspect = false;
   #isClosed = false;
-  /** At least one round of requests has ended. */
+  /** Whether the first attempt to fetch the server list has ended, successfully or not. */
   #isInformed = false;
   #failedRounds = 0;
 
@@ -117,8 +117,8 @@ export class Discovery {
   }
 
   /**
-   * Adds jitter, so that clients which lost the same server do not retry together. An earlier
-   * scheduled time is kept.
+   * Schedules a refresh of the server list, unless one is already scheduled sooner. The delay has jitter, so that
+   * clients which lost the same server do not retry together.
    */
   #schedule(ms: number): void {
     if (this.#isClosed) return;

@@ -134,7 +134,10 @@ function isReadyOrPending({ isReady, isPending }: ServerConnection): boolean {
   return isReady || isPending;
 }
 
-/** Returns the suspicion, if any, that a call's status raises about its server. */
+/**
+ * Infers from a call's gRPC status whether its server may be unresponsive, shutting down, or not the leader. Returns
+ * undefined if the status suggests none of these.
+ */
 function suspicionOf(
   code: number,
   metadata: Metadata,

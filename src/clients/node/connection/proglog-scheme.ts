@@ -34,8 +34,8 @@ class ClusterConfig implements experimental.TypedLoadBalancingConfig {
 }
 
 /**
- * Resolves `proglog://host:port,host:port` to the given servers. The balancer finds the others.
- * Host names are resolved at each connection attempt, not here.
+ * Resolves `proglog://host:port,host:port` to the listed addresses. The balancer discovers the rest of the cluster. DNS
+ * lookups happen later, at each connection attempt.
  */
 class ClusterResolver implements experimental.Resolver {
   readonly #listener: experimental.ResolverListener;

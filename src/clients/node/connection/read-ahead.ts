@@ -2,8 +2,9 @@ import type { Readable } from "node:stream";
 import * as limits from "../limits.ts";
 
 /**
- * Limits the unread messages of a call to about `clientWindowBytes`, assuming that each has `messageBytes`. grpc-js
- * queues 16 of any size, and has no option for that. Node has no public way to change the limit of an existing stream.
+ * Limits a call's queue of unread messages to about `clientWindowBytes`, assuming messages of size `messageBytes`. By
+ * default, grpc-js queues 16 messages regardless of their size. This function sets a private stream field, because
+ * neither grpc-js nor Node has a public way to change that limit on an existing stream.
  */
 export function fitReadAhead(call: Readable, messageBytes: number): void {
   const { _readableState: state } = call as { _readableState?: { highWaterMark: number } };

@@ -29,7 +29,7 @@ export function routeOf(path: string): Route {
 export interface Routing {
   /** Overrides the method's default route. */
   readonly route?: Route | undefined;
-  /** Called repeatedly while the server of the call is not ready, and another one is. */
+  /** Called repeatedly while the call's server fails its health checks and another server passes them. */
   readonly onUnready?: (() => void) | undefined;
   /** Called on the `leader` route if the call's server is silent and another server is the leader. */
   readonly onAbandoned?: (() => void) | undefined;

@@ -21,8 +21,8 @@ export const PLAINTEXT_OPTION = "proglog.plaintext";
 /** A channel option: 1 if the client has a certificate. */
 export const CERTIFICATE_OPTION = "proglog.has_certificate";
 /**
- * A channel option: 1 if the client used other certificates before. Servers that reject the new ones may not have
- * reloaded their CAs yet, so the client continues to retry.
+ * A channel option: 1 if the client's certificates have been rotated. The client then retries after TLS errors, because
+ * a server that rejects the new certificates may not have reloaded its CAs yet.
  */
 export const RENEWED_OPTION = "proglog.renewed";
 /**
@@ -57,15 +57,15 @@ export class ServerConnection {
   readonly #hasCertificate: boolean;
   #timeoutMs: number;
   /**
-   * Aborts the current or next connection attempt. A socket listens to its signal for its whole life, so each attempt
-   * has its own.
+   * Aborts the current or next connection attempt. Each attempt gets a new controller, because aborting a shared signal
+   * would also destroy sockets that earlier attempts have opened.
    */
   #abort = new AbortController();
   #subchannel: Subchannel;
   #problem: ConnectProblem | undefined;
   /**
-   * Whether this connection, or an earlier one with other certificates, has ever worked. If so, a TLS problem may be
-   * temporary.
+   * True if the client has ever connected to this server, or has rotated its certificates (`RENEWED_OPTION`). TLS
+   * errors are then retried, because they may be temporary.
    */
   #isProven: boolean;
   /** Consecutive connections that the server closed after the handshake without a reason. */
@@ -227,9 +227,9 @@ export class ServerConnection {
   };
 
   /**
-   * When the server closes a connection without a reason for the first time, the cause is still
-   * unknown. Another connection shows whether the server requires TLS, or rejects the client's
-   * certificate.
+   * Diagnoses a failed connection attempt. If the server closed the connection without giving a reason, one failure is
+   * not enough for a diagnosis. A plaintext client then probes whether the server requires TLS. A client with a
+   * certificate concludes that the certificate was rejected after `tlsHangUpsMin` such failures in a row.
    */
   #problemOf(errorMessage: string | undefined): ConnectProblem | undefined {
     const isPlaintext = this.#isPlaintext;
@@ -256,8 +256,8 @@ export class ServerConnection {
 }
 
 /**
- * Whether a server that closed a plaintext connection without a reason requires TLS. It makes one
- * handshake and sends no data, so the certificate is not verified. Never rejects.
+ * Tests whether a server requires TLS, by attempting a handshake. Used after the server has closed a plaintext
+ * connection without giving a reason. The probe sends no data, so it need not verify the certificate. Never rejects.
  */
 function requiresTls({ host, port }: HostPort, signal: AbortSignal): Promise<boolean> {
   if (signal.aborted) return Promise.resolve(false);

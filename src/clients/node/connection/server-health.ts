@@ -25,11 +25,11 @@ interface Health {
 }
 
 /**
- * Finds the servers that should not get reads, with gRPC's health check, which all releases support. A server fails it
- * while it has no cluster or no leader, is behind, or does not respond in time.
+ * Uses gRPC health checks, which all releases support, to keep reads away from unhealthy servers. A server is unhealthy
+ * if it has not joined a cluster, has no leader, is lagging, or does not respond in time.
  *
- * Only the servers that reads use are checked regularly. `Watch` would need no polling, but it would keep the process
- * alive, and would not notice a server that hangs.
+ * Only servers that this client reads from are polled regularly. The streaming `Watch` method would avoid polling, but
+ * its stream would keep the process alive, and would not detect a server that hangs.
  */
 export class ServerHealth {
   readonly #host: HealthHost;
@@ -52,8 +52,8 @@ export class ServerHealth {
   }
 
   /**
-   * Registers a call until the returned function is called. `leave` is called while the server is not
-   * serving and another one is.
+   * Registers a running call on a server, and returns a function that unregisters it. `leave` asks the call to switch
+   * servers. It is invoked whenever this server fails a health check and another server passes one.
    */
   track(server: ServerConnection, leave: (() => void) | undefined): () => void {
     const health = this.#healthOf(server);
@@ -108,7 +108,10 @@ export class ServerHealth {
     }
   }
 
-  /** Checks a server. If it fails, its calls move only once another server has passed a later check. */
+  /**
+   * Checks the health of a server that is in use. If the check fails, checks the other servers. The running calls are
+   * asked to switch servers only if one of the others is healthy.
+   */
   async #checkInUse(server: ServerConnection): Promise<void> {
     const { calls } = this.#healthOf(server);
     if ((await this.#check(server)) !== false || calls.size === 0) return;

@@ -41,8 +41,8 @@ export async function checkHealth(server: ServerConnection): Promise<CheckResult
 }
 
 /**
- * Makes a call on an existing connection with that connection's credentials. It uses the
- * subchannel directly, because the channel needs the result of this call to choose a server.
+ * Makes a call directly on a server's subchannel, with that subchannel's credentials. The call cannot go through the
+ * channel, because the channel's picker needs the result before it can choose a server.
  */
 async function query(
   { address, subchannel }: ServerConnection,

@@ -56,8 +56,8 @@ export class TlsFiles implements Disposable {
 
   async #look(): Promise<void> {
     const signature = (await Promise.all(this.#paths.map(signatureOf))).join(" ");
-    // The files may have been in the middle of a change when they were first read, so the first
-    // check never counts as settled.
+    // Reload only if two consecutive checks see the same signature. The first check is not compared with the initial
+    // read, because the files may have been partly updated during that read.
     const isSettled = signature === this.#changed;
     this.#changed = signature;
     if (!isSettled || signature === this.#seen) return;

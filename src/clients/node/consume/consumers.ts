@@ -74,8 +74,9 @@ export class ClientConsumers {
   }
 
   /**
-   * Closes the running consumers, and then calls `disconnect`. Like `Consumer.close`, it does not wait for a handler
-   * that may be its caller. In that case `disconnect` is deferred until the handler's result has been sent.
+   * Closes the running consumers, and then calls `disconnect`. If a handler may be the caller, waiting for that handler
+   * could deadlock. Like `Consumer.close`, this method then returns early, and `disconnect` runs after the handler's
+   * result has been sent.
    */
   async close(disconnect: () => Promise<void>): Promise<void> {
     const last = (): Promise<void> => {
@@ -105,7 +106,8 @@ export class ClientConsumers {
 
   #work(request: WorkRequest, signal: AbortSignal): Promise<WorkResponse> {
     const bytes = encodeWorkRequest(request);
-    // A call serves many records, so it is not part of the trace of the handler that finished last.
+    // Clear the trace context. A `Work` call covers many records, but would otherwise inherit the trace of whichever
+    // handler finished last.
     return context.with(ROOT_CONTEXT, async () => {
       if (request.results.length > 0 && this.#followsClosely()) {
         return decodeServerResponse(decodeWorkResponse, await this.#streams.call(bytes, signal));

@@ -45,8 +45,8 @@ export function startHandlerSpan(
     "proglog.offset": record.offset,
     "proglog.attempt": record.attempt,
   };
-  // A record with a trace link starts a new trace. Otherwise a schedule, or a handler that delays its next run, would
-  // extend one trace forever.
+  // If the record's headers ask for a trace link, start a new trace that links to the producer's span. Continuing the
+  // producer's trace would make it grow forever for a cron schedule, or for a job that reschedules itself.
   const origin = hasTraceLink(record.headers) ? trace.getSpanContext(parent) : undefined;
   const linked = origin && { root: true, links: [{ context: origin }] };
   const span = trace
@@ -64,8 +64,8 @@ export function startHandlerSpan(
       const { headers = [] } = output;
       const added: RecordHeader[] = [];
       propagation.inject(own, added, setter);
-      // Replace existing trace headers, so that the handler's span is in the trace even if it copies its record's
-      // headers.
+      // A handler may copy the input record's headers to its output. Overwrite any trace headers among them, so that
+      // the output refers to the handler's span.
       const kept = headers.filter((header) => !added.some((each) => each.key === header.key));
       return withHeadersIfFits(output, [...kept, ...added]);
     },

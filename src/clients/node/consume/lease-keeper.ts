@@ -6,7 +6,10 @@ import * as baseLimits from "../../../base/limits.ts";
 import { warnings } from "../warnings.ts";
 import { LeaseThread, type Plan } from "./lease-thread.ts";
 
-/** The workers of all clients share one event loop, and so one lease thread. It starts once they hold two leases. */
+/**
+ * The lease keepers of all clients. They run on the same event loop, so they share one lease thread. The thread starts
+ * once the workers hold at least two leases in total.
+ */
 const keepers = new Set<ThreadKeeper>();
 let thread: LeaseThread | undefined;
 let hasThreadFailed = false;

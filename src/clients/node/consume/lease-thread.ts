@@ -1,6 +1,7 @@
 /**
- * The thread that extends leases while handlers block the event loop. It only repeats calls that the main
- * thread has encoded. It uses `node:http2`, because it could not import the client in an application's bundle.
+ * The thread that extends leases while handlers block the event loop. It only resends requests that the main thread has
+ * encoded. It uses `node:http2` directly, because a thread cannot import the proglog client if the application has been
+ * bundled.
  */
 import {
   MessageChannel,
@@ -23,15 +24,15 @@ const WORDS = { serial: 0, requestBytes: 1, delayMs: 2 } as const;
 
 interface PlanResult {
   readonly serial: number;
-  /** The time between the thread first seeing the plan and sending the call. */
+  /** How long after it first read the current `Plan` the thread sent this lease extension request. */
   readonly afterMs: number;
   readonly response: Uint8Array;
 }
 
 /**
- * The thread's source code. It extends leases only for a limited time, so that a handler that blocks forever still
- * loses its record. The limit is `leaseMs / 2` for each lease that the process holds, capped at
- * `blockedLeasesMax * leaseMs`. If the process holds only one lease, the thread does not extend it.
+ * The thread's source code. The thread extends leases only for a limited time, so that a record is still redelivered if
+ * its handler blocks forever. The time limit is `leaseMs / 2` multiplied by the number of leases that the process
+ * holds, and at most `blockedLeasesMax * leaseMs`. The thread does nothing while the process holds only one lease.
  */
 const SOURCE = `
   import("node:worker_threads").then(({ parentPort, workerData }) => {

@@ -96,7 +96,7 @@ export class PartitionReader implements TopicPartition {
     };
   }
 
-  /** The offsets of one server's copy. */
+  /** Fetches the partition's offsets from a single server. They may be stale unless `linearizable` is set. */
   offsetsOfOneServer(options: OffsetsOptions, linearizable = false): Promise<TopicOffsets> {
     const { topicEpoch: topicEpochMin } = this.#ownEnd;
     const { timestampMs } = options;

@@ -37,24 +37,26 @@ export interface ReadRange extends RequestedTopic {
 export type BatchSource = AsyncGenerator<readonly Uint8Array[], void, undefined>;
 
 /**
- * The position up to which a partition's batches have been received.
+ * Tracks the offset up to which a partition's batches have been received, so that a read can resume there after a
+ * broken connection. Every offset belongs to a batch, even if it has no record, so resuming skips and repeats nothing.
  *
- * After a broken connection, reading continues at the next offset. Batches cover all offsets, even those without a
- * record, so no record is skipped or repeated as long as the log is the same. To detect a log that was restored from an
- * older copy, the last batch is requested again and compared.
+ * That guarantee fails if the log was restored from an older copy in the meantime. To detect this, the resumed read
+ * requests the last batch again, and compares it with the batch that it received before.
  */
 export class BatchCursor {
   next: number;
   /** The header of the last batch received. */
   last: BatchHeader | undefined;
-  /** Equals `last` until the resumed stream has sent that batch again. */
+  /**
+   * The header of the batch that a resumed stream is expected to resend first. Cleared when the first batch arrives.
+   */
   #awaited: BatchHeader | undefined;
 
   constructor(next: number) {
     this.next = next;
   }
 
-  /** Returns whether a new stream must repeat the last batch. */
+  /** Prepares for a new stream. Returns true if the request must include the last received batch, for comparison. */
   resume(): boolean {
     this.#awaited = this.last;
     return this.last !== undefined;
@@ -96,8 +98,8 @@ export class BatchCursor {
 }
 
 /**
- * Reads the batches of a range as the server stores them, one array for each message. A range that
- * continues another one gets the same cursor.
+ * Reads a range of batches in their stored format, and yields one array per response message. To continue an earlier
+ * read, pass that read's `cursor`.
  */
 export function readBatches(
   calls: Calls,
@@ -106,7 +108,8 @@ export function readBatches(
 ): BatchSource {
   const { follow, signal, bytesMax } = range;
   let left = range.limit ?? Infinity;
-  // Servers count offsets rather than records, so the limit can be sent to the server only while there are no gaps.
+  // Whether the range has turned out to contain offsets without records. The server applies a limit to offsets, so with
+  // such gaps it would return too few records. The client then enforces the limit itself.
   let hasGaps = false;
   // Pin the epoch: if the topic is recreated, its offsets refer to other records.
   let { topicEpoch } = range;
@@ -142,7 +145,8 @@ export function readBatches(
         return true;
       }
       if (bytesMax === undefined || !asked.hasMessages) return false;
-      // The repeated batch alone has used up `bytesMax` (an erasure can enlarge a batch), so do not request it again.
+      // If no new batch arrived, the batch that was resent for comparison has used up the byte limit (an erasure can
+      // enlarge a batch). Do not request that batch again, or the read would never advance.
       if (cursor.next === asked.from) cursor.last = undefined;
       left = 0;
       return true;
@@ -154,9 +158,7 @@ export function readBatches(
 
 export const MAY_BE_HELD = ": an open transaction may be holding it back";
 
-/**
- * Errors of a server that no longer has the last batch: it was deleted by retention, or is damaged.
- */
+/** The error codes that a server returns if a requested batch was deleted by retention or is damaged. */
 const GONE: readonly ErrorCode[] = ["OFFSET_OUT_OF_RANGE", "DATA_LOSS"];
 
 /** Counts the records at or after an offset. The count is too low if the offset is within a batch with gaps. */

@@ -33,8 +33,9 @@ export type MessageSource = AsyncGenerator<readonly Part[], void, undefined>;
 type Signals = Pick<RecordsOptions, "signal" | "closeSignal">;
 
 /**
- * The first records of a stream are plain objects, for strict comparisons in tests. Creating their
- * methods costs 0.3 µs per record, more than everything else, so later records share a prototype.
+ * A stream returns this many records as plain objects, so that strict deep comparisons in applications' tests pass.
+ * Later records share their methods through a prototype, because creating the methods for each record takes 0.3 µs,
+ * more than all other work for that record.
  */
 const PLAIN_RECORDS = 10_000;
 const DONE: IteratorReturnResult<undefined> = { done: true, value: undefined };
@@ -200,7 +201,10 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     return record;
   }
 
-  /** The next batch that begins before the end of its partition. */
+  /**
+   * Returns the next received batch without consuming it. Skips batches beyond the read's end offset in their
+   * partition.
+   */
   #peekBatch(): Uint8Array | undefined {
     for (;;) {
       const batch = this.#batches[this.#nextBatch];
@@ -214,7 +218,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     }
   }
 
-  /** Decompresses the next batch. Returns false if there is no such batch. */
+  /** Decompresses the next received batch. Returns false if all received batches have been consumed. */
   async #inflateNext(): Promise<boolean> {
     const batch = this.#peekBatch();
     if (batch === undefined) return false;
@@ -235,5 +239,5 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
 }
 
 function ignore(): void {
-  // The caller of `next` handles the outcome. Later calls only wait for the end of this one.
+  // Queued `next` calls only wait for the previous call to settle. That call's own caller handles its result or error.
 }

@@ -13,7 +13,7 @@ export interface ResumableRead<T> extends Watched {
   isDone(): boolean;
   /** The request for the next stream. */
   request(): Buffer;
-  /** Moves the position. Returns undefined if the message has nothing new. */
+  /** Decodes a response message, and advances the read position. Returns undefined if the message has no new data. */
   take(message: Buffer): T | undefined;
   /** Called when the stream ends, with its error if any. Returns true if the end does not count as a failure. */
   acceptsEnd(error?: ProglogError): boolean;
@@ -22,11 +22,14 @@ export interface ResumableRead<T> extends Watched {
 }
 
 /**
- * Opens streams until the read is done.
+ * Runs a read to completion, opening a new stream whenever the previous stream ends early.
  *
- * A waiting read switches servers if its server is not ready and another one is. It also switches if its server sends
- * nothing for the client's `timeoutMs` although the records exist. Without `follow`, reading fails if there is no
- * leader for that long.
+ * While it waits for records, the read switches servers in two cases:
+ *
+ * - Its server fails a health check, and another server passes one.
+ * - Its server sends nothing for the client's `timeoutMs`, although the next record exists.
+ *
+ * Without `follow`, the read fails if the cluster has no leader for `timeoutMs`.
  */
 export async function* resumedStream<T>(
   { connection, retry, followRetry, timeoutMs: patienceMs }: Calls,
@@ -76,8 +79,8 @@ export async function* resumedStream<T>(
       }
       const error = connection.errorOf(caught, read.signal);
       if (read.acceptsEnd(error)) continue;
-      // Without this, occasional restarts over months would use up the attempts. A long-lived
-      // stream counts as progress.
+      // Reset the retry count if the stream stayed open for a long time. Otherwise occasional server restarts would
+      // eventually use up the retries of a read that is idle for months.
       if (read.follow && performance.now() - beganMs > patienceMs) backoff.reset();
       const isOverdue = !read.follow && performance.now() - progressedMs > patienceMs;
       const isLeaderless = error.code === "NOT_LEADER" && isOverdue;

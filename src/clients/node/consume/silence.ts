@@ -14,7 +14,7 @@ interface WatchedRange extends RequestedTopic {
 
 export interface Watched {
   readonly follow: boolean;
-  /** Like `leaderHas`, for the records at which the stream waits. */
+  /** Asks the leader whether it has records that this stream has not received. Undefined if the request fails. */
   leaderHasMore(): Promise<boolean | undefined>;
 }
 
@@ -27,8 +27,9 @@ interface SilenceOptions {
 }
 
 /**
- * Detects that a stream has sent nothing for too long, although its next record exists. Without `follow` the record
- * always exists. With `follow` there may be no new record for any length of time, so the leader is asked.
+ * Detects a stalled read stream: one that has sent nothing for too long, although its next record exists. Without
+ * `follow`, the next record always exists, so a timeout is enough. With `follow`, the topic may just be idle, so after
+ * each timeout the client asks the leader whether there is a new record.
  */
 export class Silence {
   readonly #read: Watched;
@@ -45,7 +46,8 @@ export class Silence {
   ) {
     this.#read = read;
     this.#onTooLong = () => onTooLong(this.#limitMs);
-    // The timeout doubles after each silent stream, because one message can take longer on a slow connection.
+    // With `follow`, double the timeout for each consecutive stream that timed out. On a slow connection, a single
+    // message can take longer than the initial timeout.
     const grownMs = Math.max(patienceMs, limits.followSilenceMsMin) * 2 ** silentStreams;
     this.#limitMs = read.follow ? Math.min(grownMs, baseLimits.timerMsMax) : patienceMs;
     this.#unreadyMs = limits.followSilenceMsMin * 2 ** moves;
@@ -57,14 +59,15 @@ export class Silence {
     this.#wait();
   }
 
-  /** Whether the stream has waited long enough to leave a server that is not ready. */
+  /** Whether the read has waited long enough for a record that it may switch servers after a failed health check. */
   get mayLeave(): boolean {
     return this.#timer !== undefined && performance.now() - this.#beganMs >= this.#unreadyMs;
   }
 
   /**
-   * Whether this stream has waited for `limits.readyLongMs` beyond the point where it could have left an unready
-   * server. If so, health checks passed for all that time, so a failure now is not due to a slow connection.
+   * Whether the server has stayed healthy for `limits.readyLongMs` since `mayLeave` became true. Elapsed time is enough
+   * to show this, because a failed health check would have ended the stream. After so many successful checks, a failed
+   * check is not attributed to a slow connection.
    */
   get wasLongReady(): boolean {
     return performance.now() - this.#beganMs >= this.#unreadyMs + limits.readyLongMs;
@@ -92,8 +95,8 @@ export class Silence {
 }
 
 /**
- * Whether the leader has the record at which a stream waits. Resolves with undefined if the call
- * fails: the stream reports what is wrong with its topic or its connection.
+ * Asks the leader whether the record at `offset` is readable. Resolves with undefined if the request fails. That error
+ * can be ignored, because the read stream itself reports problems with the topic or the connection.
  */
 export function leaderHas(
   connection: Connection,

@@ -23,7 +23,8 @@ export function topicOffsets(
     for (let partition = 0; partition < count; partition++) {
       topicEpochMin = Math.max(topicEpochMin, calls.ownEnd({ log, partition }).topicEpoch ?? 0);
     }
-    // Ask for the last partition, so that a server that does not know it yet catches up first.
+    // Name the highest partition in the request. A lagging server that does not have this partition yet then catches up
+    // before it responds.
     const target = { log, partition: count - 1, topicEpoch, topicEpochMin };
     const request = encodeGetOffsetsRequest(
       withFields(target, { linearizable, timestampMs: undefined, allPartitions: true }),
@@ -31,12 +32,13 @@ export function topicOffsets(
     const all = await calls.read("GetOffsets", request, decodeOffsetsOfPartitions, options);
     if (all.length > 0 && options.timestampMs === undefined) return all;
 
-    // Query each partition separately: a lookup by timestamp needs its own timeout, and servers up to 0.3.0 return only
-    // one partition.
+    // Fall back to one request per partition. This is needed for a lookup by timestamp, where each partition needs its
+    // own timeout, and for servers up to 0.3.0, which return only one partition per request.
     const { topicEpoch: epoch } =
       all[0] ??
       (await new PartitionReader(calls, target).offsetsOfOneServer(options, linearizable));
-    // The reads below check the epoch, which proves that this partition count belongs to the same topic.
+    // The topic could be recreated before its partition count is fetched. The requests below would then fail, because
+    // they include the topic epoch.
     const length = all.length || (await calls.counts.forRead(log, options));
     const each = Array.from({ length }, async (_, partition) => {
       const reader = new PartitionReader(calls, { log, partition, topicEpoch: epoch });

@@ -47,8 +47,9 @@ interface Partition extends PartitionProgress {
 }
 
 /**
- * Reads all partitions of a topic with one stream. Servers up to version 0.3.0 do not have that stream, and others can
- * lack the capacity for it. Then each partition gets short streams of its own, and `follow` polls for new records.
+ * Reads all partitions of a topic over one `ConsumeTopic` stream. Servers up to 0.3.0 do not support that method, and
+ * newer servers can reject it for lack of capacity. The reader then falls back to short per-partition streams, and
+ * implements `follow` by polling for new records.
  */
 class WholeTopicReader implements ResumableRead<Part[]> {
   readonly method = "ConsumeTopic";
@@ -65,7 +66,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
   #fallbackUntilMs = 0;
   #pollAtMs = 0;
 
-  /** Without `topicEpoch`, it reads the topic that has the name when reading begins. */
+  /** If `topicEpoch` is omitted, the reader uses the epoch that the topic has when reading begins. */
   constructor(calls: Calls, log: string, options: TopicRecordsOptions, topicEpoch?: number) {
     this.follow = options.follow ?? false;
     this.#calls = calls;
@@ -104,7 +105,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     return performance.now() < this.#fallbackUntilMs;
   }
 
-  /** Finds the ranges of the partitions that are not read yet. */
+  /** Adds the partitions that are missing from `#partitions`, and determines the offset range to read from each. */
   async #addPartitions(from: Start, countMin?: number): Promise<void> {
     const { log } = this.#target;
     const timestampMs = isDate(from) ? from.getTime() : undefined;
@@ -210,7 +211,10 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     );
   }
 
-  /** The offsets up to which the partitions can be read. Undefined if the list does not have the topic. */
+  /**
+   * Fetches each partition's last stable offset with `ListTopics`. Returns undefined if the response lacks the topic,
+   * or has it with a different epoch.
+   */
   async #listedEnds(): Promise<number[] | undefined> {
     const { log, topicEpoch } = this.#target;
     const options = { signal: this.signal, timeoutMs: limits.attemptTimeoutMs };
@@ -219,7 +223,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     return listed.partitions.map(({ next, stable = next }) => stable);
   }
 
-  /** Reads once from each partition that has records. */
+  /** Runs one pass of the fallback mode: opens a short stream for each partition that has unread records. */
   async *#readSeparately(): MessageSource {
     const ends = this.follow ? await this.#poll() : this.#partitions.map(({ end }) => end);
     this.#count = ends.length;

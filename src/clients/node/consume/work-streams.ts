@@ -8,8 +8,9 @@ interface Waiter {
 }
 
 /**
- * Streams for the calls of busy workers. A unary call takes more CPU time than handling 64 records. A stream carries
- * one call at a time, and ends after an error or a short pause.
+ * A pool of gRPC streams over which busy workers send their `Work` requests. Reusing a stream avoids the cost of a
+ * unary call, which takes more CPU time than handling 64 records. A stream carries one request at a time, and closes
+ * after an error or a short idle period.
  */
 export class WorkStreams {
   readonly #connection: Connection;
