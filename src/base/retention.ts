@@ -15,7 +15,7 @@ export function isUnlimited(value: unknown): boolean {
   return value.trim().toLowerCase() === "unlimited";
 }
 
-/** Writes `unlimited` as -1, which a leader of release 0.3.0 accepts too. */
+/** Replaces `unlimited` with -1 in the retention settings, so that a leader running release 0.3.0 accepts them. */
 export function withNumericRetention<Value extends string | null>(
   settings: Readonly<Record<string, Value>>,
 ): Record<string, Value | string> {
@@ -23,18 +23,18 @@ export function withNumericRetention<Value extends string | null>(
   return { ...settings, ...Object.fromEntries(names.map((name) => [name, "-1"])) };
 }
 
-/** The names of the settings that keep no records. */
+/** Returns the names of the retention settings that are set to 0, which deletes all of the topic's records. */
 export function zeroRetentions(settings: TopicSettings): string[] {
   return RETENTION_SETTINGS.filter((name) => /^\s*[+-]?0+\s*$/.test(settings[name] ?? ""));
 }
 
-/** The warning for a setting of a topic that is 0. */
+/** The warning for a topic whose retention setting is 0, which deletes all of its records. */
 export function zeroDeletesAll(setting: string, topic?: string): string {
   const which = topic === undefined ? "the topic" : `the topic "${topic}"`;
   return `${setting}=0 deletes all records in ${which}, including new ones. For no limit, specify unlimited`;
 }
 
-/** The warning for a flag, a variable or an option that is 0. */
+/** The warning for a retention limit of 0 in a flag, environment variable or option, where 0 means unlimited. */
 export function zeroKeepsAll(source: string): string {
   return `${source}: 0 means no limit. Specify unlimited instead, because setting a topic's retention.ms or retention.bytes to 0 deletes all of its records`;
 }
@@ -63,7 +63,8 @@ export type ProgressLookup = (topic: TopicState, partition: number) => readonly 
 /** What the leader's retention needs from the consumer groups. */
 export interface RetentionGuard {
   /**
-   * Group progress for planning, which may be uncommitted. Rejects unless both Kafka and worker groups can be loaded.
+   * Returns the consumer groups' progress, for planning which records to delete. It is only an estimate, because it may
+   * include uncommitted progress. Rejects if the state of Kafka groups or of worker groups cannot be loaded.
    */
   estimate(): Promise<ProgressLookup>;
   /** Group progress for logging. Groups that are not loaded are omitted. */

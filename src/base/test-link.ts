@@ -8,7 +8,10 @@
  */
 import type { Clock } from "./clock.ts";
 
-/** The key of the option by which a test server controls its agent. No entry point exports it. */
+/**
+ * The key of a hidden agent option, through which a test server controls the agent that it runs. The symbol is not part
+ * of the package's public API.
+ */
 export const TEST_SEAM: unique symbol = Symbol("the seam of a test server");
 
 const SERVERS = Symbol.for("proglog.testServers.1");
@@ -17,7 +20,7 @@ const SERVERS = Symbol.for("proglog.testServers.1");
 export interface LinkedWorker {
   readonly topic: string;
   readonly group: string;
-  /** Whether it would take another lease. */
+  /** Whether the worker has spare capacity to lease more records. */
   hasFreeSlot(): boolean;
   isClosing(): boolean;
   /** True if the worker has no `onError` listener. Clients before release 0.7.0 omit this field and `hasResults`. */
@@ -53,7 +56,7 @@ export interface LinkedServer {
   readonly onUnhandled?: (worker: string, error: unknown, describe: () => string) => void;
   /** Returns the test server's time, if its `fakeDate` option is set. proglog's own code still sees the real `Date`. */
   readonly fakeNow?: (() => number) | undefined;
-  /** The real time, even if the test has installed fake timers. */
+  /** A clock that runs in real time, even if the test has installed fake timers. */
   readonly clock: Clock;
   readonly nextTurn: (callback: () => void) => void;
 }
@@ -70,7 +73,10 @@ export function linkTestServer(server: LinkedServer, addresses: readonly string[
   };
 }
 
-/** The test server of this process at a client's address or URL. It can start later than the client. */
+/**
+ * Finds the in-process test server, if any, that listens at a client's address or URL. The server may start after the
+ * client is created.
+ */
 export class TestLink {
   readonly #address: string;
   #port: number | undefined;
@@ -85,7 +91,7 @@ export class TestLink {
     return globals[SERVERS]?.get((this.#port ??= portOf(this.#address)));
   }
 
-  /** The time for the timestamps of records. */
+  /** Returns the timestamp for new records: the test server's fake time if it has one, or else `Date.now()`. */
   now(): number {
     return this.server?.fakeNow?.() ?? Date.now();
   }
@@ -98,7 +104,10 @@ export class TestLink {
   }
 }
 
-/** The first port in an address. Hosts are not compared, because a server has many names. */
+/**
+ * Extracts the first port from an address. Test servers are looked up by port alone, because many host names can refer
+ * to the same server.
+ */
 function portOf(address: string): number {
   return Number(/:(\d+)(?:$|[,/])/.exec(address)?.[1] ?? -1);
 }

@@ -399,7 +399,10 @@ export function compactionSettingOf(settings: TopicSettings, name: CompactionSet
   return parseOrThrow(name, settings[name] || setting.fallback, setting);
 }
 
-/** `min.compaction.lag.ms` and `max.compaction.lag.ms`. Throws `INVALID_ARGUMENT` unless they fit together. */
+/**
+ * Returns `min.compaction.lag.ms` and `max.compaction.lag.ms`. Throws `INVALID_ARGUMENT` if the minimum exceeds the
+ * maximum.
+ */
 export function compactionLagsOf(settings: TopicSettings): [minMs: number, maxMs: number] {
   const min = compactionSettingOf(settings, "min.compaction.lag.ms");
   const max = compactionSettingOf(settings, "max.compaction.lag.ms");
@@ -441,7 +444,8 @@ export function checkNewTopicSettings(settings: TopicSettings, present: TopicSet
     if (KNOWN_NAMES.has(name) || Object.hasOwn(present, name)) continue;
     const letters = nearest(lettersOf(name), EFFECTIVE_BY_LETTERS.keys(), 1);
     const meant = EFFECTIVE_BY_LETTERS.get(letters ?? "");
-    // If the correct name is set too, the similar name is the program's own note and not a typo.
+    // `name` looks like a typo for `meant`. Allow it only if `meant` is set too, which suggests that `name` is the
+    // application's own metadata.
     if (meant !== undefined && !Object.hasOwn(settings, meant)) {
       throw rejected(unknownTopicSetting(name, meant));
     }

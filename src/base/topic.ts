@@ -22,7 +22,10 @@ export const DEFAULT_TOPIC_ID = 0;
 /** The only partition of `default`. */
 export const DEFAULT_TARGET: TopicPartition = { topic: DEFAULT_TOPIC, partition: 0 };
 
-/** The epoch of a topic in responses: its id. `default` is never created again, so it has none. */
+/**
+ * Returns the topic epoch, which lets clients detect that a topic was deleted and recreated. The epoch is the topic's
+ * id. The `default` topic has no epoch, because it is never recreated.
+ */
 export function topicEpochOf(topicId: number): number | undefined {
   return topicId === DEFAULT_TOPIC_ID ? undefined : topicId;
 }
@@ -72,7 +75,10 @@ export function allowsModernGroups(settings: TopicSettings): boolean {
 const DELAYED_PREFIX = "__proglog_delayed.";
 const DELAYED_OWNER = "proglog.derived.delayed.owner";
 
-/** The internal topic with a topic's pending records. It is named by id, so a recreated topic inherits none. */
+/**
+ * Returns the name of the internal topic that stores a topic's delayed records. The name contains the topic id, so a
+ * topic that is deleted and recreated does not receive the old topic's delayed records.
+ */
 export function delayedTopicOf(topicId: number): string {
   return DELAYED_PREFIX + String(topicId);
 }
@@ -108,13 +114,13 @@ export function ownerOfDelayed(settings: TopicSettings): string {
   return settings[DELAYED_OWNER] ?? "";
 }
 
-/** Finds the existing topics. */
+/** Looks up existing topics by name. */
 export interface TopicLookup {
   named(name: string): { readonly settings: TopicSettings } | undefined;
   readonly listed?: { readonly names: Iterable<string> };
 }
 
-/** Whether the server stores its own state in an existing topic. */
+/** Whether the topic is internal, which means that the server uses it to store its own state. */
 export function isInternalTopic({
   name,
   settings,
@@ -122,7 +128,10 @@ export function isInternalTopic({
   return name === GROUPS_TOPIC || (isReservedLater(name) && STATE_SETTING in settings);
 }
 
-/** Whether the name was reserved only in a later release, so that an ordinary user topic may already have it. */
+/**
+ * Whether this is an internal topic name that older releases did not reserve. A user may have created an ordinary topic
+ * with such a name before upgrading.
+ */
 function isReservedLater(name: string): boolean {
   return (
     name === CONSUMERS_TOPIC || name === SCHEMAS_TOPIC || sourceIdOfDelayed(name) !== undefined
@@ -161,14 +170,14 @@ export function checkNotInternal(topic: string, topics?: TopicLookup): void {
 /** Topic settings as strings, keyed by their Kafka config names. */
 export type TopicSettings = Readonly<Record<string, string>>;
 
-/** A partition as requests name it. */
+/** Identifies a partition by topic name and partition number. */
 export interface TopicPartition {
   readonly topic: string;
   /** From 0. */
   readonly partition: number;
 }
 
-/** A committed topic; `default` is one of them. */
+/** A topic's metadata according to the committed log entries. The `default` topic has this metadata too. */
 export interface TopicState {
   /** A topic that is recreated under the same name gets a higher id. */
   readonly id: number;
@@ -190,7 +199,10 @@ export function compactedEndOf({ compaction }: PartitionInfo): number {
   return compaction?.lastRound === undefined ? 0 : compaction.waitingFrom;
 }
 
-/** The latest `deferredUntilMs` of a topic's partitions; undefined if none has one. */
+/**
+ * Returns the time until which compaction is postponed because the topic has used up its compaction budget. This is the
+ * latest such time of any partition, or undefined if no partition's compaction is postponed.
+ */
 export function deferredUntilOf({ partitions }: TopicInfo): number | undefined {
   const times = partitions.flatMap(({ compaction }) => compaction?.deferredUntilMs ?? []);
   return times.length === 0 ? undefined : times.reduce((one, other) => Math.max(one, other));
@@ -200,7 +212,7 @@ export function deferredUntilOf({ partitions }: TopicInfo): number | undefined {
 export interface ReclaimStatus {
   /** The disk space that these records still use, and that the server will reclaim. */
   readonly reclaimableBytes: number;
-  /** The disk space already reclaimed from segments that are still in use. */
+  /** The disk space already freed within the log's current segments. Deleted segments are not counted. */
   readonly reclaimedBytes: number;
   /** The number of erased ranges whose content may still be on this server's disk. */
   readonly pendingErasures: number;
@@ -243,7 +255,7 @@ export function checkPartitionCount(partitions: number): void {
   );
 }
 
-/** `UNKNOWN_LOG`, with a similar name if there is one. */
+/** Creates the `UNKNOWN_LOG` error for a missing topic. If `names` has a similar name, the error suggests it. */
 export function unknownTopic(topic: string, names: Iterable<string> = []): ProglogError {
   const known: string[] = [];
   for (const name of names) if (known.push(name) > similarTopicsComparedMax) break;
@@ -259,7 +271,7 @@ export function unknownTopic(topic: string, names: Iterable<string> = []): Progl
   );
 }
 
-/** An error of `unknownTopic` without the similar name. */
+/** Copies an error created by `unknownTopic`, and removes its suggestion of a similar topic name. */
 export function withoutHint({ code, message, details, notAppended }: ProglogError): ProglogError {
   const { similar = "", ...rest } = details;
   const text = message.replace(hintAt(similar), "");

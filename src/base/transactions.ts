@@ -69,12 +69,12 @@ export function markerBatch(options: MarkerOptions): Uint8Array {
   return batch;
 }
 
-/** The result that a marker states. */
+/** Returns whether a transaction marker is a commit or an abort. */
 export function markerResult(marker: Uint8Array): TransactionResult {
   return marker[MARKER_TYPE_AT] === 1 ? "commit" : "abort";
 }
 
-/** Sets the bit of a transaction in a batch, in place, and returns the batch. */
+/** Sets the batch's `transactional` attribute in place, and returns the batch. */
 export function asTransactional(batch: Uint8Array): Uint8Array {
   addAttributes(batch, BATCH_ATTRIBUTES.transactional);
   return batch;

@@ -16,7 +16,9 @@ export function sleep(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
   });
 }
 
-/** A sleep for client calls: it keeps the process alive, and rejects if the signal is aborted. */
+/**
+ * Waits for `ms` during a client call. Unlike `sleep`, it keeps the process alive and rejects if `signal` is aborted.
+ */
 export async function pause(ms: number, signal?: AbortSignal): Promise<void> {
   await sleep(foregroundClock, ms, signal);
   throwIfAborted(signal);
@@ -46,8 +48,8 @@ export class Deferred<T> {
 }
 
 /**
- * Caps the backoff exponent, high enough to reach any maximum. Without a cap, a minimum of 0 would eventually yield `0
- * * Infinity`.
+ * Caps the backoff exponent, while still allowing the delay to reach any `msMax`. Without a cap, the power of two would
+ * overflow to `Infinity`, and multiplying that by an `msMin` of 0 would give NaN.
  */
 const DOUBLINGS_MAX = 40;
 

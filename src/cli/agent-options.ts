@@ -52,7 +52,7 @@ function joinLists(value: string, before: string | undefined): string {
   return before === undefined ? value : `${before},${value}`;
 }
 
-/** The settings from the flags, the variables and the file. Prints their warnings. */
+/** Loads the agent's settings from flags, environment variables and the config file, and prints any warnings. */
 export async function configOf(
   { env, terminal, json }: Context,
   options: ServerOptions,

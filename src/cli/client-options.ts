@@ -53,7 +53,7 @@ export function addressOption(text: string): Option {
   return new Option("-a, --address <host:port,…>", text).argParser(serverAddress);
 }
 
-/** The topic of a command; default: `default`. */
+/** The `--topic` and `--partition` options. Without `--topic`, a command uses the `default` topic. */
 export interface TopicChoice {
   readonly topic?: string | undefined;
   readonly partition?: number | undefined;
@@ -85,7 +85,7 @@ export function addTopicArgument(command: Command, hint = ""): void {
     });
 }
 
-/** `-K`, as in kcat. A shell passes `\t` as two characters. */
+/** Defines the key separator option, which is `-K` as in kcat. Converts `\t` to a tab, because shells do not. */
 export function keySeparatorOption(text: string): Option {
   return new Option("-K, --key-separator <text>", `${text}; \\t is a tab`).argParser((value) => {
     if (value !== "" && !value.includes("\n")) return value.replaceAll("\\t", "\t");
@@ -106,8 +106,9 @@ export function partitionsOption(text: string): Option {
 }
 
 /**
- * Applies `PROGLOG_PARTITION` to a named topic without `--partition`. Only `produce` and `consume` do so: what a
- * command copies or destroys must not depend on a variable that was set for another program.
+ * Uses `PROGLOG_PARTITION` as the default for `--partition`, except with the `default` topic. Only `produce` and
+ * `consume` call this. The variable may have been set for another program, so it must not affect commands that copy or
+ * delete data.
  */
 export function withDefaultPartition<Options extends PartitionsChoice>(
   context: Context,
@@ -117,7 +118,7 @@ export function withDefaultPartition<Options extends PartitionsChoice>(
   const value = variable(context.env, "PROGLOG_PARTITION");
   if (value === undefined || partition !== undefined || topic === DEFAULT_TOPIC) return options;
   if (value === ALL_PARTITIONS) return { ...options, partition: value };
-  // Only a notice, because a script may use this environment variable for its own purposes.
+  // Warn instead of failing, because a script may use this environment variable for its own purposes.
   notice(
     context,
     `PROGLOG_PARTITION is ignored: it can only be "all", not ${JSON.stringify(value)}`,
@@ -156,7 +157,8 @@ export function topicName(text: string): string {
 
 /** The client's handle for the selected topic and partition. */
 export function topicOf(client: Client, { topic, partition }: TopicChoice, create = false): Topic {
-  // An explicit partition 0 suppresses the client's warning, because the commands print their own.
+  // Select partition 0 explicitly. Otherwise the client library would warn that the topic has more partitions, which
+  // would duplicate the CLI's own warning.
   if (topic !== undefined) return client.topic(topic, { partition: partition ?? 0, create });
   if (partition === undefined) return client;
   throw partitionAlone();

@@ -62,7 +62,10 @@ function pathCase(nodes: readonly CommandNode[], word: string): string {
   return `case "$place ${word}" in ${paths.join("|")}) place="$place ${word}" ;; esac`;
 }
 
-/** A `case` branch for each option with a value. `act` completes possible values, and `files` completes paths. */
+/**
+ * Generates a shell `case` branch for each option that takes a value. `act` returns the shell code that completes from
+ * a list of words, and `files` is the shell code that completes file paths.
+ */
 function valueCases(
   nodes: readonly CommandNode[],
   act: (words: readonly string[]) => string,

@@ -15,8 +15,9 @@ import { noticeOnce } from "./output/notice.ts";
 import type { Context } from "./run.ts";
 
 /**
- * Prepares a record of one log for an append to another. Batches of other clients can have negative times, such as
- * Kafka's −1 for "none". Single records cannot, so the copy gets the time of its append.
+ * Prepares a record for copying to another log, by dropping a negative timestamp such as Kafka's −1 for "none". Batches
+ * from other clients can contain such timestamps, but appending an individual record rejects them. The copied record
+ * gets its append time instead.
  */
 export function toAppend<R extends RecordInput>(record: R): R {
   return (record.timestampMs ?? 0) < 0 ? { ...record, timestampMs: undefined } : record;
@@ -57,12 +58,14 @@ export function oversizedBatch(
   );
 }
 
-/** This cannot match inside a JSON string, where the quotes would be escaped. */
+/**
+ * Finds the `partition` field in an unparsed JSON line. String contents cannot match, because their quotes are escaped.
+ */
 const PARTITION_FIELD = Buffer.from(',"partition":');
 
 /**
- * Returns a check for JSON lines from `consume --partition all`. It is true for such a line, and warns once that the
- * records do not return to their original partitions.
+ * Returns a function that tests whether a JSON input line has a `partition` field, as in the output of
+ * `consume --partition all`. On the first match, the function warns that the records' original partitions are ignored.
  */
 export function watchOrigins(context: Context): (line: Uint8Array, where: string) => boolean {
   const warn = noticeOnce(context);
@@ -81,8 +84,8 @@ export function watchOrigins(context: Context): (line: Uint8Array, where: string
 }
 
 /**
- * The records of a batch from an offset on, as batches with consecutive offsets. Compaction leaves gaps within batches,
- * and an append cannot contain gaps. The `erased` offsets become gaps too.
+ * Splits a batch into batches that each have consecutive offsets. This is needed because compaction leaves offset gaps
+ * within a batch, and such a batch cannot be appended. Omits the records below `from` and those in `erased`.
  */
 export async function splitAtGaps(
   batch: Uint8Array,

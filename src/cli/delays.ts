@@ -56,8 +56,8 @@ export function scheduleOf(choice: DelayChoice): ScheduleOptions | undefined {
 }
 
 /**
- * Schedules the records, and prints a line for each accepted one, with the id needed to cancel it. After a failure, it
- * aborts `failed` to stop reading the input.
+ * Schedules the records, and prints a line for each accepted record, with the id needed to cancel it. If a request
+ * fails, this function aborts the `failed` controller, which stops the reading of the input.
  */
 export async function produceScheduled(
   context: Context,

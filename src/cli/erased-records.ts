@@ -7,25 +7,26 @@ import type { DecodedRecord, SearchOptions } from "#base";
 import type { Topic } from "#clients/node";
 import { isUnreadable, openBatch } from "#storage/compression";
 
-/** Whether the blank record at an offset was erased. */
+/** Tests whether the blank record (no key, value or headers) at `offset` was erased, rather than produced that way. */
 export type ErasureCheck = (offset: number) => boolean | Promise<boolean>;
 
 export function isBlank(record: Pick<DecodedRecord, "key" | "value" | "headers">): boolean {
   return record.key === null && record.value === null && record.headers.length === 0;
 }
 
-/** The offsets of the erased records in a batch, from `from` on. */
+/** Returns the offsets of the batch's erased records, ignoring offsets below `from`. */
 export async function erasedOffsets(
   batch: Uint8Array,
   from: number,
   isErased: ErasureCheck,
 ): Promise<ReadonlySet<number>> {
   const erased = new Set<number>();
-  // Rely on `hasErasedRecords` only for compressed batches. Erasing a blank placeholder record does not rewrite its
-  // batch, so the flag stays unset. Placeholders are never compressed, so scanning every uncompressed batch finds them.
+  // A compressed batch needs no scan unless its `erased` flag is set. An uncompressed batch must always be scanned,
+  // because it may hold placeholders: blank records that a mirror or import appended and then erased. Erasing an
+  // already blank record does not rewrite its batch, so the flag stays unset. Placeholders are never compressed.
   if (isGapBatch(batch) || (isCompressed(batch) && !hasErasedRecords(batch))) return erased;
-  // Inspect the records, because `hasErasedRecords` is also true for a batch that the server only trimmed to an offset
-  // range. A batch that cannot be decoded has not been rewritten by an erasure, so it has no erased records.
+  // The `erased` flag does not prove an erasure, because the server also sets it when it trims a batch to an offset
+  // range. So check each record. If the batch cannot be decoded, no erasure has rewritten it, so return no offsets.
   const cursor = await openBatch(batch).catch((error: unknown) => {
     if (!isUnreadable(error)) throw error;
     return undefined;
@@ -43,8 +44,8 @@ interface SearchedRange {
   readonly from: number;
   readonly to: number;
   /**
-   * The offsets of the records that their producer wrote without content. Any other blank record in the range was
-   * erased. Caching the erased offsets instead would miss later erasures.
+   * The offsets of the records that were already blank when they were produced. Any other blank record in the range was
+   * erased. Unlike a set of erased offsets, this set stays correct if more records are erased after the search.
    */
   readonly writtenBlank: ReadonlySet<number>;
 }
@@ -56,7 +57,8 @@ interface SearchedRange {
 export function erasureCheckIn(source: Topic, signal: AbortSignal): ErasureCheck {
   let range: SearchedRange = { from: 0, to: 0, writtenBlank: new Set() };
   return async (offset) => {
-    // The first search needs no leader. The second is for a server that does not have the record yet.
+    // Try a stale search first, because it works without a leader. If that server does not have the record yet, fall
+    // back to a linearizable search.
     for (const consistency of ["stale", "linearizable"] as const) {
       if (offset >= range.from && offset < range.to) break;
       range = await searchFrom(source, offset, { consistency, signal });
@@ -82,6 +84,7 @@ async function searchFrom(
     // Servers before 0.3.0 cannot search.
     if (ProglogError.from(error).code !== "UNKNOWN_METHOD") throw error;
   }
-  // Without proof of an erasure, the record is copied.
+  // The search could not tell whether the record was erased. Treat it as an ordinary blank record, so that it is
+  // copied.
   return { from, to: from, writtenBlank: new Set([from]) };
 }

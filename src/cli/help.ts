@@ -10,7 +10,7 @@ export const OTHER_SETTINGS = "Other settings:";
 
 const COMMON_FLAGS: readonly string[] = ["--json", "--help"];
 
-/** A command's own options come first, in whatever order they were added. */
+/** Lists a command's own options before the shared option groups, regardless of the order in which they were added. */
 export const HELP: HelpConfiguration = {
   visibleOptions(this: Help, command: Command): Option[] {
     const options = Help.prototype.visibleOptions.call(this, command);

@@ -6,7 +6,7 @@ export type EndSignal = "SIGINT" | "SIGBREAK" | "SIGTERM" | "SIGHUP";
 /** The environment in which a command line runs: the process, or a test. */
 export interface Host {
   readonly stdin: Readable;
-  /** For data only. */
+  /** Receives only a command's results. Messages and logs go to `stderr`. */
   readonly stdout: Writable & { readonly isTTY?: boolean };
   /** For messages and logs. */
   readonly stderr: Writable & { readonly isTTY?: boolean };

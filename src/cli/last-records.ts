@@ -9,8 +9,9 @@ import type { Offsets, Topic } from "#clients/node";
 import { openBatch } from "#storage/compression";
 
 /**
- * The offset at which the last `count` records of a partition begin. Offsets can be gaps, so it reads backward, in
- * ranges that double, until it has seen enough records.
+ * Returns the offset at which the last `count` records of a partition begin. Subtracting `count` from the end is not
+ * enough, because some offsets may have no record. So this reads backward, doubling the range each time, until it has
+ * counted enough records.
  */
 export async function startOfLast(
   log: Topic,

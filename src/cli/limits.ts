@@ -49,7 +49,10 @@ export const firstContactMs = 5_000;
 
 /** After this time, `consume` checks whether an open transaction is blocking it, and prints a notice if so. */
 export const heldNoticeMs = 2_000;
-/** A mirror appends gaps together with the batches between them, up to this size and number per append. */
+/**
+ * The maximum bytes and batches in one raw append by `mirror`. A raw append bypasses the producer, and combines gap
+ * batches (offsets without records) with the record batches between them.
+ */
 export const mirrorRawBatchesBytesMax: number = 512 * 1024;
 export const mirrorRawBatchesMax = 512;
 /**

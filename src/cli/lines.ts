@@ -32,8 +32,9 @@ export async function* readTextLines(
 }
 
 /**
- * Passes on the chunks. Calls `onOnlyReturns` if they had a carriage return and no newline, as some spreadsheets export
- * text. It does so even if the reader stops early, because such text is often too long for one line.
+ * Yields the chunks unchanged. At the end, calls `onOnlyReturns` if the input had carriage returns but no newline,
+ * which is how some spreadsheets export text. Such input is parsed as one line and often exceeds the line limit, so the
+ * check also runs if the caller stops reading early.
  */
 export async function* watchLineEnds(
   chunks: AsyncIterable<Uint8Array>,
@@ -85,8 +86,8 @@ export async function* readLines(
 }
 
 /**
- * An incomplete line. The bytes are copied into one buffer, because a list of chunks of one byte each would take a
- * hundred times the memory of the line.
+ * Accumulates a line whose newline has not arrived yet. The bytes are copied into one buffer, because input may arrive
+ * one byte at a time, and a list of such chunks would use a hundred times more memory.
  */
 class Beginning {
   #buffer = Buffer.alloc(0);

@@ -48,8 +48,8 @@ export async function findPartition(
 }
 
 /**
- * The lowest offset of each partition. Undefined if the topic is not listed for this client: the command itself reports
- * what is wrong.
+ * Fetches the lowest offset of each partition. Returns undefined if the client cannot see the topic or the lookup
+ * fails. If that is a real problem, the command's main request reports it.
  */
 async function lowestOffsets(
   context: Context,
@@ -62,7 +62,7 @@ async function lowestOffsets(
     if (topic === DEFAULT_TOPIC) return [(await client.offsets({ signal })).lowest];
     return (await findTopic(client, topic, signal))?.partitions.map(({ lowest }) => lowest);
   } catch (error) {
-    // The command itself may still succeed, for example because it needs a different permission.
+    // Ignore a failed lookup. The command's main request may still succeed, because it may need a different permission.
     if (signal.aborted || !(error instanceof ProglogError)) throw error;
   }
   return undefined;

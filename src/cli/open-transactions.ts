@@ -9,7 +9,7 @@ import { notice } from "./output/notice.ts";
 import { namesInWords } from "./output/words.ts";
 import type { Context } from "./run.ts";
 
-/** A topic whose readers stop at open transactions. */
+/** A topic in which open transactions keep consumers from reading past the last stable offset. */
 export interface HeldTopic {
   readonly topic: string;
   readonly partitions: readonly { readonly partition: number; readonly stable: number }[];
@@ -18,7 +18,7 @@ export interface HeldTopic {
   readonly advice: string;
 }
 
-/** Prints a description, with the open transactions if there are any. */
+/** Prints the output of `topic describe` or `group describe`, followed by any open transactions that block readers. */
 export function printWithHeld(
   { print }: Context,
   description: { readonly json: object; readonly text: string },
@@ -80,7 +80,10 @@ export async function heldInGroup(
   return held;
 }
 
-/** A topic that is hidden from the caller, deleted or unavailable does not fail the description of its group. */
+/**
+ * Handles a failed topic lookup in `group describe`. If the topic is deleted or unavailable, or the caller may not see
+ * it, the group is described without that topic's open transactions. Other errors are rethrown.
+ */
 function withoutTopic(context: Context, name: string, caught: unknown): undefined {
   const { code, message, retryable } = ProglogError.from(caught);
   if (retryable) notice(context, `open transactions in ${name} are not shown: ${message}`);
@@ -106,7 +109,8 @@ function adviceFor(held: Omit<HeldTopic, "advice">, address: string | undefined)
   }
   for (const { transactionalId: id, ageMs, timeoutMs, firstIndex } of transactions ?? []) {
     const flags = `--first-index ${firstIndex}${server}`;
-    // A producer chooses the id, so it must not be able to inject shell syntax into the suggested command.
+    // The transactional id is untrusted input from a producer. If it contains special characters, print the placeholder
+    // `ID` instead, to prevent shell injection through the suggested command.
     const argument = /^\w[\w.:-]*$/.test(id) ? id : "ID";
     lines.push(
       `The transaction for ${JSON.stringify(id)} has been open for ${duration(ageMs)}, with a timeout of ${duration(timeoutMs)}. If its producer is gone, abort it:`,

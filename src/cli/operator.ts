@@ -69,7 +69,10 @@ export function readRetention<Options extends RetentionOptions>(
   return read;
 }
 
-/** Parses a value like the agent's setting of the same name. `unlimited` is `Infinity` until `readRetention`. */
+/**
+ * Returns a parser for a retention flag, with the same syntax as the agent setting `name`. It parses `unlimited` as
+ * `Infinity`, which `readRetention` converts later.
+ */
 function setting(name: "retentionBytes" | "retentionMs"): (text: string) => number {
   return (text) => {
     if (isUnlimited(text)) return Infinity;

@@ -129,7 +129,7 @@ async function show(
   );
 }
 
-/** As in `consume --format json`, bytes that are not UTF-8 have a field of their own. */
+/** Encodes bytes as a JSON field. As in `consume --format json`, invalid UTF-8 goes into `<name>_base64` instead. */
 function fieldOf(name: string, bytes: Uint8Array | null): Record<string, string | null> {
   if (bytes === null) return { [name]: null };
   const buffer = Buffer.from(bytes);
@@ -206,8 +206,8 @@ function isUnknownMethod(caught: unknown): boolean {
 }
 
 /**
- * The topic's delayed records; undefined if there are none to show. The commands that mention them must also work
- * without a leader, and against release 0.3.0.
+ * Fetches information about the topic's delayed records. Returns undefined if there are none or the request fails,
+ * because the calling commands must also work without a leader, and against release 0.3.0.
  */
 export async function pendingIn(
   context: Context,

@@ -12,7 +12,10 @@ import type { Context } from "./run.ts";
  */
 export type PlaceholderEraser = (range: OffsetRange) => Promise<void>;
 
-/** If the client may only append, or the server is too old to erase, the copy continues after one warning. */
+/**
+ * Creates a `PlaceholderEraser` for `target`. If the client lacks the permission to erase, or the server does not
+ * support erasure, the eraser warns once and leaves the placeholders as blank records.
+ */
 export function placeholderEraser(context: Context, target: ClusterClient): PlaceholderEraser {
   const { signal } = context;
   let canErase = true;

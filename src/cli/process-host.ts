@@ -42,10 +42,14 @@ export function takeProcess(): Host {
 }
 
 /**
- * Whether SIGHUP means that the terminal was closed. `nohup` cannot be detected by an ignored SIGHUP, because Node
- * resets signal dispositions at its start, but `nohup` always redirects standard output and standard error from the
- * terminal. Without a terminal, SIGHUP is a request to reload. It can be ignored, because the server watches its
- * certificates and policies. On Windows, it always means that the console was closed.
+ * Whether the process writes to a terminal, in which case SIGHUP means that the terminal was closed. On Windows, SIGHUP
+ * always means that the console was closed.
+ *
+ * Without a terminal, SIGHUP conventionally requests a reload. The server can ignore that request, because it already
+ * watches its certificate and policy files.
+ *
+ * This check also covers `nohup`, which always redirects stdout and stderr away from the terminal. `nohup` sets SIGHUP
+ * to be ignored too, but that cannot be detected, because Node resets signal dispositions at startup.
  */
 function hasTerminal(): boolean {
   return process.platform === "win32" || process.stdout.isTTY || process.stderr.isTTY;
@@ -60,7 +64,7 @@ function ignoreStandardErrorFailures(): void {
 }
 
 function ignore(): void {
-  // A listener replaces the default action of a signal or an error.
+  // Deliberately empty. Registering any listener disables Node's default handling of a signal or an `error` event.
 }
 
 /** The subset of Node's internal TCP binding that `onReaderGone` uses. */
@@ -70,12 +74,12 @@ interface TcpBinding {
 }
 
 /**
- * Calls `listener` when the last reader of standard output has closed its end of the pipe, even while nothing is
- * written. The result unsubscribes.
+ * Calls `listener` when the last reader of standard output closes the pipe, even if nothing is being written. Returns a
+ * function that removes the listener.
  *
- * Linux reports this by POLLERR (`man 2 poll`) for a watched descriptor. Node watches the write end of a pipe for
- * reading only if it is opened as a socket; the read then fails. On other systems, and if Node does not allow this, a
- * closed pipe is noticed at the next write.
+ * Linux reports the closed pipe as POLLERR (`man 2 poll`), but only if the write end is being polled. To make Node poll
+ * it, this function wraps the write end in a socket and starts a read, which fails when the pipe closes. On other
+ * systems, or if Node rejects the socket, the closed pipe is detected only at the next write.
  */
 function onReaderGone(listener: () => void): () => void {
   if (process.platform !== "linux" || !fstatSync(1).isFIFO()) return ignore;
@@ -83,7 +87,7 @@ function onReaderGone(listener: () => void): () => void {
   try {
     const { binding } = process as unknown as { readonly binding: (name: string) => TcpBinding };
     const { TCP, constants } = binding("tcp_wrap");
-    // A second descriptor of the same pipe, because Node already watches the first one.
+    // Open the stdout pipe again to get a separate file descriptor, because Node already polls descriptor 1.
     descriptor = openSync("/proc/self/fd/1", "w");
     const handle = new TCP(constants.SOCKET);
     if (handle.open(descriptor) !== 0) throw new Error("the descriptor cannot be watched");

@@ -1,4 +1,4 @@
-/** The group that keeps records beyond their retention, for `topic describe`. */
+/** For `topic describe`: finds the consumer group whose unfinished records keep retention from deleting old records. */
 import { keepsUnfinished, printable } from "#base";
 import type { RetentionHold, TopicInfo } from "#base";
 import * as limits from "./limits.ts";

@@ -154,7 +154,7 @@ function stackOf({ stack = "" }: Error): string[] {
   return end < 0 ? [stack] : [stack.slice(0, end), ...stack.slice(end + 1).split("\n")];
 }
 
-/** One line for each problem. An offset out of range is printed with the offsets that the log has. */
+/** Formats an error as one line per problem. For `OFFSET_OUT_OF_RANGE`, adds the log's valid offset range. */
 function linesOf({ code, message, cause, details: { lowest, highest } }: ProglogError): string[] {
   if (cause instanceof AggregateError && code === "CONFIGURATION") {
     return cause.errors.map((problem) => ProglogError.from(problem).message);

@@ -85,9 +85,11 @@ function nextSettings(
 }
 
 /**
- * Chooses a server's Kafka port; 0 disables it. By default, only the first server listens on the standard port, and
- * clients discover the other ports from it. If another process has that port, Kafka is disabled on all servers, because
- * Kafka clients could not write whenever the first server is the leader.
+ * Chooses a server's Kafka port, or 0 to disable Kafka. By default, the first server listens on the standard port, and
+ * the others use free ports that clients discover through the first server.
+ *
+ * If the standard port is taken, the first server has no Kafka listener. Kafka is then disabled on the other servers
+ * too, because Kafka clients would be unable to write whenever the first server is the leader.
  */
 function kafkaPortOf(
   given: AgentConfig["kafkaPort"],

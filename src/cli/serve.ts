@@ -49,7 +49,7 @@ export async function serve(
   const announce = isJson ? announceInJson : announceInWords;
   if (access !== undefined) sayVariables(terminal, agent, access);
   const { readiness } = agent;
-  // The server also closes when an operator makes it leave with Serf's tools.
+  // The server can also shut down without a signal, when an operator sends it a Serf `leave` command.
   const closing = new AbortController();
   void agent.whenClosing.then(() => closing.abort());
   const end = AbortSignal.any([signal, closing.signal]);
@@ -95,8 +95,8 @@ function announceInWords({ terminal, pid }: Context, agent: Agent, waitsBecause?
 }
 
 /**
- * Prints where Kafka clients connect. Scripts parse the line with `ready: `, so this is a line of its own, and comes
- * first: a script that waits for `ready: ` then has both.
+ * Prints the Kafka addresses. They get a separate line, because scripts depend on the format of the `ready: ` line.
+ * Call this before printing that line, so that a script that waits for it has already received the Kafka addresses.
  */
 export function sayKafkaAddresses(terminal: Terminal, addresses: readonly string[]): void {
   terminal.say(`Kafka clients connect to ${addresses.join(",")}`);

@@ -79,7 +79,7 @@ export function recordLimitIn(
   };
 }
 
-/** The offset of the next append, as the leader knows it; 0 if that append creates the topic. */
+/** Fetches the partition's end offset with a linearizable read. Returns 0 if the topic does not exist yet. */
 export async function endOf(log: Topic, signal: AbortSignal): Promise<number> {
   try {
     return (await log.offsets({ consistency: "linearizable", signal })).next;
@@ -120,7 +120,8 @@ export async function noticeOfOtherTopics(
   try {
     for await (const topic of client.topics({ signal: context.signal })) others.push(topic);
   } catch {
-    // A server of release 0.1.0 has no topics. The copy itself reports other errors.
+    // Listing fails on release 0.1.0, which does not support topics. Other errors can be ignored too, because the copy
+    // operation reports them.
   }
   noticeOfDefault(context, others, remedy);
 }

@@ -18,8 +18,8 @@ export async function missingAgentHint([first = ""]: readonly string[]): Promise
 }
 
 /**
- * Commander's `text` is a sentence that quotes arguments, sometimes followed by a spelling suggestion. The value of an
- * unknown flag is removed, because it may be a secret whose flag is misspelt.
+ * Formats a usage error. `text` is Commander's message, which quotes the user's arguments and may end with a spelling
+ * suggestion. The value of an unknown flag is not printed, because it may be a secret passed to a misspelt flag.
  */
 export function usageError(
   text: string,

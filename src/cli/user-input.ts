@@ -22,7 +22,7 @@ export function variable(env: Host["env"], name: string): string | undefined {
   return value === "" ? undefined : value;
 }
 
-/** The path in a variable. */
+/** Reads a file path from the environment variable `name`. Returns undefined if the variable is unset or empty. */
 export function pathVariable(env: Host["env"], name: string): string | undefined {
   return variable(env, name) === undefined ? undefined : typedPath(env[name] ?? "", name);
 }

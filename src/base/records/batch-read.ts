@@ -132,14 +132,17 @@ export class RecordCursor {
     return keyAndValue + (this.#reader.at - this.headersStart);
   }
 
-  /** Whether the current record is at or beyond the limits of an append. */
+  /**
+   * Whether the current record may exceed the default size or header count limit for an append. The size check is
+   * conservative, because `contentBytes` includes the headers' length fields.
+   */
   get isOversized(): boolean {
     return this.contentBytes > recordBytesMax || this.headerCount > recordHeadersMax;
   }
 
   /**
-   * The claimed size of the next record with its length field. NaN if the length is invalid or
-   * truncated.
+   * Peeks at the next record's length field, and returns the record's total size, including that field. Returns NaN if
+   * the field is invalid or truncated.
    */
   get nextRecordBytes(): number {
     const reader = this.#reader;
@@ -244,7 +247,7 @@ export class RecordCursor {
     return delta;
   }
 
-  /** The current record. Its key and values are views. */
+  /** Returns the current record. Its key, value and header values share memory with `bytes`; they are not copied. */
   record(): DecodedRecord {
     const { offset, timestampMs } = this;
     return { offset, timestampMs, key: this.key(), value: this.value(), headers: this.headers() };
@@ -292,7 +295,7 @@ export class RecordCursor {
     }
   }
 
-  /** Twice as fast as `subarray`, and always a plain `Uint8Array`, not a `Buffer`. */
+  /** Returns a range of `bytes` without copying. This is twice as fast as `subarray`, and never returns a `Buffer`. */
   #view(start: number, end: number): Uint8Array {
     return new Uint8Array(this.#memory, this.#memoryStart + start, end - start);
   }

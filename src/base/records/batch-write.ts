@@ -65,7 +65,7 @@ export class BatchBuilder {
     return this.#at;
   }
 
-  /** The size of its buffer. */
+  /** The allocated size of the builder's buffer, including unused space. */
   get capacityBytes(): number {
     return this.#bytes.length;
   }
@@ -141,7 +141,7 @@ export class BatchBuilder {
     this.#count = 0;
   }
 
-  /** Writes the header before the records. */
+  /** Fills in the batch header, including the checksum, at the start of the buffer. */
   #complete(options: FinishOptions): void {
     assert(this.#count > 0, "a batch has at least one record");
     const bytes = this.#bytes;
@@ -188,8 +188,8 @@ export function replaceRecords(
 }
 
 /**
- * A copy of a stored batch that another log accepts: without its producer, its transaction and the
- * mark of erased records.
+ * Copies a stored batch so that it can be appended to another log. Clears the producer id, epoch and sequence, and the
+ * `transactional` and `erased` attributes.
  */
 export function portableBatch(batch: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(batch);
@@ -227,7 +227,7 @@ export function encodeBatch(
   return builder.finish(options);
 }
 
-/** The size of all records as one batch, at most the limit. */
+/** Returns the encoded size of a batch that holds all `records`, capped at `batchBytesMax`. */
 function sizeOfBatch(
   records: readonly RecordInput[],
   nowMs: number,
@@ -281,7 +281,7 @@ export function setInt64(view: DataView, at: number, value: number): void {
 /** Up to this size, a loop copies faster than `set`, which has a fixed cost. */
 const LOOP_COPY_BYTES_MAX = 24;
 
-/** The size of a field: its length, or −1 for null, and its bytes. */
+/** The encoded size of a field: a varint length prefix, followed by the bytes. Null is encoded as the length −1. */
 function bytesFieldSize(field: Uint8Array | null): number {
   return field === null ? 1 : varintSize(field.length) + field.length;
 }
@@ -334,7 +334,7 @@ function putHeaders(
  * deltas.
  */
 const RECORD_FRAME_BYTES_MAX = 4 * 5 + 1 + 10 + 5;
-/** The maximum size of the two lengths in a header. */
+/** The maximum combined size of a record header's key length and value length, which are both varints. */
 const HEADER_FRAME_BYTES_MAX = 10;
 
 /** The size of key, value and headers, which `limits.recordBytesMax` limits. */
@@ -360,7 +360,10 @@ export function isBytes(field: unknown): field is Uint8Array | null {
   return ArrayBuffer.isView(field) && (field as Partial<Uint8Array>).BYTES_PER_ELEMENT === 1;
 }
 
-/** Without this check, JavaScript programs that pass a string would store zeros. */
+/**
+ * Creates the error for a record field that is not a byte array. An untyped JavaScript caller can pass a string, which
+ * would otherwise be stored as zeros.
+ */
 function noBytes(name: string, field: unknown): ProglogError {
   const hint = typeof field === "string" ? "; convert it with new TextEncoder().encode(text)" : "";
   const message = `a record's ${name} must be a Uint8Array or null, not ${describeType(field)}${hint}`;

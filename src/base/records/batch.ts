@@ -99,7 +99,7 @@ export interface InflateInChunksOptions {
  */
 export type InflateInChunks = (block: Uint8Array, options: InflateInChunksOptions) => Promise<void>;
 
-/** How the records of a batch are compressed: one of `BATCH_CODEC`, or a higher number. */
+/** Returns the batch's compression codec. The value is not validated, so it may not be one of `BATCH_CODEC`. */
 export function batchCodec(batch: Uint8Array): number {
   return (batch[ATTRIBUTES_LOW_BYTE] as number) & BATCH_ATTRIBUTES.codecMask;
 }
@@ -241,8 +241,8 @@ export function isPlainBatch(bytes: Uint8Array, at: number): boolean {
 }
 
 /**
- * Whether a batch is no longer as its producer sent it, because records were removed or erased. It
- * has another checksum then, and cannot be compared with the original.
+ * Whether records were removed from the batch or erased since it was appended. If so, its checksum has changed, and
+ * must not be compared with the original batch's checksum.
  */
 export function isIncompleteBatch(batch: Uint8Array): boolean {
   return hasErasedRecords(batch) || batchHasGaps(batch);

@@ -41,13 +41,17 @@ export class ColdRead extends ProglogError {
 }
 
 /**
- * Added to every message that advises discarding a tiered server's disk. Servers evict segments at different times, so
- * that disk may hold the last copy.
+ * Advice for every message that suggests discarding the disk of a server with tiered storage. Servers delete their
+ * local copies of archived segments at different times. If the archive is damaged, this disk may therefore hold the
+ * only intact copy of some records.
  */
 export const LAST_COPY_ADVICE =
   "First run proglog archive verify. If the archive is damaged, keep the data on this disk, because it may be the last copy";
 
-/** Whether a reader should fetch and try again. `fetches` counts its fetches since its last progress. */
+/**
+ * Whether a failed read should download the missing data from the archive and retry. `fetches` is the number of
+ * downloads since the read last made progress.
+ */
 export function needsFetch(error: unknown, fetches: number): error is ColdRead {
   return error instanceof ColdRead && fetches < fetchesPerReadMax;
 }

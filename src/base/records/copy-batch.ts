@@ -74,13 +74,16 @@ export class CopyBatchBuilder {
   #baseTimestamp = 0;
   #maxTimestamp = 0;
 
-  /** `from` is the first offset that the batches cover. A batch exceeds `bytesMax` only if it holds a single record. */
+  /**
+   * The output batches cover the offsets starting at `from`. Each batch is limited to `bytesMax`, unless a single
+   * record is larger than that.
+   */
   constructor(from: number, bytesMax: number) {
     this.#nextOffset = from;
     this.#bytesMax = bytesMax;
   }
 
-  /** The records since the last `finish`. */
+  /** The number of records added since the last call of `finish`. */
   get count(): number {
     return this.#count;
   }
@@ -102,7 +105,7 @@ export class CopyBatchBuilder {
     };
   }
 
-  /** Continues where another builder has stopped, and takes over its bytes. */
+  /** Restores the saved state of another builder, to continue its unfinished batch. Takes ownership of its buffer. */
   resume(unfinished: UnfinishedCopyBatch): void {
     this.#bytes = unfinished.bytes;
     this.#at = unfinished.bytes.length;

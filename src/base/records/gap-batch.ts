@@ -1,9 +1,9 @@
 /**
- * A gap batch covers offsets that have no record for the reader: those of an aborted batch or of a
- * transaction's marker. With it, the batches of a partition stay consecutive.
+ * A gap batch is an empty batch that stands in for offsets with no visible records, such as an aborted batch or a
+ * transaction marker. Readers therefore always receive batches with consecutive offset ranges.
  *
- * It is a header with a valid checksum, without records, times or a producer stamp. It has the
- * attribute `erased`, so that clients do not compare its checksum with that of an earlier read.
+ * A gap batch consists of a header with a valid checksum, and has no timestamps or producer id. Its `erased` attribute
+ * tells clients not to compare the checksum with one from an earlier read.
  */
 import { assert } from "../assert.ts";
 import { setInt64 } from "./batch-write.ts";
@@ -19,7 +19,7 @@ import {
 } from "./batch.ts";
 import { crc32c } from "../checksums/crc32c.ts";
 
-/** The header has 31 bits for the last offset delta. */
+/** The maximum number of offsets that one gap batch can cover, because `lastOffsetDelta` is a signed 32-bit field. */
 const GAP_OFFSETS_MAX = 2 ** 31;
 /** Kafka's value for a time or a part of a producer stamp that does not exist. */
 const NONE = -1;

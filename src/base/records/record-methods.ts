@@ -78,7 +78,7 @@ export function readable<R extends Data & Labels>(record: R): R & ValueReader {
   return record as R & ValueReader;
 }
 
-/** Adds `topic` and `partition` to a record, non-enumerable like the methods of `readable`. */
+/** Adds `topic` and `partition` to a record. They are non-enumerable, so that deep equality checks ignore them. */
 export function located<R extends object>(
   record: R,
   { topic, partition }: TopicPartition,

@@ -16,7 +16,10 @@ export const SEARCH_FIELDS: readonly SearchField[] = ["key", "value", "headers"]
  */
 export type SearchBound = "start" | "end" | number | Date | readonly number[];
 
-/** The limit that ended a page. `answer`: the number or size of its records. */
+/**
+ * The limit at which the server ended a page of search results. `answer` means that the response reached its maximum
+ * size or number of matches.
+ */
 export type SearchLimit = "answer" | "bytes" | "time";
 
 export interface SearchQuery {
@@ -89,7 +92,7 @@ export interface FoundRecord extends DecodedRecord, FoundFacts {
   readonly term: number;
 }
 
-/** One page of search results. Lists have an offset for each searched partition. */
+/** One page of search results. `from`, `to` and `end` each hold one offset per searched partition. */
 export interface SearchPage<Found = FoundRecord> {
   /** The matches, ordered within each partition. Partitions are merged by record timestamp. */
   readonly records: readonly Found[];
@@ -105,7 +108,7 @@ export interface SearchPage<Found = FoundRecord> {
   readonly deleted: number;
   /** The parts of the requested range that were not searched, because an earlier transaction is still open. */
   readonly heldBack?: readonly HeldRange[];
-  /** Undefined if nothing remains. */
+  /** The limit that ended this page. Undefined if the whole range has been searched. */
   readonly stoppedBy: SearchLimit | undefined;
   readonly topicEpoch: number | undefined;
 }

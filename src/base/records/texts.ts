@@ -76,7 +76,8 @@ export function checkRecordShape(record: unknown): void {
 export function headerList(headers: unknown): RecordInput<string | Uint8Array>["headers"] {
   if (headers === undefined) return undefined;
   if (Array.isArray(headers) && headers.every(isHeader)) return headers as RecordHeader[];
-  // A Map or the `Headers` of fetch would seem to be empty.
+  // Accept only plain objects. `Object.entries` returns nothing for a `Map` or a fetch `Headers` object, so their
+  // headers would be silently lost.
   if (Object.prototype.toString.call(headers) !== "[object Object]") {
     throw rejected(
       'a record\'s headers must be an array of { key, value } with string keys, or a plain object like { kind: "a" }',

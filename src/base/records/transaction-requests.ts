@@ -8,31 +8,33 @@ import type { ProducerIdentity } from "./append.ts";
  * has `notAppended` set. The numbers are Kafka's error codes.
  */
 export type TransactionRejection =
-  /** A server of the cluster has a version without transactions (53). */
+  /** A server in the cluster runs a release that does not support transactions (Kafka error 53). */
   | "older-servers"
-  /** The transactional id belongs to another subject (53). */
+  /** The transactional id is owned by another authenticated client (Kafka error 53). */
   | "other-owner"
-  /** The transactional id is empty or too long (42). */
+  /** The transactional id is empty or too long (Kafka error 42). */
   | "invalid-id"
-  /** The timeout is below 1 ms or above the limit (50). */
+  /** The transaction timeout is below 1 ms or above the server's limit (Kafka error 50). */
   | "invalid-timeout"
-  /** The transactional id is unknown, or has another producer id (49). */
+  /** The transactional id is unknown, or is mapped to a different producer id (Kafka error 49). */
   | "unknown-producer"
-  /** The producer's epoch is not the current epoch (90 or 47). */
+  /** The producer's epoch is not the current epoch (Kafka error 90 or 47). */
   | "fenced"
   /**
    * No transaction is open, the partition was not added to it, or the request tries to commit an aborted transaction or
-   * abort a committed one (48).
+   * abort a committed one (Kafka error 48).
    */
   | "invalid-state"
-  /** `default` or an internal topic (17). */
+  /** Transactions cannot write to the `default` topic or to internal topics (Kafka error 17). */
   | "invalid-topic"
-  /** One transaction has too many partitions (42), or too many bytes of offsets (28). */
+  /**
+   * The transaction has too many partitions (Kafka error 42), or its consumer offsets are too large (Kafka error 28).
+   */
   | "too-many-partitions"
   | "too-many-offsets"
   /**
-   * The client has reached its quota of transactional ids or open transactions, and should retry later (51, or 7 in a
-   * Produce response).
+   * The client has reached its quota of transactional ids or open transactions, and should retry later (Kafka error 51,
+   * or 7 in a Produce response).
    */
   | "no-room"
   /** The producer has since used a newer connection. Close this connection without a response. */
@@ -50,12 +52,17 @@ export interface TransactionClient {
 
 interface TransactionRequest {
   readonly transactionalId: string;
-  /** When the table of transactional ids is full, the ids of connected clients are evicted last. */
+  /**
+   * The producer's connection. When the table of transactional ids is full, the leader prefers to evict ids whose
+   * producers have disconnected.
+   */
   readonly client?: TransactionClient | undefined;
   /**
-   * The number of the client's connection; the server numbers them as it accepts them, from 1. A request on an older
-   * connection than its producer's latest is rejected with `old-connection`. Undefined with transaction version 2,
-   * whose epochs tell transactions apart.
+   * Identifies the connection that carried this request. The server numbers connections from 1, in the order in which
+   * it accepts them. If the producer has since used a newer connection, the request is rejected with `old-connection`.
+   *
+   * Undefined with version 2 of Kafka's transaction protocol. There, each transaction has its own epoch, so this check
+   * is not needed.
    */
   readonly connection?: number | undefined;
 }
@@ -85,7 +92,7 @@ export interface AddTransactionOffsets extends TransactionRequest {
    * The consumer offsets to commit, encoded as an update to the consumer groups' state. The log stores it unchanged.
    */
   readonly entry: Uint8Array;
-  /** Transaction version 2: opens the transaction if needed. */
+  /** Whether to open a transaction if none is open, as version 2 of Kafka's transaction protocol requires. */
   readonly opens: boolean;
 }
 
@@ -96,21 +103,21 @@ export interface EndTransaction extends TransactionRequest {
   readonly raisesEpoch: boolean;
 }
 
-/** An operator's abort. It also raises the epoch, like a timeout. */
+/** An operator's request to abort an open transaction. Like a transaction timeout, it bumps the producer's epoch. */
 export interface AbortTransaction {
   readonly transactionalId: string;
   /** If set, aborts only the transaction with this `TransactionInfo.open.firstIndex`, instead of whichever is open. */
   readonly firstIndex?: number | undefined;
 }
 
-/** A transactional id, as of the committed entries. */
+/** The state of a transactional id. It reflects only committed log entries. */
 export interface TransactionInfo {
   readonly transactionalId: string;
   /** The authenticated client (subject) that owns the transactional id. Empty if any client may use the id. */
   readonly owner: string;
   readonly producer: ProducerIdentity;
   readonly timeoutMs: number;
-  /** `empty`: there was no transaction since the producer started. */
+  /** The state of the producer's latest transaction, or `empty` if it has not begun one since it started. */
   readonly state: "empty" | "open" | "committed" | "aborted";
   readonly open: OpenTransactionInfo | undefined;
 }
@@ -127,9 +134,9 @@ export interface OpenTransactionInfo {
 
 /** A producer for which the log still tracks the last batch appended to a partition. */
 export interface PartitionProducer extends ProducerIdentity {
-  /** The sequence of its last record, and when that was appended (ms since 1970). */
+  /** The sequence number and append time (ms since 1970) of the producer's last record in the partition. */
   readonly lastSequence: number;
   readonly lastAppendedAtMs: number;
-  /** The first offset of its open transaction in this partition. */
+  /** The first offset that the producer's open transaction wrote in this partition, if any. */
   readonly transactionOffset: number | undefined;
 }

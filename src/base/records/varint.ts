@@ -32,7 +32,8 @@ export function putVarint(bytes: Uint8Array, at: number, value: number): number 
 }
 
 function putLongVarint(bytes: Uint8Array, at: number, value: number, sign: number): number {
-  // The first byte has six bits and the sign, so that all intermediate numbers are safe integers.
+  // Zigzag encoding doubles the value, which could exceed the safe integer range. To avoid that, write the sign and the
+  // low six bits as the first byte, and encode the remaining bits separately.
   bytes[at] = 0x80 | ((value % 64) << 1) | sign;
   let magnitude = Math.floor(value / 64);
   let next = at + 1;
@@ -44,7 +45,7 @@ function putLongVarint(bytes: Uint8Array, at: number, value: number, sign: numbe
   return next + 1;
 }
 
-/** The result of a reader if the bytes end too early or the number is too large. */
+/** Returned by `VarintReader` if a varint is truncated or its value is too large. */
 export const VARINT_INVALID: number = NaN;
 
 /** Reads consecutive varints and advances `at`. Never reads beyond `end`. */

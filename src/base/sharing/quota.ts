@@ -34,7 +34,8 @@ export class Quota extends UsageBySubject {
   readonly #part: number;
 
   /**
-   * Each subject may use up to `part` times the capacity that remains free. With 3, a lone subject gets 3/4 of `max`.
+   * `part` limits each subject (client identity) to `part` times the capacity that remains free. For example, if `part`
+   * is 3, a single subject can use 3/4 of `max`, which leaves 1/4 free.
    */
   constructor(max: number, part: number = shareOfFree) {
     super();

@@ -7,7 +7,10 @@ import type { Fields, Observer } from "../observer.ts";
 const DELETE_GROUPS = "Delete unused consumer groups with proglog group delete.";
 const REPAIR = "Fix the failing handlers: proglog group list shows their stuck keys.";
 
-/** The values of the label `limit`, and what an operator can do. `docs/reference/metrics.md` describes them. */
+/**
+ * Maps each limit's name to advice for the operator. The names are also the values of the `limit` metric label, and are
+ * documented in `docs/reference/metrics.md`.
+ */
 const REMEDIES = {
   connections: "Make the client reuse its connections, or raise the server's open file limit.",
   calls: "Reduce the client's concurrent calls, or give the server more memory.",

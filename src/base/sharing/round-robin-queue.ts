@@ -4,7 +4,10 @@ import { usedRatio } from "./quota.ts";
 interface Line<T> {
   subject: string;
   readonly items: Deque<T>;
-  /** The cost charged to the subject so far, minus 1 for each round in which it has yielded to the next subject. */
+  /**
+   * How much of its per-round budget of 1 the subject has spent. Serving an item adds the item's cost. When the budget
+   * is exhausted, 1 is subtracted and the next subject is served, so any excess carries over.
+   */
   used: number;
 }
 
@@ -31,7 +34,9 @@ export class RoundRobinQueue<T> {
     return this.#order.length;
   }
 
-  /** Whether a further item is within the subject's share of a queue for `lengthMax` items. */
+  /**
+   * Whether `subject` can enqueue one more item without exceeding its fair share of the total capacity, `lengthMax`.
+   */
   hasCapacityFor(subject: string, lengthMax: number): boolean {
     return usedRatio(subject, this.lengthOf(subject) + 1, lengthMax, this.#length + 1) <= 1;
   }
@@ -51,12 +56,15 @@ export class RoundRobinQueue<T> {
     this.#length += 1;
   }
 
-  /** The next item. It changes only by `shift`, `charge`, `pass`, and `unshift` for its subject. */
+  /**
+   * Returns the next item without removing it. The result stays the same until `shift`, `charge` or `pass` is called,
+   * or until `unshift` is called for the item's subject.
+   */
   peek(): T | undefined {
     return this.#order.peek()?.items.peek();
   }
 
-  /** The current subject's item at `distance` from the head of its queue. */
+  /** Looks `distance` items ahead in the queue of the subject being served. A distance of 0 is the same as `peek`. */
   behind(distance: number): T | undefined {
     return this.#order.peek()?.items.at(distance);
   }

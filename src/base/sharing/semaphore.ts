@@ -5,8 +5,10 @@ import { RoundRobinQueue } from "./round-robin-queue.ts";
 export interface SemaphoreOptions {
   /**
    * The maximum number of slots that one authenticated client may hold, so that its slow tasks cannot block all other
-   * clients. The default is what `Quota` allows a lone client (3/4 of the slots), rounded up. A client may therefore
-   * fill a semaphore of up to 3 slots, where reserving one would cost it a third or half of its concurrency.
+   * clients. The default is 3/4 of the slots, as in `Quota`, rounded up.
+   *
+   * Rounding up lets one client take every slot if there are at most 3. Keeping one of so few slots free would reduce
+   * that client's concurrency by a third or more.
    */
   readonly perSubjectMax?: number;
 }
@@ -43,7 +45,7 @@ export class Semaphore {
     return this.#waiters.hasCapacityFor(subject, waitingMax);
   }
 
-  /** Runs `work` when it has its slots, and settles like it. */
+  /** Acquires the slots, runs `work`, and releases the slots even if `work` fails. */
   async run<T>(work: () => Promise<T>, subject = "", slots = 1): Promise<T> {
     const wait = this.acquire(subject, slots);
     if (wait !== undefined) await wait;

@@ -26,7 +26,7 @@ export class UsageBySubject {
     return this.#total;
   }
 
-  /** The subject that uses most. Looks at all subjects. */
+  /** The subject (client identity) with the highest usage. Takes time linear in the number of subjects. */
   get largest(): string | undefined {
     return largestUser(this.#bySubject, (amount) => amount);
   }

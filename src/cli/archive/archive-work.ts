@@ -60,7 +60,10 @@ export function locationOf(text: string): string {
   return meant === "" || meant === "-" || meant.includes("://") ? meant : typedPath(text);
 }
 
-/** Opens a store, and fails fast if it does not respond, because later requests retry for much longer. */
+/**
+ * Opens the archive's object store. For S3, it also sends a test request, so that an unreachable server fails the
+ * command quickly. Later requests are retried for much longer.
+ */
 export async function reachStore(
   context: Context,
   location: string,
@@ -98,7 +101,7 @@ export function noticeRetry(context: Context, error: ProglogError): void {
   notice(context, `${error.message}; trying again`);
 }
 
-/** Shows a fraction from 0 to 1. */
+/** Updates the progress bar. `fraction` is the completed part of the work, from 0 to 1. */
 type ShowProgress = (fraction: number, doneBytes: number) => void;
 
 /** Runs long work with a progress bar. `whenInterrupted` is printed after a signal: the state, and what to do. */
@@ -133,7 +136,7 @@ export function pointJson({ index, appendedAt }: ArchivePoint): object {
   return { index, time: new Date(appendedAt).toISOString() };
 }
 
-/** Formats the user's location for a suggested command, with its S3 options. */
+/** Formats the archive location and its S3 options as shell arguments, for a command that the CLI suggests. */
 export function locationWords(location: string, options: StoreChoice): string {
   if (storeKind(location) !== "s3") return shellWord(location);
   return s3Words(location, {

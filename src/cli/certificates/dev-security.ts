@@ -24,7 +24,7 @@ export interface DevSecurity {
   readonly peers: ReadonlyMap<string, Partial<AgentConfig>>;
   /** Environment variables that authenticate the CLI as the client `root`. */
   readonly variables: string;
-  /** Options that do the same for curl. */
+  /** The curl options that authenticate as the client `root`. */
   readonly curl: string;
   /** Instructions for authenticating a browser as `root`. */
   readonly browser: string;

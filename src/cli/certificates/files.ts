@@ -24,7 +24,7 @@ export interface CertificateFiles {
 const SERVER_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 /** Characters of client names that some file systems do not allow in file names. */
 const NOT_IN_FILE_NAMES = /[ :/]/g;
-/** A node name. Other servers reject certificates with any other name. */
+/** The syntax of a valid `--node-name`. Servers reject a peer certificate whose name does not match this pattern. */
 const NODE_NAME = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 const AUTHORITY = "ca";
 /** The file name for the wildcard peer certificate (named `*`), which all servers can share. */
@@ -50,7 +50,7 @@ export async function issueFromFiles(
   given: Omit<IssueOptions, "authority">,
 ): Promise<CertificateFiles> {
   const { kind } = given;
-  // --node-name is converted to lower case too.
+  // A peer certificate must match the server's `--node-name`, which the server converts to lower case.
   const name = kind === "peer" ? given.name.toLowerCase() : given.name;
   if (kind === "peer" && !isClusterName(given.clusterName ?? "")) {
     const rule = "lower-case letters, digits, dots, hyphens and underscores";
@@ -71,7 +71,10 @@ export interface BrowserFile {
   readonly password: string;
 }
 
-/** Writes `<name>.p12` from the files of a client. An existing one is replaced, because it is only a copy of them. */
+/**
+ * Bundles a client's certificate and key into `<name>.p12`. Overwriting an existing bundle is safe, because it holds
+ * only copies of those two files.
+ */
 export async function writeBrowserFile(folder: string, name: string): Promise<BrowserFile> {
   const fileName = fileNameOf(name, "client");
   const advice = "create one with proglog certs issue --kind client";

@@ -7,8 +7,8 @@ const DNS_NAME =
 const SCHEME = /^[a-z][a-z0-9+.-]*:\/\//i;
 
 /**
- * The host names and addresses for a certificate, from lists with commas and from URLs. Throws `CONFIGURATION` for
- * anything else, because a wrong name would show only when a connection fails.
+ * Parses the host names and IP addresses for a certificate. Each value may also be a URL or a comma-separated list.
+ * Throws `CONFIGURATION` for an invalid host, which would otherwise go unnoticed until a connection fails.
  */
 export function hostsForCertificate(given: readonly string[]): string[] {
   return [...new Set(given.flatMap(hostsOf))];
@@ -40,7 +40,7 @@ function hostOf(part: string): string | undefined {
   const url = `http://${part.replace(SCHEME, "")}`;
   if (!URL.canParse(url) || (!isUrl && /[/?#@\\]/.test(part))) return undefined;
   const host = new URL(url).hostname.replace(/^\[(.*)\]$/, "$1").replace(/\.$/, "");
-  // Browsers accept `10.1` as an address, certificates do not.
+  // Reject IPv4 shorthand such as `10.1`. The URL parser expands it, but it is not a valid address in a certificate.
   if (isIP(host) === 4 && !part.includes(host)) return undefined;
   return isIP(host) !== 0 || DNS_NAME.test(host) ? host : undefined;
 }

@@ -29,7 +29,7 @@ interface Measurement {
   readonly latenciesMs: number[];
 }
 
-/** In the batched part, one record in this many is timed. */
+/** The batched phase of the benchmark measures the latency of one in every `SAMPLE_EVERY` records. */
 const SAMPLE_EVERY = 97;
 /** The maximum number of records in the phase that waits for each acknowledgement. */
 const SINGLE_RECORDS_MAX = 500;
@@ -77,7 +77,7 @@ interface Load {
   readonly progress: ProgressLine;
 }
 
-/** Appends with a producer, which batches, as fast as it accepts records. */
+/** Measures batched appends: sends records to a producer as fast as the producer accepts them. */
 async function produceAll(load: Load): Promise<Measurement> {
   const { client, value, records, signal, progress } = load;
   const latenciesMs: number[] = [];

@@ -193,7 +193,9 @@ function conflictOfGroup(options: ConsumeOptions): string | undefined {
   return stale === true ? "a group gets its records from the leader: remove --stale" : undefined;
 }
 
-/** Succeeds at the end of the log. With `--follow`, a termination signal is a success too. */
+/**
+ * Prints records until the end of the log. With `--follow`, it runs until a termination signal, and then exits with 0.
+ */
 async function consume(
   context: Context,
   options: ConsumeOptions,

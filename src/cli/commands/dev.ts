@@ -24,7 +24,7 @@ const DEFAULTS = {
   kafkaCreateTopics: true,
   kafkaGroupDelay: 0,
   kafkaSessionTimeoutMin: 100,
-  // Flink's sink asks for an hour.
+  // Flink's Kafka sink requests a transaction timeout of one hour.
   kafkaTransactionTimeoutMax: 3_600_000,
 } as const;
 

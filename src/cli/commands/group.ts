@@ -177,7 +177,10 @@ function withLetters(command: Command): Command {
     .option("--offset <offsets>", "offsets in the DLQ, such as 4,7-9; can be repeated", ranges);
 }
 
-/** A forgotten `--offset` must not mean all records, because the change cannot be undone. */
+/**
+ * Adds `--all`, and requires either it or `--offset`. The command cannot be undone, so omitting `--offset` by mistake
+ * must not apply it to all records.
+ */
 function orAll(command: Command, description: string): Command {
   return command
     .addOption(new Option("--all", description).conflicts(["offset", "partition", "redriven"]))
@@ -323,7 +326,8 @@ async function deleteGroup(
   // Ignore an error here. If it affects the deletion too, the deletion reports it.
   const before = await context.ask("DescribeGroup", { group }).catch(() => undefined);
   if (topic === undefined) await context.ask("DeleteGroup", { group });
-  // A server of 0.2.0 would ignore a topic in DeleteGroup, and delete all offsets.
+  // Use ResetGroup for a single topic. A 0.2.0 server would ignore a topic passed to DeleteGroup, and delete the
+  // group's offsets for all topics.
   else await context.ask("ResetGroup", { group, topic, to: "none" });
   const offsets = before?.partitions
     .filter((each) => each.committed !== null && (topic ?? each.topic) === each.topic)

@@ -50,7 +50,7 @@ async function readOnlyLine(stdin: Readable): Promise<string> {
 
 async function askTwice(stdin: Readable, context: Context): Promise<string> {
   const silent = new Writable({ write: (_chunk, _encoding, done) => done() });
-  // In this mode, `readline` handles the keys, and the terminal does not print them.
+  // Hide the password: `terminal: true` turns off the terminal's echo, and `silent` discards the echo from `readline`.
   const input = createInterface({ input: stdin, output: silent, terminal: true, historySize: 0 });
   const interrupted = new AbortController();
   input.on("close", () => interrupted.abort());

@@ -18,7 +18,7 @@ interface EventOptions extends MembersOptions {
   readonly coalesce: boolean;
 }
 
-/** The default of Serf's tools. */
+/** The RPC address that Serf's command-line tools use by default. */
 const ADDRESS = "127.0.0.1:7373";
 const HEADINGS = ["name", "address", "status", "tags"];
 

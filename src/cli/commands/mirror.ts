@@ -113,7 +113,7 @@ async function mirror(context: Context, options: MirrorOptions): Promise<void> {
   // If a signal came before the copy started, there are no offsets to summarize.
   if (partitions[0]?.from === undefined) context.signal.throwIfAborted();
   summarize(context, topic, partitions);
-  // After a signal the mirror lacks records, so the exit code must not be 0.
+  // If a signal interrupted `--until-end`, the copy is incomplete, so exit with a non-zero code.
   if (options.untilEnd === true) context.signal.throwIfAborted();
 }
 
@@ -207,7 +207,7 @@ function summarize(
   else terminal.say(`mirrored ${records} in ${partitionsInWords(mirrors.length)} of ${topic}`);
 }
 
-/** Shows on a terminal how far the mirror is behind, until the result is disposed. */
+/** Periodically shows the mirror's lag if stderr is a terminal. Dispose of the returned object to stop the updates. */
 function showLag({ terminal }: Context, describe: () => Promise<string>): AsyncDisposable {
   const progress = terminal.progress();
   let reading: Promise<void> | undefined;

@@ -170,8 +170,8 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
 }
 
 /**
- * Rejects a topic with several partitions. A tombstone deletes its key only in its own partition, and no default
- * partition is right for all producers.
+ * Throws if the topic has several partitions, so that the user must choose where tombstones go. A tombstone deletes its
+ * key only within one partition, and the CLI cannot know how the original producer partitioned its records.
  */
 async function requireOnePartition(
   client: Client,
@@ -295,7 +295,7 @@ class Acks {
   #acknowledged = 0;
   #first: number | undefined;
   #last: number | undefined;
-  /** The partitions that got records, if the producer chose them. */
+  /** The partitions that records were appended to. Filled only when the producer chooses each record's partition. */
   readonly #partitions = new Set<number>();
 
   constructor(context: Context, onFailure: () => void) {

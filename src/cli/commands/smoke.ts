@@ -54,7 +54,10 @@ async function smoke(context: Context, options: SmokeOptions): Promise<void> {
   else out.line(table([HEADINGS, ...found.map(row)]));
 }
 
-/** Waits up to `--timeout` until the cluster is complete, because a new one needs a moment. */
+/**
+ * Waits up to `--timeout` until the cluster lists all expected servers with their addresses. The servers of a new
+ * cluster need time to join.
+ */
 async function untilComplete(
   client: Client,
   { servers: wanted, timeout }: SmokeOptions,

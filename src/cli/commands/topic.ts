@@ -226,8 +226,8 @@ function pair(text: string, before: TopicSettings = {}): TopicSettings {
 }
 
 /**
- * The topic's current settings. They are read only for `--compact`, which depends on them, because reading needs a
- * different permission than changing.
+ * Fetches the topic's current settings if `--compact` needs them, and otherwise returns an empty object. The request is
+ * avoided when possible, because a user who may change settings may lack the permission to read them.
  */
 async function presentSettings(
   context: OperatorContext,
@@ -251,7 +251,7 @@ function settingsOf(options: TopicOptions, present: TopicSettings): TopicSetting
   const hasLimit = (settings: TopicSettings): boolean =>
     Object.values(retentionOf(settings)).some((limit) => limit >= 0);
   if (hasCompactPolicy(present) && !hasLimit(given)) return { ...enabled, ...given };
-  // With `compact` alone, retention would have no effect.
+  // If the topic has a retention limit, add `delete` to the cleanup policy. Otherwise the limit would be ignored.
   const deletes = hasLimit(given) || hasLimit({ ...present, ...given });
   return { "cleanup.policy": deletes ? "compact,delete" : "compact", ...enabled, ...given };
 }

@@ -38,8 +38,8 @@ export interface CopyOptions {
 }
 
 /**
- * Copies one partition. Each record is appended at its own offset, or not at all. Gaps and erased records are stored
- * as gap batches.
+ * Copies one partition, preserving offsets (apart from `--shift`). An append fails rather than storing a record at the
+ * wrong offset. Offset gaps and erased records are written as gap batches, which cover offsets but have no records.
  */
 export class PartitionMirror {
   readonly pair: PartitionPair;
@@ -67,7 +67,8 @@ export class PartitionMirror {
    */
   async copy({ follow, isComplete, signal, onStart }: CopyOptions): Promise<void> {
     const producer = this.pair.target.producer({ name: this.#producerName });
-    // A failed append cancels the read immediately: the next record of the source may come much later.
+    // A failed append aborts `stop`, which cancels the read from the source. Otherwise the failure would go unnoticed
+    // until the next source record arrives, which may be much later.
     const stop = new AbortController();
     const release = onAbort(signal, () => stop.abort());
     try {
@@ -80,7 +81,7 @@ export class PartitionMirror {
       onStart?.(this.next);
       const consistency = isComplete ? "linearizable" : "stale";
       await this.#send(producer, { follow, consistency }, stop).catch((error: unknown) => {
-        // If a failed append has cancelled the read, closing the producer reports it.
+        // Ignore the cancellation caused by `stop`. If an append failed, `producer.close()` below throws its error.
         if (!stop.signal.aborted || ProglogError.from(error).code !== "CANCELLED") explained(error);
       });
     } finally {
@@ -115,8 +116,8 @@ export class PartitionMirror {
         await addRawBatch(gapBatch(0, Math.min(end - taken, baseLimits.batchRecordsMax)));
       }
     };
-    // It is harmless if the read stops at an open transaction, because a later `copy` call continues from there. With
-    // `isComplete`, the read waits for open transactions instead.
+    // Without `isComplete`, the read may end early at an open transaction. No records are missed, because a later
+    // `copy` call resumes there. With `isComplete`, the read waits for the transaction to end.
     const range = { ...options, from: taken, signal: stop.signal, ...MAY_BE_INCOMPLETE };
     for await (const batches of source.batches(range)) {
       // Offset gaps must be appended as raw batches, which bypass the producer. If this response has gaps, send its
@@ -164,7 +165,10 @@ export class PartitionMirror {
     }
   }
 
-  /** Counts a record in the window until its append has ended. Never rejects. */
+  /**
+   * Charges a record's bytes to the send window until its append settles. A failed append aborts `stop`; the returned
+   * promise never rejects.
+   */
   #track(ack: Promise<unknown>, next: number, bytes: number, stop: AbortController): Promise<void> {
     this.#window.add(bytes);
     return ack.then(
@@ -185,7 +189,8 @@ function canCopyRaw(batch: Uint8Array, from: number): boolean {
   const isSmall = batch.length <= limits.mirrorRawBatchesBytesMax;
   if (!isSmall || batchHasGaps(batch) || batchBaseOffset(batch) !== from) return false;
   if (isCompressed(batch)) return true;
-  // A dead letter can have more headers than the target accepts in a plain batch.
+  // The target checks the limits of each record in an uncompressed batch. Source records can exceed those limits: a
+  // dead letter, for example, can have too many headers.
   const cursor = cursorIn(batch, undefined);
   while (cursor.next()) if (cursor.isOversized) return false;
   return true;

@@ -6,9 +6,11 @@ import { readIfThere } from "./resume.ts";
 import type { PartitionPair } from "./resume.ts";
 
 /**
- * The topic `default` cannot have gaps, so its mirror appends a blank placeholder for each erased record, and then
- * erases it. A run of placeholders is erased before any later record is sent. After a crash, only the last records of
- * the mirror can therefore be left to erase. All offsets are those of the source.
+ * Mirrors erased records into the `default` topic, which cannot have offset gaps. For each erased record, the mirror
+ * appends a blank placeholder record, and then erases the placeholder.
+ *
+ * Consecutive placeholders are erased before any later record is sent. After a crash, unerased placeholders can
+ * therefore exist only at the end of the target. All offsets in this class are source offsets.
  */
 export class Placeholders {
   readonly #pair: PartitionPair;
@@ -25,7 +27,7 @@ export class Placeholders {
     return this.#run !== undefined;
   }
 
-  /** Call it after sending the placeholder. */
+  /** Queues the placeholder at `offset` for erasure. The caller must already have sent the placeholder. */
   async add(offset: number): Promise<void> {
     const from = this.#run?.from ?? offset;
     this.#run = { from, to: offset + 1 };

@@ -36,8 +36,11 @@ export class RawBatches {
   }
 
   /**
-   * Appends all batches, so that the target ends at `end`. Resolves to the number of offsets in gaps. The batches
-   * have no producer stamps: their expected offsets keep a repeated call from appending them twice.
+   * Appends the collected batches, after which the target's end offset is `end`. Resolves to the number of offsets
+   * covered by gap batches.
+   *
+   * The batches have no producer id for deduplication. Retries are still safe, because each attempt specifies the
+   * expected offset, and fails if the batches were already appended.
    */
   async append(end: number): Promise<number> {
     const batches = this.#batches;

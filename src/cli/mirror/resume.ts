@@ -25,7 +25,7 @@ import { endOf, findTopic } from "../topic-shape.ts";
 export interface PartitionPair {
   readonly source: Topic;
   readonly target: Topic;
-  /** Whether compaction may have removed records on the given side. */
+  /** Whether compaction may have removed records from the source or target partition, as selected by `side`. */
   readonly isCompacted: (side: "source" | "target", signal: AbortSignal) => Promise<boolean>;
   /** Fetches the target's maximum record size. If omitted, the default limit for topics applies. */
   readonly recordLimit?: (signal: AbortSignal) => Promise<number>;
@@ -67,8 +67,8 @@ export function noticeOfRounds(
 }
 
 /**
- * The offset in the source at which mirroring continues. The end of the mirror is a linearizable read, because a
- * server that is behind would report a lower end, and records would be copied twice.
+ * Returns the source offset at which mirroring resumes, based on the target's end offset. That end offset is fetched
+ * with a linearizable read. A lagging server would report a lower one, and records would be copied twice.
  */
 export async function startOf(pair: PartitionPair, signal: AbortSignal): Promise<number> {
   const { source, target, shift, shiftFlag } = pair;
@@ -104,7 +104,8 @@ async function checkLastCopy(
     readIfThere(target, offset, signal),
   ]);
   if (original === undefined || copy === undefined) return;
-  // The original may have been erased, before or after it was copied.
+  // Accept a gap (null) on both sides. Also accept a blank source record, whatever the target has, because the record
+  // may have been erased either before or after it was copied.
   if (original === null ? copy === null : isBlank(original)) return;
   if (original === null || copy === null) {
     if (await isCompacted(original === null ? "source" : "target", signal)) return;

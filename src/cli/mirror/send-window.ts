@@ -12,7 +12,10 @@ export class SendWindow {
     this.#total = sharedWith === undefined ? { bytes: 0 } : sharedWith.#total;
   }
 
-  /** Whether the partition must wait for its acknowledgements. It never waits for those of another one. */
+  /**
+   * Whether this partition must wait for acknowledgements before sending more. Each partition has a minimum allowance
+   * even if the shared budget is exhausted, so it never has to wait for another partition's acknowledgements.
+   */
   get isFull(): boolean {
     return (
       this.#total.bytes > limits.mirrorSentBytesMax &&

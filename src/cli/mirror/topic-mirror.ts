@@ -49,7 +49,8 @@ export class TopicMirror {
   readonly #window = new SendWindow();
   #failure: ProglogError | undefined;
   /**
-   * Whether the first append must create the topic, because the client lacks the permission to create it explicitly.
+   * True if the client lacks the permission to create the target topic explicitly. The first append then auto-creates
+   * it.
    */
   #createsByAppend = false;
   /** The target as it was at the start. */
@@ -82,7 +83,7 @@ export class TopicMirror {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  /** The records that the source has and the mirror lacks. */
+  /** Returns the mirror's lag: the number of source offsets not copied yet, summed over all partitions. */
   async behind(): Promise<number> {
     const { partitions } = await this.#describe();
     return partitions.reduce((sum, each, partition) => {
@@ -161,8 +162,8 @@ export class TopicMirror {
   }
 
   /**
-   * Partitions cannot be removed again, so they are added only to a topic that is verified to be a mirror of the
-   * source.
+   * Throws unless the target's records show that it is a mirror of the source. This runs before partitions are added to
+   * the target, because adding partitions to the wrong topic cannot be undone.
    */
   async #checkIsMirror({ name, partitions }: TopicInfo, count: number): Promise<void> {
     if (partitions.every(({ next }) => next === 0)) {
@@ -191,7 +192,9 @@ export class TopicMirror {
     });
   }
 
-  /** Creates the mirrors of new partitions, and starts their streams. */
+  /**
+   * Creates a `PartitionMirror` for each new source partition, and starts copying those that are streamed, not polled.
+   */
   #add(source: TopicInfo): void {
     const { json, terminal } = this.#context;
     const count = source.partitions.length;
@@ -242,7 +245,9 @@ export class TopicMirror {
     });
   }
 
-  /** Describes the source again, and adds its new partitions. */
+  /**
+   * Refetches the source topic's metadata. If the source has new partitions, adds them to the target and mirrors them.
+   */
   async #refresh({ id }: TopicInfo): Promise<TopicInfo> {
     const { mirrored, topic } = this.#options;
     const { signal } = this.#stop;
@@ -259,7 +264,10 @@ export class TopicMirror {
     return source;
   }
 
-  /** With `follow`, this needs no leader: if the server is behind, a later poll shows the change. */
+  /**
+   * Fetches the source topic's metadata. With `follow`, it tries a stale read first, which works without a leader. A
+   * stale result is harmless, because a later poll picks up any change.
+   */
   async #describe(): Promise<TopicInfo> {
     const { original, topic, follow } = this.#options;
     const { signal } = this.#stop;
@@ -351,7 +359,7 @@ export class TopicMirror {
     return this.#before?.partitions[partition]?.next ?? 0;
   }
 
-  /** The source offset that the target needed next when the command started. */
+  /** The source offset at which this run starts copying, based on the target's end offset when the command started. */
   #startAt(partition: number): number {
     return this.#endBefore(partition) + this.#shiftOf(partition);
   }

@@ -72,7 +72,10 @@ export async function recover(
   terminal.warn(...archiveSteps(directory));
 }
 
-/** Undefined if the search fails or is interrupted. The recovery is durable by then, so the command still succeeds. */
+/**
+ * Scans the recovered log for missing records. Returns undefined if the scan fails or is interrupted. That does not
+ * fail the command, because the recovery is already durable.
+ */
 async function searchGaps(context: Context, directory: string): Promise<TopicGap[] | undefined> {
   const { terminal, signal } = context;
   terminal.warn(

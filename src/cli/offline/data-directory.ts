@@ -1,4 +1,4 @@
-/** Opens and reads the log of a stopped server, and continues after damage. */
+/** Opens and reads the log of a stopped server. Damaged ranges are reported and skipped. */
 import { openDataLog, SETTINGS } from "#agent";
 import type { DataLog } from "#agent";
 import {
@@ -27,7 +27,10 @@ import { typedPath } from "../user-input.ts";
 /** Size of one read from the log. */
 export const READ_BYTES: number = 1024 * 1024;
 
-/** `proglog/agent` exposes the log through its stable public facade, but commands need the internal `Log`. */
+/**
+ * A `DataLog` whose `log` has the internal `Log` type. Offline commands need more than the stable public interface that
+ * `proglog/agent` exposes.
+ */
 export interface OfflineLog extends Omit<DataLog, "log"> {
   readonly log: Log;
 }
@@ -79,7 +82,7 @@ export async function* readableEntries(
     } catch (caught) {
       const error = ProglogError.from(caught);
       if (error.code !== "DATA_LOSS") throw caught;
-      // The error has the damaged offsets; the indexes are known only after a scan of the log.
+      // Skipping the damage requires its entry indexes, but the error has only offsets. Scan the log once to find them.
       ranges ??= [...(await log.repairs.verify(signal)).values()].flat();
       const range = ranges.find((each) => each.fromIndex <= index && index <= each.toIndex);
       if (range === undefined) throw caught;
@@ -127,7 +130,7 @@ export function gapInWords(gap: TopicGap): string {
  */
 class GapList {
   readonly all: TopicGap[] = [];
-  /** The position of the last gap of each partition. */
+  /** For each partition, the index in `all` of its most recent gap. */
   readonly #lastAt = new Map<string, number>();
 
   add(gap: TopicGap): void {
@@ -166,7 +169,9 @@ function readersOf(topics: TopicTable, id: PartitionId): Partition | undefined {
 export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<TopicGap[]> {
   if (log.topics.size === 0 && log.control.featureLevel < TOPICS_LEVEL) return [];
   const gaps = new GapList();
-  /** The next expected offsets. Removed records are not expected. */
+  /**
+   * The offset at which each partition's next batch should start. Defaults to the lowest retained offset.
+   */
   const expected = new Map<Partition, number>();
   /**
    * `lostCount` counts the skip entries so far that replace lost entries. `lostBefore` holds that count as of each
@@ -220,8 +225,9 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
       for (const part of partsIn(entry)) {
         const partition = log.topics.partition(part);
         const { from, to } = offsetsOf(part.batch);
-        // Batches that compaction has emptied do not count as found. A follower may not have the entry that switches
-        // readers to the compacted copy yet. Until it does, its readers still need the original batches.
+        // Treat a batch that compaction has emptied as absent. Its surviving records are in the compacted copy, but a
+        // follower may not yet have the entry that switches reads to that copy. Until that entry arrives, the follower
+        // cannot serve those records.
         const isCopy = log.topics.copyWithId(part.topicId) !== undefined;
         const isReplaced = isCopy ? isEmptiedBatch(part.batch) : isCompactedAway(part.batch);
         if (partition !== undefined && !isReplaced) {
@@ -244,12 +250,15 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
   return explained.all;
 }
 
-/** Records that are stored as their producer sent them, and cannot be decoded. */
+/** A batch that cannot be decoded although the log is intact: the producer sent it that way. */
 export interface UnreadableBatch extends TopicGap {
   readonly reason: string;
 }
 
-/** Decodes all compressed batches of the present topics, except deleted and wholly erased ones. */
+/**
+ * Finds compressed batches that cannot be decompressed. Skips a batch if its topic was deleted, or if all of its
+ * records were deleted or erased.
+ */
 export async function findUnreadable(log: Log, signal: AbortSignal): Promise<UnreadableBatch[]> {
   const found: UnreadableBatch[] = [];
   if (log.topics.size === 0) return found;

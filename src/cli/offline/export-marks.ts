@@ -47,7 +47,9 @@ export function beginsMark(bytes: Uint8Array): boolean {
   return BEGINNING.every((byte, at) => bytes[at] === byte);
 }
 
-/** Throws `INVALID_ARGUMENT`; `where` is the start of the message. */
+/**
+ * Parses a metadata line of an export. If it is invalid, throws `INVALID_ARGUMENT` with `where` as the message prefix.
+ */
 export function readMark(line: Uint8Array, where: string): Mark {
   try {
     return markOf(JSON.parse(Buffer.from(line).toString()) as Record<string, unknown>);

@@ -45,7 +45,7 @@ export interface PartitionRange extends TopicPartition {
 export type Writing = Pick<Context, "out" | "signal">;
 
 export interface ExportSource extends AsyncDisposable {
-  /** Records were left out, and reported on standard error. */
+  /** True if the export has skipped records that it could not read. They were reported on standard error. */
   readonly isDamaged: boolean;
   /** All topics except `default`. */
   topics(): Promise<TopicShape[]>;
@@ -55,7 +55,9 @@ export interface ExportSource extends AsyncDisposable {
   pending(topic: TopicShape): Promise<string | undefined>;
   /** The offset range from a position to the partition's current end. Throws `UNKNOWN_LOG`. */
   range(of: TopicPartition, from: Position, signal?: AbortSignal): Promise<PartitionRange>;
-  /** Resolves to the number of the records, including erased ones. Calls can overlap. */
+  /**
+   * Exports the records in `range`, and resolves to their count, including erased records. May be called concurrently.
+   */
   write(range: PartitionRange, to: Writing): Promise<number>;
   /** Call it after the last `write` of a topic. Throws `UNKNOWN_LOG` if the topic was deleted meanwhile. */
   checkSame(topic: string): Promise<void>;
@@ -185,7 +187,10 @@ function skipDamage(caught: unknown, context: Context): number {
   return next;
 }
 
-/** Resolves to the number of records from `from` on. Each erased record is written as a gap batch. */
+/**
+ * Writes a batch to the export, replacing each erased record with a gap batch. Resolves to the number of records at or
+ * after the offset `from`, including erased records.
+ */
 async function writeBatches(
   { out }: Writing,
   batch: Uint8Array,
@@ -244,7 +249,7 @@ export class ClusterSource implements ExportSource {
   readonly #client: Client;
   /** The id that each topic had when the export first saw it. */
   readonly #ids = new Map<string, string>();
-  /** The topics that can have rounds of compaction. */
+  /** The topics on which compaction may run during the export. */
   readonly #compacted = new Set<string>();
   /** Always false, because any error aborts the export. */
   readonly isDamaged = false;

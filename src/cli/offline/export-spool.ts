@@ -1,6 +1,7 @@
 /**
- * An export lists its partitions one after the other, but the log has them interleaved. So it reads several partitions
- * concurrently, in one pass, and spools the output of the partitions whose turn has not come.
+ * An export file contains one partition after another, but the log stores their records interleaved. To read the log in
+ * a single pass, the export reads several partitions concurrently. Each partition's output is buffered (spooled) until
+ * all earlier partitions have been written.
  */
 import { randomBytes } from "node:crypto";
 import { type FileHandle, open, rm, statfs } from "node:fs/promises";
@@ -12,7 +13,7 @@ import type { Host } from "../host.ts";
 import * as limits from "../limits.ts";
 import { Output } from "../output/output.ts";
 
-/** The `type` of Linux's tmpfs, whose files are memory. */
+/** The file system type that `statfs` reports for Linux's tmpfs, which stores files in memory. */
 export const TMPFS = 0x01021994;
 
 type Stored = Buffer | { readonly position: number; readonly length: number };
@@ -51,7 +52,8 @@ export class SpoolStore implements AsyncDisposable {
     this.#fileBytes += length;
     const written = await file.handle.write(chunk, 0, length, position).catch(() => undefined);
     if (written?.bytesWritten !== length) return undefined;
-    // Free the chunk now, because buffers that wait for the disk reach the old generation and cause full GCs.
+    // Free the chunk explicitly. A buffer that waits for a disk write lives long enough to be promoted to V8's old
+    // generation, where reclaiming it would take a full garbage collection.
     freeChunk(chunk);
     return { position, length };
   }
@@ -103,7 +105,7 @@ async function openSpoolFile(env: Host["env"]): Promise<SpoolFile | undefined> {
  */
 export class Spool {
   readonly out: Output;
-  /** Aborted when the output is no longer needed. */
+  /** Cancels the read that fills this spool. It is aborted when the spool's content is no longer needed. */
   readonly signal: AbortSignal;
   readonly #ending = new AbortController();
   readonly #store: SpoolStore;
@@ -124,7 +126,10 @@ export class Spool {
     this.out = new Output(stream, () => undefined);
   }
 
-  /** Writes the stored chunks, and passes later ones straight on. After an overflow, writes nothing and returns false. */
+  /**
+   * Writes the buffered chunks to `target`, and forwards later chunks without buffering. If the spool has overflowed,
+   * writes nothing and returns false, and the caller must read the partition again.
+   */
   async passTo(target: Output): Promise<boolean> {
     this.#isStoring = false;
     await this.#stored.at(-1);
@@ -137,7 +142,7 @@ export class Spool {
     return true;
   }
 
-  /** Ends the writer, and drops what it has written. */
+  /** Cancels the read that fills this spool, and frees the buffered chunks. */
   discard(): void {
     this.#isStoring = false;
     this.#ending.abort();

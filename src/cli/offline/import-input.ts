@@ -29,7 +29,7 @@ export interface ExportedRecord {
 }
 
 const NEWLINE = 0x0a;
-/** The prefix of a record line written by `log export` or `consume`, and its maximum length. */
+/** Matches the `offset` field at the start of a JSON record line from `log export` or `consume`. */
 const OFFSET_FIELD = /^\{"offset":(\d+),/;
 const OFFSET_FIELD_BYTES = `{"offset":${Number.MAX_SAFE_INTEGER},`.length;
 

@@ -26,7 +26,7 @@ import type { EndMark, Mark, PartitionMark } from "./export-marks.ts";
 import type { ImportSink, ImportTarget } from "./import-sink.ts";
 
 interface ImportChoice extends PartitionsChoice {
-  /** Set if this run continues an earlier one. */
+  /** The number of input records to skip (`--skip`), to resume an interrupted import. */
   readonly skip?: number;
 }
 
@@ -47,7 +47,7 @@ export class ImportRouter {
   readonly #topics = new Map<string, TopicShape>();
   /** Maps exported topic names to target names. A topic that is not in the map is skipped. */
   readonly #names = new Map<string, string>();
-  /** Partitions of the export that have not begun yet. */
+  /** The number of partitions that the export has declared, but whose section has not appeared in the input yet. */
   #missing = 0;
   readonly #begun = new Set<string>();
   readonly #renumbered = new Set<string>();
@@ -99,7 +99,7 @@ export class ImportRouter {
     this.#state = mark.export;
   }
 
-  /** Call it at the end of the input. */
+  /** Handles the end of the input. Throws if the export is truncated, and warns if offsets were not preserved. */
   end(): void {
     if (this.#state === "topic" || this.#state === "partition") {
       throw malformed("its last line is missing, so the export failed or the file is truncated");
@@ -210,7 +210,10 @@ export class ImportRouter {
     noticeOfAppendTimes(this.#context, found);
   }
 
-  /** Returns the topic's shape for the duration of the import. `LogAppendTime` is deferred until the end. */
+  /**
+   * Returns the topic without its `LogAppendTime` setting, which would overwrite the imported timestamps. The setting
+   * is saved, and applied after the import.
+   */
   #defer(topic: TopicShape): TopicShape {
     if (!hasAppendTimes(topic.settings)) return topic;
     const { [TIMESTAMP_TYPE]: type = "", ...settings } = topic.settings;

@@ -20,19 +20,19 @@ import type { OfflineLog } from "./data-directory.ts";
 import { shapeInLog } from "./export-source.ts";
 
 export interface ImportTarget extends TopicPartition {
-  /** The first append creates a missing topic. */
+  /** Whether the first append creates the topic if it does not exist. */
   readonly create: boolean;
 }
 
 export interface ImportSink {
-  /** Number of records that are durable. They are the first ones that were sent. */
+  /** The number of records that are durable. These records are always a prefix of the records sent. */
   readonly appended: number;
   /** Looks up a topic other than `default`. Returns undefined if it does not exist. */
   topic(name: string): Promise<TopicShape | undefined>;
   create(topic: TopicShape): Promise<void>;
-  /** Makes the records so far durable, and then changes these settings. */
+  /** Waits until all records sent so far are durable, and then applies `settings` to the topic `name`. */
   change(name: string, settings: TopicSettings): Promise<void>;
-  /** Makes the records so far durable. The next ones go to `target`. */
+  /** Waits until all records sent so far are durable, and then directs later records to `target`. */
   begin(target: ImportTarget): Promise<void>;
   /** Resolves when the sink can accept the next record. */
   send(record: RecordInput): Promise<void>;
@@ -49,7 +49,9 @@ export class ClusterSink implements ImportSink {
   readonly #erase: PlaceholderEraser;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal;
-  /** One producer for all topics, because a log remembers a limited number of producers. */
+  /**
+   * All topics share one producer, because the log keeps deduplication state for only a limited number of producers.
+   */
   #producer: Producer | undefined;
   #target: ImportTarget | undefined;
   #isCurrent = false;
@@ -88,7 +90,7 @@ export class ClusterSink implements ImportSink {
     this.#producer ??= this.#open(target);
     const { ack } =
       this.#producer.trySend(record, target) ?? (await this.#producer.send(record, target));
-    // Closing the producer reports why an append failed.
+    // Ignore a failed append here. Its error is thrown when the producer is closed.
     ack.then(
       () => (this.appended += 1),
       () => undefined,
@@ -103,7 +105,8 @@ export class ClusterSink implements ImportSink {
   async sendErased(records: readonly RecordInput[]): Promise<void> {
     if (this.#current.topic === DEFAULT_TOPIC) return this.#sendPlaceholders(records);
     await this.#appendBatch(gapBatch(0, records.length)).catch((error: unknown) => {
-      // Another client appends too, so the import cannot keep the offsets anyway.
+      // An offset mismatch means that another client is appending to this partition. The gap batch can then be omitted,
+      // because the import cannot preserve the original offsets anyway.
       if (ProglogError.from(error).code !== "OFFSET_MISMATCH") throw error;
     });
     this.appended += records.length;

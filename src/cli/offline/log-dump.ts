@@ -81,7 +81,7 @@ interface Line {
   readonly records?: Uint8Array;
 }
 
-/** Writes record by record, because the records of one entry may not fit into a string. */
+/** Writes an entry as JSON, one record at a time, because the whole entry could exceed the maximum string length. */
 async function writeWithRecords(
   out: Output,
   { parts, records, ...facts }: Line,

@@ -170,7 +170,8 @@ async function* writePartitions<Of extends TopicPartition>(
     const spool = new Spool(store, context.signal);
     return { of, spool, counting: write(of, spool) };
   });
-  // Defer errors: each is thrown when its partition's output is due.
+  // Attach handlers now to avoid unhandled rejections. The loop below throws a partition's error when it reaches that
+  // partition.
   const ended = Promise.allSettled(exports.map(({ counting }) => counting));
   try {
     for (const { of, spool, counting } of exports) {

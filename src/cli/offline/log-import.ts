@@ -62,7 +62,10 @@ export async function importLog(
   }
 }
 
-/** Sends all records. Prints how many were appended even after an error, so that they are not imported twice. */
+/**
+ * Sends all input records to the sink. Prints the number of appended records even after an error, so that the user can
+ * resume with `--skip` without importing them twice.
+ */
 async function sendAll(
   context: Context,
   items: AsyncIterable<ImportItem>,

@@ -68,7 +68,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
       const cold = `${counted(coldSegments, "segment")} (${coldBytes} bytes)`;
       out.line(`not checked: ${cold} stored only in the archive; run proglog archive verify`);
     }
-    // Scripts take the last line for the verdict, and parse it.
+    // Scripts parse the last line to get the result, so this line must stay last and keep its format.
     out.line(`${isWhole ? "whole" : "DAMAGED"}: ${extent}${where}`);
   }
   return isWhole ? EXIT.done : EXIT.failed;

@@ -17,12 +17,14 @@ const LANE_HEADINGS = [
   "key",
   "last error",
 ];
-/** The maximum number of lanes shown per topic. `--json` shows more. */
+/** The maximum number of lanes (keys with unfinished records) listed per topic. `--json` lists more. */
 const LANES_SHOWN_MAX = 20;
 /** Stands for a value that does not exist. */
 export const NONE = "-";
 
-/** `address` is the command's `--address`, which the suggested commands need too. */
+/**
+ * Formats the output of `group describe`. `address` is the user's `--address`, which is repeated in suggested commands.
+ */
 export function groupText(details: GroupDetails, address?: string): string {
   const { name, kind, lagRecords, members, topics, partitions, omitted } = details;
   const state = topics.some(({ paused }) => paused) ? "Paused" : details.state;
@@ -188,7 +190,10 @@ function causeOf(lane: GroupLane): string {
   return causes.join(", and ");
 }
 
-/** Names of consumers and topics need no quotes in a shell, but can look like an option. */
+/**
+ * Formats a suggested command. Group and topic names need no shell quoting. A name that starts with `-` is placed after
+ * `--`, so that it is not parsed as an option.
+ */
 function commandLine(verb: string, options: string, argument: string | undefined): string {
   if (argument === undefined) return `  proglog ${verb} ${options}`;
   return argument.startsWith("-")

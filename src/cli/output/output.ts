@@ -132,7 +132,7 @@ function unwritable(cause: Error): ProglogError {
 /** Fields with user-defined keys, which must not be converted to snake case: topic settings and member tags. */
 const NAMED_BY_USERS: ReadonlySet<string> = new Set(["settings", "tags"]);
 
-/** The text of `Output.json`. */
+/** Serializes a value as JSON with `snake_case` field names. */
 export function jsonOf(value: unknown): string {
   return JSON.stringify(namesInSnakeCase(value));
 }

@@ -10,7 +10,7 @@ import { sizeInWords } from "./words.ts";
  */
 export class Terminal {
   readonly #stderr: Host["stderr"];
-  /** Only on a terminal, and not if `NO_COLOR` is set (https://no-color.org). */
+  /** Whether to colour messages: true if stderr is a terminal and `NO_COLOR` (https://no-color.org) is not set. */
   readonly #hasColour: boolean;
   /** The current progress line. It is cleared before each message, which would otherwise be appended to it. */
   #progress: ProgressLine | undefined;
@@ -99,7 +99,8 @@ export class ProgressLine {
   /** Shows at most ten texts a second. `text` is called only if its result is shown. */
   show(text: () => string): void {
     if (!this.isShown || performance.now() - this.#shownAt < 100) return;
-    // A paused terminal should get only the newest text when it continues.
+    // Skip this update if earlier output is still queued, so that stale updates do not pile up while the terminal is
+    // paused.
     if (this.#stderr.writableLength > 0) return;
     this.#shownAt = performance.now();
     this.#hasLine = true;

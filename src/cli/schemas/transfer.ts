@@ -36,7 +36,7 @@ export async function* exportOf(registry: Registry): AsyncGenerator<ExportLine, 
   }
 }
 
-/** Checks all lines, so that a damaged file changes nothing. */
+/** Parses and validates the whole export up front, so that a damaged file is rejected before anything is imported. */
 export function parseExport(text: string): ExportLine[] {
   return text.split("\n").flatMap((json, index) => {
     if (json.trim() === "") return [];
@@ -55,7 +55,7 @@ export function parseExport(text: string): ExportLine[] {
   });
 }
 
-/** Clients have signed 32-bit integers for ids and versions. */
+/** Whether `value` fits in a signed 32-bit integer, which registry clients use for schema ids and versions. */
 function isId(value: unknown): boolean {
   return typeof value === "number" && value === (value | 0);
 }
@@ -84,7 +84,10 @@ export interface Imported {
   readonly rejected: number;
 }
 
-/** Skips what the registry rejects. After any other failure, the same import can be repeated. */
+/**
+ * Imports an export into the cluster's schema registry. Items that the registry rejects as invalid are skipped with a
+ * warning. Any other error aborts the import, which is safe to run again.
+ */
 export async function importLines(
   context: OperatorContext,
   lines: readonly ExportLine[],
@@ -114,7 +117,8 @@ export async function importLines(
     const mode = pathOf("mode", line.subject);
     if (!modesBefore.has(mode)) {
       const before = await registry<{ mode: string }>(mode).catch(ifUnregistered);
-      // Do not restore the mode `IMPORT`: it was left behind by an import that was killed.
+      // Save the subject's mode, to restore it after the import. If the mode is already `IMPORT`, an earlier import was
+      // killed before it could clean up, so treat the mode as unset.
       modesBefore.set(mode, before?.mode === "IMPORT" ? undefined : before);
       await registry(`${mode}?force=true`, "PUT", { mode: "IMPORT", maxId });
     }

@@ -22,7 +22,10 @@ import { errorOfBody } from "./http-error.ts";
 import { asObject, recordFromJson, unreadable } from "./record-json.ts";
 import { changeWriters } from "./schedule.ts";
 
-/** The allowance for JSON field names per output and header, so that the largest call fits into a request body. */
+/**
+ * The estimated JSON overhead of each output record and each of its headers. The worker counts this overhead toward its
+ * size limit, so that requests stay within the maximum HTTP body size.
+ */
 const FRAMING_BYTES = 64;
 
 export function openConsumer(
@@ -32,8 +35,8 @@ export function openConsumer(
   options: ConsumerOptions,
 ): Consumer {
   const encoder = new TextEncoder();
-  // This client uses the global timers. If a test fakes them, a test server would wait for the worker forever, so the
-  // worker uses that server's timers.
+  // When connected to an in-process test server, use that server's real timers instead of the global ones. A test may
+  // fake the global timers, which would stall the worker and leave the server waiting for it forever.
   const { server } = endpoint.testLink;
   const ports: WorkerPorts = {
     work: (request, signal) => work(endpoint, request, signal),

@@ -68,8 +68,8 @@ export class Endpoint {
   readonly #credentials: BrowserOptions["credentials"];
   readonly #authorization: string | undefined;
   /**
-   * The end offsets of this client's appends, by topic and partition. Reads need them, because a later request may
-   * reach a lagging server.
+   * The end offset of this client's latest append, by topic and partition. Reads wait for this offset, so that the
+   * client sees its own writes even if a request reaches a lagging server.
    */
   readonly #knownEnds = new Map<string, Map<number, OwnEnd>>();
 
@@ -130,7 +130,7 @@ export class Endpoint {
     return reading(() => this.retrying(attempt, { signal }));
   }
 
-  /** With `follow`, there are enough attempts to outlast a server restart. */
+  /** Creates the retry state for one call. A stream with `follow` gets enough attempts to outlast a server restart. */
   retries(follow = false): Retries {
     return new Retries(follow ? limits.followRetryAttemptsMax : this.#attemptsMax);
   }

@@ -117,7 +117,9 @@ export interface ServerListings {
   readonly servers: readonly ServerListing[];
 }
 
-/** The first offset to read, and the end of a read that does not follow the log. */
+/**
+ * The offset range of a read, and the topic epoch that the offsets belong to. With `follow`, the end does not apply.
+ */
 interface Range extends ReadPlan {
   readonly topicEpoch: number;
 }
@@ -207,7 +209,8 @@ export class HttpLog extends Admin {
     const { topic = DEFAULT_TOPIC, partition, create = false } = selection ?? {};
     this.#endpoint = endpoint;
     this.#partition = { topic, partition: partition ?? 0 };
-    // Without `partition`, the server uses partition 0 and reports in a header if the topic has more.
+    // If the caller chose no partition, omit the parameter. The server then uses partition 0, and adds a response
+    // header if the topic has other partitions.
     const named = partition === undefined ? "" : `&partition=${partition}`;
     this.#topic = selection === undefined ? "" : `&topic=${topic}${named}`;
     this.#create = create;
@@ -443,8 +446,10 @@ export class HttpLog extends Admin {
   /** Like `table()`, with the values that `decode` returns. */
   table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
   /**
-   * The last value of each key, in memory and up to date. It covers all partitions, so it rejects if one
-   * was selected. Resolves when it has all acknowledged records. A record with `value: null` deletes its key.
+   * Loads the latest value of each key into an in-memory table, and keeps the table up to date. A record with
+   * `value: null` deletes its key. Resolves once the table reflects all acknowledged records.
+   *
+   * A table covers all partitions, so this method rejects if `topic()` was given a partition number.
    */
   table(options?: TableOptions): Promise<Table>;
   async table(options: TableOptions = {}): Promise<Table<unknown>> {
@@ -506,7 +511,7 @@ export class HttpLog extends Admin {
       needed: neededEnd(this.#ownEnd, topicEpoch, minOffset),
     };
     const plan = planRead(known, from, { follow });
-    // A start below the lowest offset is rejected by the server.
+    // Only a start offset beyond the end needs checking here. The server itself rejects one below the lowest offset.
     if (follow || !isBeyondEnd(plan.start, known)) return { ...plan, topicEpoch };
     const latest = { next: await endByError((offset) => this.read(offset, { signal })) };
     checkStart(plan.start, { ...known, latest });
@@ -517,7 +522,10 @@ export class HttpLog extends Admin {
     return this.#endpoint.ownEnd(this.#partition);
   }
 
-  /** The query parameter that excludes topic epochs older than the one that this client has appended to. */
+  /**
+   * The query parameter with the topic epoch of this client's last append. If the topic was deleted and recreated, this
+   * keeps a lagging server from serving the old topic.
+   */
   get #epochMin(): string {
     const { topicEpoch = 0 } = this.#ownEnd ?? {};
     return topicEpoch === 0 ? "" : `&topic_epoch_min=${topicEpoch}`;
