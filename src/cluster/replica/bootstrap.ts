@@ -74,8 +74,9 @@ export function initialConfiguration({ members }: Proposal): Configuration {
 }
 
 /**
- * The response to a proposal, with the state that must be durable before the response is sent. A
- * server grants one proposal until it learns that the proposal was aborted.
+ * Decides whether this server accepts (grants) a proposal to form a cluster. The returned state must be durable before
+ * the response is sent. After granting a proposal, the server rejects all others, unless it learns that the granted one
+ * was aborted.
  */
 export function grant(
   state: BootstrapState,
@@ -83,7 +84,7 @@ export function grant(
   own: { readonly replicaId: number; readonly hasState: boolean },
 ): { readonly granted: boolean; readonly state: BootstrapState } {
   const isMeant = proposal.members.some(({ replicaId }) => replicaId === own.replicaId);
-  // The proposer retries its request if the response was lost.
+  // Grant the same proposal again, because the proposer retries its request if the response was lost.
   const isSame = state.kind === "granted" && state.proposal.clusterId === proposal.clusterId;
   if (isSame) return { granted: true, state };
   if (!isMeant || own.hasState || state.kind !== "idle") return { granted: false, state };

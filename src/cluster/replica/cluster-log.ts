@@ -61,7 +61,7 @@ export interface ClusterLogOptions {
   readonly random?: Random | undefined;
   readonly observer?: Observer | undefined;
   /**
-   * Creates the span of an append below the span of its call; returns undefined if it is not
+   * Creates a trace span for an append, as a child of the client call's span. Returns undefined if the append is not
    * traced.
    */
   readonly trace?: ((call: Span) => Span | undefined) | undefined;
@@ -74,8 +74,8 @@ export interface ClusterLogOptions {
 
 /**
  * Implements the services' `Topics` interface, through which this server's clients use the cluster's topics. Appends
- * are forwarded to the leader; reads are served locally. Both are measured. The services may not import the replica, so
- * this class also exposes the few replica members that `Topics` declares.
+ * are forwarded to the leader; reads are served locally. Metrics are recorded for both. The service layer is not
+ * allowed to import `Replica`, so this class also exposes the few replica members that `Topics` declares.
  *
  * An append that fails because of an election is retried for a short time (`LeaderWait`).
  */
@@ -92,7 +92,7 @@ export class ClusterLog {
   readonly #trace: (call: Span) => Span | undefined;
   readonly #forwarder: Forwarder;
   readonly #wait: LeaderWait;
-  /** One object for each partition, so that its readers share their work. */
+  /** Caches one `ReplicaPartition` per partition, so that clients that read the same partition can share work. */
   readonly #partitions = new WeakMap<PartitionId, ReplicaPartition>();
 
   constructor(replica: Replica, options: ClusterLogOptions) {
@@ -135,8 +135,9 @@ export class ClusterLog {
   }
 
   /**
-   * Like `append` for each record. On the leader they are one proposal, so they must be valid and fit
-   * into one batch. A follower forwards them separately, which leaders of all versions understand.
+   * Appends several records, and returns a separate outcome for each. The leader handles all records as one proposal,
+   * so they must be valid and fit into one batch. A follower forwards each record as a separate append, because leaders
+   * of all versions support that format.
    */
   async appendEach(
     records: readonly RecordInput[],
@@ -187,9 +188,9 @@ export class ClusterLog {
       return Promise.reject(rejectEarly(rejection, {}));
     }
     const startedAt = this.#clock.monotonic();
-    // Never forward a write of the server's own state, such as consumer progress, because it is based on this leader's
-    // decisions. On the next leader, it would take the offset that the new leader expects for its first state write.
-    // That write would be rejected, and the client calls that depend on it would fail.
+    // Never forward a write of the server's own state, such as consumer progress, because that state is valid only
+    // while this server leads. The forwarded write would take the offset at which the new leader expects to write its
+    // own state. The new leader's write would then be rejected, and the client calls that depend on it would fail.
     const appended =
       options.isOfServer === true
         ? this.#replica.appends.appendAll(batches, options)
@@ -287,7 +288,10 @@ export class ClusterLog {
     return created.finally(() => this.#gate.leave());
   }
 
-  /** A forwarded append has no field for `assignsTimes`, so this server assigns the timestamps. */
+  /**
+   * Forwards a batch to the leader. The wire format cannot carry the `assignsTimes` option, so this server assigns the
+   * timestamps before forwarding if the option is set.
+   */
   #forwardBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendResponse> {
     if (options.assignsTimes !== true) return this.#forwarder.appendBatch(batch, options);
     const timestampMs = this.#clock.now();
@@ -308,7 +312,7 @@ export class ClusterLog {
       : this.#replica.appends.append(record, options);
   }
 
-  /** Lets appends pass the gate, or returns the reason to reject them. */
+  /** Registers `count` appends as pending in the `AppendGate`. Returns an error instead if they must be rejected. */
   #enter(options: AppendOptions, count: number): ProglogError | undefined {
     // Reject appends to topics other than `default` until all servers support topics. An older leader could not decode
     // the forwarded append.

@@ -39,8 +39,8 @@ export class FeatureLevels {
   }
 
   /**
-   * Raises the log to a feature level that a background task needs. This prevents a downgrade to older releases, so
-   * call it only when the task has work to do, and then on each of the task's passes.
+   * Raises the log to a feature level that a background task needs. A higher level prevents a downgrade to older
+   * releases, so an idle task must not call this. A task that has work to do should call it each time it runs.
    *
    * Resolves with true once the level is committed, and with false if this replica is not the leader or the level is
    * not allowed. Rejects with the same errors as an append.
@@ -60,7 +60,10 @@ export class FeatureLevels {
     return this.rejection(TOPICS_LEVEL);
   }
 
-  /** Whether the leader is known, and has said that it checks `partitionCount` of appends. */
+  /**
+   * Whether the current leader is known to check an append's `partitionCount` against the topic's actual partition
+   * count.
+   */
   get isPlacementChecked(): boolean {
     const leader = this.#deps.leader();
     return leader !== undefined && !this.#withoutPlacement.some(({ name }) => name === leader.name);

@@ -25,7 +25,11 @@ export interface ForgetterDeps {
   readonly observer: Observer;
 }
 
-/** How many ranges a pass has forgotten, and how many it has kept although their records are removed. */
+/**
+ * The result of one attempt to shrink the erasure table. `forgotten` is the number of erasure ranges dropped. `waiting`
+ * is the number of ranges whose records are gone from the log, but which cannot be dropped yet. `waitsFor` is the
+ * reason.
+ */
 interface Outcome {
   readonly forgotten: number;
   readonly waiting: number;
@@ -33,12 +37,12 @@ interface Outcome {
 }
 
 /**
- * On the leader, appends the entries that drop ("forget") ranges from the erasure table. See
- * `storage/log/topics/forgetting.ts`.
+ * Frees space in the erasure table, which lists the offset ranges of erased records. It runs on the leader, and appends
+ * entries that drop ("forget") ranges from the table. See `storage/log/topics/forgetting.ts`.
  *
- * Ranges are kept until the table fills up, because a backup can apply an erasure only while its range is in the table.
- * Many ranges are dropped together, because dropping makes every server rewrite the segments that contain removed
- * batches in those ranges.
+ * Ranges are kept until space runs low, because a backup can apply an erasure only while its range is in the table.
+ * Dropping a range makes every server rewrite the segments that contain the range's removed batches. To share that
+ * cost, many ranges are dropped together.
  */
 export class Forgetter {
   /** Set this if the log has a continuous archive. */
@@ -47,7 +51,7 @@ export class Forgetter {
   crowdedRanges: number = logLimits.erasedRangesMax / 2;
   readonly #deps: ForgetterDeps;
   readonly #loop: BackgroundLoop;
-  /** Whether the table was crowded at the start of the last step. */
+  /** Whether the erasure table had at least `crowdedRanges` ranges when the background loop last ran. */
   #wasCrowded = false;
 
   constructor(deps: ForgetterDeps) {
@@ -68,14 +72,18 @@ export class Forgetter {
     this.#loop.stop();
   }
 
-  /** Call this after an erasure is committed. */
+  /**
+   * Wakes the background loop if the erasure table has just reached `crowdedRanges`. Call this after an erasure is
+   * committed.
+   */
   erased(): void {
     if (this.#isCrowded && !this.#wasCrowded) this.#loop.wake();
   }
 
   /**
-   * Runs `check`, which throws `RESOURCE_EXHAUSTED` if the erasure table is full. Before rethrowing that error, drops
-   * as many ranges as possible, and waits for the archive if that would free more.
+   * Makes room in the erasure table until `check` stops throwing `RESOURCE_EXHAUSTED`. It drops the ranges of finished
+   * erasures, and waits a limited time for the archive to finish more of them. Rejects with that error if the table
+   * stays full.
    */
   async ensureCapacity(check: () => void): Promise<void> {
     const { clock } = this.#deps;

@@ -73,14 +73,20 @@ export const leaderDrainTimeoutMsMax = 5_000;
  * length of several elections. After that, the outcome is reported as unknown.
  */
 export const outcomeWaitMs = 2_000;
-/** The timeout for entries that repair a damaged range, and the delay before the next attempt. */
+/** The timeout for fetching intact copies of damaged entries, and the delay before a failed repair is retried. */
 export const repairTimeoutMs = 2_000;
 export const repairRetryMs = 500;
 /** The slowest expected transfer: `repairTimeoutMs` grows by 1 s per MiB of damage, up to the largest entry size. */
 export const repairBytesPerSecondMin: number = 1 * MiB;
-/** How long ping results are cached while a replica asks the voters for entries that the archive has lost. */
+/**
+ * Before a replica asks the voters for entries that the archive has lost, it pings them to see which are up. It caches
+ * the ping results for this long.
+ */
 export const pingKeptMs = 5_000;
-/** How long the search for entries of lost packs waits for an unresponsive voter. This is enough for a restart. */
+/**
+ * How long a replica waits for an unresponsive voter that may have entries that the archive has lost. This gives the
+ * voter enough time to restart.
+ */
 export const silentVoterWaitMs = 300_000;
 
 /** The maximum number of concurrent requests that forward appends. Further appends are queued. */
@@ -115,77 +121,107 @@ export const inflationBacklogBytesMax: number = 1024 * MiB;
  */
 export const inflationChargePerHeldByte = 32;
 
-/** The maximum number of concurrent appends whose fsync, replication and application get trace spans. */
+/**
+ * The maximum number of appends that are traced at the same time. Further appends get no spans for their fsync,
+ * replication and apply phases.
+ */
 export const tracedAppendsMax = 64;
 
 /** The maximum number of idempotent producers in the table. The least recently used is evicted first. */
 export const producersMax = 10_000;
 /**
- * When the producer table is full, it first evicts the least recently used producer of a subject that has more than
- * this many. The value is a tenth of `producersMax`, so at most nine subjects can exceed it, and finding the largest
- * takes constant time.
+ * If an authenticated client has more than this many producers, a full producer table evicts that client's least
+ * recently used producer first. The value is a tenth of `producersMax`, so at most nine clients can exceed it. Finding
+ * the client with the most producers therefore takes constant time.
  */
 export const producersShare = 1_000;
-/** The fraction of the producer table that transient producers may use, and the fraction they keep when it is full. */
+/**
+ * Transient producers are those that the Node client creates implicitly for `produce()` calls. They may fill the
+ * producer table up to the `Max` fraction. If the table is full, they are evicted to make room for other producers, but
+ * only down to the `Min` fraction.
+ */
 export const transientProducersRatioMax: number = 1 / 2;
 export const transientProducersRatioMin: number = 1 / 20;
 /**
- * Once `ProducerPartitions` fills this fraction of `producerPartitionBytesMax`, a new transient producer takes over the
- * id and rows of an idle one.
+ * The `ProducerPartitions` table has one row per producer and partition. Once its size reaches this fraction of
+ * `producerPartitionBytesMax`, a new transient producer reuses the id and the rows of an idle transient producer.
  */
 export const transientReuseRatio: number = 1 / 8;
-/** The fraction of `producerPartitionBytesMax` at which the rows of transient producers stop growing. */
+/**
+ * The fraction of `producerPartitionBytesMax` that transient producers may use in the `ProducerPartitions` table. The
+ * limits below call this the transient quota.
+ */
 export const transientRowsRatioMax: number = 1 / 2;
 /**
- * If `ProducerPartitions` is below this fraction of `producerPartitionBytesMax`, it cannot have evicted a row since the
- * last expiry entry. It evicts only when full, and between expiries it shrinks only when a new epoch resets a row,
- * which leaves at least 2/7 of the row's size. Changing this value changes the stored eviction bound.
+ * If the `ProducerPartitions` table is below this fraction of `producerPartitionBytesMax`, it has evicted no row since
+ * transient producers were last expired.
+ *
+ * The table evicts rows only when it is full, and a full table cannot shrink this far without an expiry. The only other
+ * way to shrink is that a new producer epoch resets a row, and the row then keeps at least 2/7 of its size.
+ *
+ * Changing this value affects stored data, because `evictedIndexMax` depends on it.
  */
 export const onceFullRowsRatioMin: number = 1 / 4;
 /**
- * A subject, and each of its producers, may use this multiple of the capacity that is still free for transient rows.
+ * Keeps one client from taking the whole quota for transient producers in `ProducerPartitions`. An authenticated client
+ * may use at most this many times the space that remains free. The same limit applies to each producer.
  */
 export const transientShareOfFree = 7;
 /**
- * An unused row of a transient producer stops counting toward `transientRowsRatioMax` after this time. Below
- * `PRODUCER_EXPIRY_LEVEL`, rows are removed only by eviction. Without this timeout, the rows of deleted topics could
- * use up the quota forever, and `produce()` calls would no longer be idempotent.
+ * If a transient producer's row in `ProducerPartitions` is unused for this long, it stops counting toward the quota
+ * (`transientRowsRatioMax`). This matters while the log is below `PRODUCER_EXPIRY_LEVEL`, because rows then remain
+ * until they are evicted. The rows of deleted topics could otherwise fill the quota forever, and `produce()` calls
+ * would no longer be idempotent.
  */
 export const transientRowCountedMs: number = 24 * 3_600_000;
 /**
- * An idle transient producer expires after this time. It exceeds the time for which a client keeps using an idle
- * producer (`produceIdleMsMax`) plus the time for which it retries a batch (`produceRememberedMs`).
+ * A transient producer expires after being idle for this long. A client may reuse an idle producer for
+ * `produceIdleMsMax`, and then retry a batch for `produceRememberedMs`. This value exceeds their sum, so that the
+ * producer does not expire while the client can still use it.
  */
 export const transientIdleMs = 180_000;
 export const transientExpiryIntervalMs = 10_000;
-/** Once transient rows use this fraction of their capacity, expiry runs without waiting for its interval. */
+/**
+ * Once transient producers use this fraction of their quota in `ProducerPartitions`, the leader expires idle ones
+ * without waiting for the background loop.
+ */
 export const transientCrowdedRatio: number = 1 / 2;
 /**
- * The fraction of the capacity for transient rows at which it counts as full: even if there is only one subject, its
- * new rows are rejected. Expiry then skips its grace period for pending retries.
+ * Transient producers' quota in `ProducerPartitions` counts as full once this fraction of it is used. From then on,
+ * `transientShareOfFree` rejects new rows even if there is only one client. The leader then expires idle producers
+ * without the usual grace period for pending retries.
  */
 export const transientFullRatio: number = transientShareOfFree / (transientShareOfFree + 1);
 /**
- * Expiring transient producers needs `PRODUCER_EXPIRY_LEVEL`, which prevents a downgrade. So expiry raises the log to
- * that level only once the number of transient producers plus their rows reaches this value.
+ * Expiring transient producers raises the log to `PRODUCER_EXPIRY_LEVEL`, which prevents a downgrade. The leader
+ * therefore postpones that step until the number of transient producers, plus the number of their rows in
+ * `ProducerPartitions`, reaches this value.
  */
 export const transientLevelSizeMin = 1_000;
 
 /**
- * A producer's batches in a topic are remembered for at least this long, which is twice as long as a client retries.
+ * To detect duplicates, `ProducerPartitions` keeps the metadata of a producer's last batches for at least this long.
+ * This is twice the time for which a client retries a batch.
  */
 export const producerPartitionKeptMs = 120_000;
 /**
- * How many rows each replica still caches in memory after `ProducerPartitions` has evicted them. When this cache is
- * full, it first drops rows of the subject that has the most.
+ * After the `ProducerPartitions` table evicts a row, each replica keeps the row in an in-memory cache. This is the
+ * maximum number of rows in that cache. A full cache first drops the rows of the authenticated client that has the
+ * most.
  */
 export const producerPartitionsDroppedMax = 10_000;
 
-/** The maximum removals per entry of `TotalRetention`. Each replica applies an entry in one turn of the event loop. */
+/**
+ * The maximum number of partition truncations that `TotalRetention` puts into one entry. A replica applies a whole
+ * entry without yielding, so a larger entry would block its event loop for longer.
+ */
 export const totalRemovalsMax = 2_500;
 /** After a deletion, `TotalRetention` logs the offsets of this many partitions: those that lost the most records. */
 export const deletedRangesLoggedMax = 12;
-/** Group state is rewritten to free old segments only if it is at most this fraction of the total retention limit. */
+/**
+ * To free old segments, retention can rewrite the consumer groups' state at the end of the log. It does so only if the
+ * state's size is at most this fraction of the total retention limit.
+ */
 export const rewrittenGroupsFractionMax = 0.5;
 /**
  * Compacted topics are rewritten to free old segments only if their combined size is at most this fraction of the total
@@ -194,8 +230,8 @@ export const rewrittenGroupsFractionMax = 0.5;
 export const relocatedFractionMax = 0.25;
 
 /**
- * Transactional ids with the most common prefix are evicted first, but only if they make up more than this fraction of
- * the subject's ids. See `EvictionOrder`.
+ * When one of a client's transactional ids must be evicted, ids with the client's most common name prefix are chosen
+ * first. This rule applies only if they make up more than this fraction of the client's ids. See `EvictionOrder`.
  */
 export const transactionalIdsSparedRatio: number = 1 / 100;
 /**
@@ -216,7 +252,10 @@ export const openTransactionsShareMax: number = 7 / 8;
 export const transactionSweepMsMin = 10;
 /** The delay before the abort of an expired transaction is proposed again. */
 export const transactionAbortRetryMs = 1_000;
-/** A new leader leaves each open transaction at least this time, or its timeout if that is shorter. */
+/**
+ * After an election, the new leader waits at least this long before it aborts an open transaction for timing out. If
+ * the transaction's own timeout is shorter, the leader waits for that timeout instead.
+ */
 export const transactionGraceMs = 5_000;
 
 type CompactionLimit =
@@ -274,25 +313,33 @@ export const compaction: Readonly<Record<CompactionLimit, number>> = {
    * its disk reserve. The margin is for client appends during the compaction.
    */
   spaceFactor: 2,
-  /** A copy of up to this size is rewritten after `segment.ms`, even if only a few records await compaction. */
+  /**
+   * If a partition's compacted copy is at most this size, compacting the partition again is cheap. Compaction is then
+   * due after `segment.ms`, even if there are only a few new records.
+   */
   smallCopyBytes: 16 * MiB,
 };
 /**
- * The maximum number of small partitions whose age a new leader reads in one scan for compaction work. At the default
- * scan interval, it gets through 100,000 partitions in about eight minutes.
+ * To tell whether a partition below `segment.bytes` is due for compaction, a new leader must read the append time of
+ * its oldest uncompacted batch. This is the maximum number of such reads per scan. At the default scan interval,
+ * checking 100,000 partitions takes about eight minutes.
  */
 export const compactionFirstReadsMax = 2_000;
 export const compactionRetryMsMax: number = 60 * 60_000;
 /**
- * A copy above `smallCopyBytes` is rewritten after this time, even if only a few records await compaction. This is
- * Kafka's default for `segment.ms`.
+ * A partition whose compacted copy exceeds `smallCopyBytes` is compacted again after this time, even if it has only a
+ * few new records. The value is Kafka's default for `segment.ms`.
  */
 export const compactionWaitMsMax: number = 7 * 24 * 60 * 60_000;
-/** The size of the key table for a trial pass, which estimates a round's gain from about 25,000 keys. */
+/**
+ * The size of the key table when compaction only samples a partition to estimate how much it could remove. The table
+ * holds about 25,000 keys.
+ */
 export const compactionSampleBytes: number = 1 * MiB;
 /**
  * Partitions that are due for compaction are read together in one pass over the log, as long as their combined size
- * fits in this fraction of the log's window cache. The margin is for tiny batches, which take twice their size there.
+ * fits in this fraction of the log's window cache. The fraction is only a half because a tiny batch occupies twice its
+ * own size in the cache.
  */
 export const compactionSharedFraction = 0.5;
 export const compactionSharedPartitionsMax = 256;
@@ -314,9 +361,9 @@ export const compactionAgeingMs: number = 60 * 60_000;
 export const compactionAgeingFactorMax = 16;
 /** For this long after a client append, compaction considers the server busy and throttles itself. */
 export const compactionBusyMs = 1_000;
-/** A record above this size fits into a batch only with compression. */
+/** Compaction can copy a record above this size only if compression makes the record fit into a batch. */
 export const copiedRecordBytesMax: number = batchBytesMax - 64 * KiB;
-/** Replaces `copiedRecordBytesMax` if the log or the topic allows large records. */
+/** The limit that applies instead of `copiedRecordBytesMax` if the log or the topic allows large records. */
 export const largeCopiedRecordBytesMax: number = largeBatchBytesMax - 1 * KiB;
 
 /**
@@ -324,8 +371,14 @@ export const largeCopiedRecordBytesMax: number = largeBatchBytesMax - 1 * KiB;
  * (see `Holds`). Later passes read the rest.
  */
 export const holdReadsMax = 1_000;
-/** The deletion of a group's unfinished records is logged once per interval, for at most `lossesLoggedMax` groups. */
+/**
+ * When retention deletes records that a consumer group has not finished, the server logs a warning. In each interval of
+ * this length, it logs at most one warning per group, and at most `lossesLoggedMax` in total.
+ */
 export const lossLogIntervalMs: number = 10 * 60_000;
 export const lossesLoggedMax = 1_000;
-/** The fraction of the disk reserve available for storing group progress, if retention is waiting for that progress. */
+/**
+ * When a disk is nearly full, consumer groups may still use this fraction of the disk reserve to store their progress.
+ * This applies only if a topic keeps records until its groups have finished them (`retention.unfinished=keep`).
+ */
 export const progressReserveFraction: number = 1 / 2;

@@ -26,7 +26,10 @@ interface Reader {
 }
 
 interface ReadRound {
-  /** The round confirms the reads up to this one, which arrived before it began. */
+  /**
+   * The sequence number of the last read that arrived before this ReadIndex request started. The response confirms that
+   * read and all earlier ones.
+   */
   readonly lastNumber: number;
 }
 

@@ -121,7 +121,7 @@ export class Appends {
   readonly #transactions: TransactionRules;
   readonly #timeouts: TransactionTimeouts;
 
-  /** A round has run since this replica last became the leader. */
+  /** Whether `decide` has been called since this replica last became the leader. */
   #wasEstablished = false;
   #closed = false;
   #failure: ProglogError | undefined;
@@ -325,8 +325,9 @@ export class Appends {
   }
 
   /**
-   * See `ProposeTransaction`. Each transaction that the request ends is counted in `transactions_ended_total`. The
-   * metric's label is `outcome` if it is given, and otherwise the transaction's result (commit or abort).
+   * Proposes a transaction request (see `ProposeTransaction`). If the request ends any transactions, they are counted
+   * in `transactions_ended_total`. The metric's label is the transaction's result (commit or abort), unless `outcome`
+   * overrides it.
    */
   async changeTransaction(
     asked: TransactionRequest,
@@ -449,8 +450,8 @@ export class Appends {
 
   /** Updates the gauges for the usage of the topic and producer tables, and for open transactions. */
   reportTables(): void {
-    // The producer table's usage counts recent batches. Advance its time here, so that the usage also falls while
-    // nothing is appended.
+    // The producer table's usage gauge counts only recent batches. Pass the current time to the table, so that old
+    // batches stop counting even while nothing is appended.
     if (this.isLeading) this.#producers.beginRound(this.#consensus.nextPosition.appendedAt);
     this.#tables.report(this.isLeading);
     const { open } = this.#log.committedTopics.table.transactions;
@@ -494,7 +495,10 @@ export class Appends {
     );
   }
 
-  /** The error for new data while a voter's disk is nearly full. */
+  /**
+   * Returns the error with which to reject new data if the disk of this server or of any voter is nearly full. Returns
+   * undefined if there is enough space.
+   */
   admission(): ProglogError | undefined {
     const own = this.#log.space.admission();
     if (own !== undefined || this.#consensus.isAlone) return own;
@@ -578,8 +582,9 @@ export class Appends {
   }
 
   /**
-   * The disk was full, and the log truncated its unsynced tail. Other replicas may still hold those entries, unless
-   * this one is alone. The new Raft core begins as a follower.
+   * Fails the pending appends after a write has found the disk full. The log has discarded its unsynced entries, and
+   * the Raft core has restarted as a follower. If there are other replicas, they may still have the discarded entries,
+   * so the outcome of those appends is unknown.
    */
   diskFull(error: ProglogError): void {
     const notAppendedError = notAppended(error);
@@ -595,8 +600,9 @@ export class Appends {
     );
     this.#rejections.fail(notAppendedError);
     this.#observer.log("error", "replica.append-failed", { code: error.code });
-    // A sole voter tries once more for the queued proposals. If it could not even write the first entry of its term,
-    // they are rejected, because it would otherwise campaign forever.
+    // A sole voter keeps its queued proposals, and starts a new election to try them again. If the disk was too full
+    // even for the first entry of the term, reject the proposals instead. Otherwise, the elections would repeat
+    // forever.
     if (!isAlone || !this.#wasEstablished) this.#rejectAll(notAppendedError);
     this.#wasEstablished = false;
     if (this.#queue.length > 0) this.#consensus.campaign();

@@ -32,8 +32,9 @@ import { PRODUCER_EPOCH_MAX } from "../producers/codec.ts";
 const SEQUENCE_MAX = 2_147_483_647;
 
 /**
- * The append target to pass to the leader. It is undefined for `default`, whose records have their own entry type, and
- * because a 0.1.0 leader rejects forwarded appends that have a target.
+ * Returns the topic and partition to pass to the leader with an append, or undefined for the `default` topic. That
+ * topic needs no target, because its records have their own entry type. Also, a 0.1.0 leader rejects any forwarded
+ * append that has a target.
  */
 export function leaderTarget(to: AppendTarget | undefined): AppendTarget | undefined {
   return isForDefault(to) ? undefined : to;
@@ -160,12 +161,15 @@ export function checkOwnBatches(batches: readonly TargetedBatch[]): void {
   );
 }
 
-/** The size of batches as the payload of an entry. */
+/** Returns the payload size of an entry that contains all these batches. */
 export function partsBytes(batches: readonly TargetedBatch[]): number {
   return batches.reduce((sum, { batch }) => sum + PART_HEAD_BYTES + batch.length, 0);
 }
 
-/** Validates a gap batch. A mirror stores these so that the records after a transaction keep their offsets. */
+/**
+ * Validates a gap batch, which skips offsets and has no records. Where a transaction has left a gap in the source
+ * topic, a mirror appends a gap batch, so that later records get the same offsets as in the source.
+ */
 function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
   if (expectedOffset === undefined)
     throw invalid("a gap batch (which skips offsets) requires an expected offset");

@@ -115,7 +115,10 @@ export class Comparisons {
     return (await digestOf(a, inflate, signal)) === (await digestOf(b, inflate, signal));
   }
 
-  /** The error has no `notAppended`: an earlier attempt has probably appended these records. */
+  /**
+   * Builds the error for a retry that could not be compared with its original batch. The error does not set
+   * `notAppended`, because an earlier attempt has probably appended the records.
+   */
   #unknown(cause: ProglogError): ProglogError {
     const isLost = cause.code === "DATA_LOSS" && !this.#deps.canRepair();
     const message =
@@ -160,8 +163,8 @@ interface Location {
 type Range = Parameters<PartitionReads["readBatches"]>;
 
 /**
- * Reads the batches of the producer table from the log. It caches the last ones read from disk,
- * because a client may repeat a batch many times.
+ * Reads original batches from the log, so that retries can be compared with them. The batches most recently read from
+ * disk are cached, because a client may retry the same batch many times.
  */
 class Originals {
   readonly #log: ComparisonsDeps["log"];

@@ -273,7 +273,8 @@ export class Decider {
       if (created === undefined) return;
       count += created * PROPOSALS_PER_TOPIC;
       const isLarge = head.bytes > baseLimits.recordBytesMax && needsLargeEntry(head.content);
-      // The size was checked on arrival, but a server of an older version may have joined since.
+      // Check again that all servers support large records. An older server may have joined while this proposal was
+      // queued.
       const tooEarly = isLarge ? this.#topics.rejectionOf(LARGE_RECORDS_LEVEL) : undefined;
       if (isLarge && (tooEarly ?? round.admission) === undefined) {
         if (!this.#handOver()) return;
@@ -297,8 +298,9 @@ export class Decider {
         count += packed.count;
       } else {
         count += 1;
-        // Pass the round's earlier entries to the log first, so that the topic and producer tables are up to date. Only
-        // a record or a batch can skip this, and only if its producer check does not depend on those entries.
+        // Pass this round's earlier entries to the log, so that the proposal is checked against up-to-date topic and
+        // producer tables. That is unnecessary for a single record or batch whose producer check does not depend on
+        // those entries.
         const isCurrent = isRecordOrBatch(head) && !this.#stamps.needsHandOver(head, partition);
         if (!isCurrent && !this.#handOver()) return;
         if (head.adoptsProducer && !this.#adoptProducer(head, round, partition)) return;
@@ -360,8 +362,8 @@ export class Decider {
     const { stamp, to } = proposal;
     if (stamp === undefined || decision.kind === "refuse") return decision;
     if (decision.kind === "append") {
-      // Only a new batch is rejected for these reasons. A duplicate must get the offsets of its original, even if the
-      // topic has gained partitions since.
+      // Check the partition count and the producer table's capacity only for a new batch. A duplicate must succeed with
+      // the offsets of its original, even if the topic has gained partitions in the meantime.
       const error =
         partitionCountRejection(to, partition.topic.partitionCount) ??
         this.#producers.reserve(stamp, partition, round.appendedAt);
@@ -724,8 +726,8 @@ export class Decider {
   // --- results -------------------------------------------------------------------------------------
 
   /**
-   * Makes a proposal wait for the entry at `index`. The proposal must be in `PendingResponses` before `#handOver`, because the
-   * log can fail during that call, and the failure is reported to the proposals in `PendingResponses`.
+   * Delays a proposal's response until the entry at `index` is committed. Call this before `#handOver`. The log can
+   * fail during `#handOver`, and the proposal must already be in `PendingResponses` to receive that error.
    */
   #awaitBatch(
     proposal: Proposal,
@@ -746,7 +748,10 @@ export class Decider {
     this.#responses.add(proposal);
   }
 
-  /** Makes a proposal without records wait until its entry is committed. The caller must add that entry next. */
+  /**
+   * Delays the response to a proposal until the next entry is committed. Use this for a proposal that appends no
+   * records, immediately before adding the proposal's entry.
+   */
   #awaitNextEntry(proposal: Proposal, round: DecisionRound): void {
     this.#setEmptyResponse(proposal, round, this.#entries.lastIndex + 1);
     this.#responses.add(proposal);

@@ -28,7 +28,7 @@ export interface OrderedAppendsDeps {
   readonly observer: Observer;
   /** If undefined, compressed batches are rejected with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate: InflateInChunks | undefined;
-  /** Whether the append's records must match a schema. If so, `validate` rejects when they do not. */
+  /** Whether the append's records must be checked against a schema by calling `validate`. */
   readonly needsValidation: (content: Content, options: AppendOptions) => boolean;
   readonly validate: (content: Content, options: AppendOptions) => Promise<void>;
   /** Receives appends in the order in which they are to be decided. */

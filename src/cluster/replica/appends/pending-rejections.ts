@@ -3,7 +3,7 @@ import type { Proposal, ProposalQueue } from "./proposals.ts";
 
 /** The rejections of one round of decisions, which one ReadIndex request confirms together. */
 interface ConfirmationRound {
-  /** The id of that request; undefined until it has started. */
+  /** The id of the ReadIndex request; undefined until the request has started. */
   readId: number | undefined;
   confirmed: boolean;
   readonly proposals: Proposal[];
@@ -48,7 +48,10 @@ export class PendingRejections {
     this.commit(committedIndex);
   }
 
-  /** Sends the rejections that are confirmed and committed. */
+  /**
+   * Sends each rejection for which a quorum has confirmed this replica's leadership, provided that the entries on which
+   * the rejection depends are committed.
+   */
   commit(committedIndex: number): void {
     if (this.#rounds.length === 0) return;
     for (const { confirmed, proposals } of this.#rounds) {
@@ -62,7 +65,10 @@ export class PendingRejections {
     this.#rounds = this.#rounds.filter(({ proposals }) => proposals.length > 0);
   }
 
-  /** Leadership was lost: nothing was appended, and the reason for the rejection may no longer hold. */
+  /**
+   * Fails all waiting proposals with `error` after leadership is lost. None of them appended anything. Their original
+   * rejections are not sent, because a new leader may have changed the state that caused them.
+   */
   fail(error: ProglogError): void {
     const proposals = [...this.#rounds.flatMap((round) => round.proposals), ...this.#fresh];
     this.#rounds = [];

@@ -11,20 +11,21 @@ export interface Committed {
 }
 
 /**
- * Decided proposals whose responses cannot be sent yet. An append waits until its entry is committed, a duplicate until
- * its original is, and a sole voter's rejection until the entries that it depends on are.
+ * Stores the decided proposals whose responses must wait for a commit. An append waits for its own entry, and a
+ * duplicate waits for the entry of the original batch. On a sole voter, rejections also wait here for the entries that
+ * they depend on.
  *
- * When leadership ends, pending proposals are *held*, because the next leader may still commit
- * them. Their outcome is known as soon as an entry of a later term is committed here. An entry of
- * an earlier term is then either below it in this log, or it can never be committed: terms do not
- * decrease along a log, and every leader has all committed entries (Raft, sections 5.3 and 5.4).
+ * When leadership ends, the proposals are *held* instead of failed, because the next leader may still commit their
+ * entries. The outcome is known once this replica commits an entry of a later term. If a proposal's entry precedes that
+ * entry in the log, it is committed too. Otherwise it can never be committed, because terms do not decrease along a
+ * log, and every leader has all committed entries (Raft, sections 5.3 and 5.4).
  */
 export class PendingResponses {
   readonly #queue: ProposalQueue;
   readonly #waiting = new Deque<Proposal>();
   /**
-   * The number of held proposals. They are at the head of `#waiting`, because no proposal is decided without
-   * leadership.
+   * The number of proposals that have been waiting for their outcome since this replica lost leadership. They are at
+   * the front of `#waiting`, because any other proposal was added after a re-election.
    */
   #heldCount = 0;
 
@@ -81,9 +82,9 @@ export class PendingResponses {
   }
 
   /**
-   * Settles the proposals that waited for entries up to `index`, in the order of decision. This is usually also the
-   * order of indexes; only a retried append may wait for a lower index than its predecessors, and then it waits for
-   * them too.
+   * Responds to the proposals whose entries are committed, now that the commit index is `index`. Responses are sent in
+   * the order in which the proposals were decided. A duplicate therefore waits for the proposals ahead of it, even if
+   * its original batch is already committed.
    */
   commit(index: number): void {
     for (let head = this.#waiting.peek(); head !== undefined; head = this.#waiting.peek()) {
@@ -94,8 +95,9 @@ export class PendingResponses {
   }
 
   /**
-   * Fails all pending proposals above `committedIndex`: appends with `error`, rejected proposals with `rejection`,
-   * because they appended nothing.
+   * Responds to all waiting proposals. A proposal that waits for an entry up to `committedIndex` gets its normal
+   * result. Any other proposal fails: with `error` if it was accepted, or with `rejection` if it was rejected and so
+   * appended nothing.
    */
   fail(committedIndex: number, error: ProglogError, rejection: ProglogError): void {
     this.#heldCount = 0;

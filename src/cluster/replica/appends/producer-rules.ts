@@ -45,7 +45,10 @@ export class ProducerRules {
   readonly #transactions: TransactionRules;
   readonly #isDeleted: (topicId: number) => boolean;
   readonly #ahead = new Map<number | string, ProducerAhead>();
-  /** Set if an entry that the log does not have yet creates a producer, which can fence or evict any other producer. */
+  /**
+   * Whether this round has created a producer whose entry has not been passed to the log yet. That entry can fence or
+   * evict any other producer, so `ProducerTable` may be out of date for all of them.
+   */
   #hasNewProducer = false;
 
   constructor({ log, producers, transactions }: ProducerRulesDeps) {
@@ -120,7 +123,9 @@ export class ProducerRules {
     this.#ahead.set(key, { subject, epoch: stamp.epoch, nextSequence, pendingCount: earlier + 1 });
   }
 
-  /** The content of the entry at `index` that creates a producer on request. */
+  /**
+   * Builds the payload of the entry that creates a producer for a client. `index` is the index that the entry will get.
+   */
   create(name: string, index: number, subject: string | undefined, nowMs: number): ProducerCreated {
     this.#hasNewProducer = true;
     if (name === TRANSIENT_PRODUCER_NAME) {
@@ -138,8 +143,9 @@ export class ProducerRules {
   }
 
   /**
-   * The content of the entry at `index` that registers a batch's producer, if Kafka would accept it; undefined if there
-   * is no entry to append. See `ProducerTable.adopted`.
+   * Builds the payload of an entry that registers the batch's unknown producer id or new epoch, in the cases where a
+   * Kafka broker would accept the batch (see `ProducerTable.adopted`). Otherwise returns undefined. `index` is the
+   * index that the entry will get.
    */
   adopt(
     { stamp, subject }: Proposal,
@@ -152,7 +158,10 @@ export class ProducerRules {
     return this.#producers.adopted(stamp, index, subject, isDefault(partition));
   }
 
-  /** Call this when the log gets the decided entries, or when they are dropped. */
+  /**
+   * Clears the producer and transaction state that was tracked for this round's entries. Call this when those entries
+   * are passed to the log or discarded.
+   */
   releaseAll(): void {
     this.#ahead.clear();
     this.#hasNewProducer = false;
@@ -176,7 +185,10 @@ function aheadKey({ id, epoch }: ProducerStamp, partition: TargetPartition): num
   return isDefault(partition) ? id : keyOf(id, epoch, partition);
 }
 
-/** Whether the batch has this producer's next sequence, and the table can remember another batch for it. */
+/**
+ * Whether the batch has the producer's next sequence number, and the producer is below its limit of uncommitted
+ * batches.
+ */
 function isNextOf(
   ahead: ProducerAhead,
   { sequence, epoch }: ProducerStamp,

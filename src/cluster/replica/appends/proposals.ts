@@ -120,7 +120,7 @@ export interface ProducerContent {
   identity: ProducerIdentity | undefined;
 }
 
-/** Removes the transient producers that have no entry after an index. */
+/** A proposal to remove each transient producer whose last entry is at or below `throughIndex`. */
 export interface ExpiryContent {
   readonly kind: "expiry";
   readonly throughIndex: number;
@@ -129,7 +129,10 @@ export interface ExpiryContent {
 /** A new log start or retention rule. */
 export interface LogStartContent {
   readonly kind: "logStart";
-  /** Called when the proposal is decided, so that it takes earlier decisions into account. */
+  /**
+   * Computes the new log start. The leader calls this only when it decides the proposal, so that the result reflects
+   * all earlier proposals.
+   */
   readonly plan: () => LogStart;
 }
 
@@ -145,7 +148,10 @@ export class Proposal {
   /** The stamp in the form that `ProducerTable` uses: a transactional epoch has `TRANSACTIONAL_EPOCHS` added. */
   readonly stamp: ProducerStamp | undefined;
   readonly expectedOffset: number | undefined;
-  /** Undefined for `default` (see `leaderTarget`), and if the content does not address a single partition. */
+  /**
+   * The partition to append to. It is undefined for the `default` topic (see `leaderTarget`), and for proposals that
+   * are not for a single partition.
+   */
   readonly to: AppendTarget | undefined;
   readonly stream: AppendStream | undefined;
   /** See `AppendOptions.adoptsProducer`. */
@@ -154,18 +160,21 @@ export class Proposal {
   readonly isChecked: boolean;
   /** The caller's authenticated identity. Its producers and new topics count toward this subject's limits. */
   readonly subject: string | undefined;
-  /** The size that counts toward all limits. */
+  /** The proposal's size, as counted toward the byte limits on pending appends and on a decision round. */
   readonly bytes: number;
   /** How many appends this proposal counts as toward the limits. */
   readonly count: number;
-  /** Cleared once the abort has been reported to the caller. */
+  /** The caller's abort signal. It is cleared once an abort has been reported to the caller. */
   signal: AbortSignal | undefined;
 
   /** The result. It is sent when the entry at `waitIndex` is committed. */
   response: AppendResponse | undefined = undefined;
   rejection: ProglogError | undefined = undefined;
   waitIndex = 0;
-  /** The result of comparing the records with those of the entry with the same producer stamp. */
+  /**
+   * For a retry, the result of comparing its records with the original batch. `index` and `term` identify the entry of
+   * the original.
+   */
   comparison:
     { readonly index: number; readonly term: number; readonly outcome: Outcome } | undefined =
     undefined;
@@ -199,7 +208,10 @@ export class Proposal {
     this.#reject = reject;
   }
 
-  /** Whether its records may share a batch with others: there is no stamp and no expected offset. */
+  /**
+   * Whether this proposal's records may share a batch with those of other proposals. A record with a producer stamp or
+   * an expected offset needs a batch of its own.
+   */
   get isPackable(): boolean {
     return (
       (this.content.kind === "record" || this.content.kind === "records") &&
@@ -228,7 +240,10 @@ export class Proposal {
     this.#reject(error);
   }
 
-  /** Rejects a caller whose signal was aborted. The append itself continues. */
+  /**
+   * If the caller's signal was aborted, rejects the caller's promise and returns true. This does not cancel the append,
+   * which may still be committed.
+   */
   abandonIfAborted(): boolean {
     if (this.signal?.aborted !== true) return false;
     this.#reject(ProglogError.from(this.signal.reason, "CANCELLED"));
@@ -360,7 +375,10 @@ export class ProposalQueue {
     return first && this.#waiting.shift(quantaOfAppend(first.count, first.bytes));
   }
 
-  /** Whether a proposal must be set aside, because a predecessor was set aside or a hold covers its partition. */
+  /**
+   * Whether a proposal cannot be decided yet and must be set aside. That is the case if an earlier proposal of its
+   * stream or producer was set aside, or if appends to its partition are paused (see `Hold`).
+   */
   isHeldUp(proposal: Proposal): boolean {
     if (this.#aside.size > 0 && this.#aside.has(orderKeyOf(proposal))) return true;
     if (this.#holds.size === 0) return false;

@@ -117,7 +117,7 @@ export class RoundEntries {
     this.add(ENTRY_TYPE.topicRecords, encodeParts(parts));
   }
 
-  /** Adds an entry that has no records of `default`. */
+  /** Adds an entry of any type that does not append records to the `default` topic. */
   add(type: EntryType, payload: Uint8Array): void {
     this.#closeOpen();
     this.#close(type, payload, 0);

@@ -33,8 +33,9 @@ export function missedValidation(
 }
 
 /**
- * Rejects if a record is invalid. The records of the kind `records` are separate appends, so invalid ones are just
- * removed from the content, unless all are invalid.
+ * Validates an append's records against the topic's schema, and rejects if any record is invalid. Content of kind
+ * `records` is an exception, because it bundles independent appends. Its invalid records are removed from `content`,
+ * and the call rejects only if no valid record remains.
  */
 export async function validate(
   validator: RecordValidator | undefined,

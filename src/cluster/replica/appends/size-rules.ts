@@ -23,8 +23,8 @@ function storedLimit(to: TopicPartition | undefined, { log }: Deps): number {
 }
 
 /**
- * If a size was rejected although the topic allows it, names the older servers that are the cause. Other errors are
- * returned unchanged.
+ * Rewrites a `*_TOO_LARGE` error if the topic allows the size, but some servers do not support large records. The new
+ * error names those servers. Other errors are returned unchanged.
  */
 export function withOlderServers(
   error: unknown,
@@ -43,7 +43,10 @@ export function withOlderServers(
   return new ProglogError(code, message, { details });
 }
 
-/** Whether the entry of a proposal can have batches of more than `batchBytesMax`. */
+/**
+ * Whether the batches in the proposal's entry may exceed `batchBytesMax`, so that the entry needs
+ * `LARGE_RECORDS_LEVEL`.
+ */
 export function needsLargeEntry(content: Content): boolean {
   if (content.kind === "record") return recordBytes(content.record) > baseLimits.recordBytesMax;
   if (content.kind === "batch") return content.batch.length > baseLimits.batchBytesMax;

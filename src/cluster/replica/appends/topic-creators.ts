@@ -57,9 +57,10 @@ export class TopicCreators {
   }
 
   /**
-   * Whether a client may create a topic in the reserved capacity of a full topic table. It may if the number of topics
-   * that it has created is lower than the number that still fit into the reserve. So a client that filled the table
-   * gets none of the reserve, and any other client gets at most half of what is left.
+   * Whether a client may create a topic in the reserve, which is extra capacity beyond the topic table's normal limit.
+   * The client must have created fewer topics than the reserve still has room for. This excludes a client that filled
+   * the table. Any other client can take at most half of the remaining reserve, because each new topic both raises the
+   * client's count and shrinks the reserve.
    */
   mayUseReserve(subject: string, { partitionCount, encodedBytes }: TableSize): boolean {
     const beyond = Math.max(

@@ -165,7 +165,10 @@ export class TopicRules {
     return created;
   }
 
-  /** The entry for an operator's request. Throws the errors of `planChange`. */
+  /**
+   * Converts a request to create, change or delete a topic into the change to append. Returns undefined if nothing has
+   * to change. Throws the errors of `planChange`.
+   */
   plan(request: TopicRequest): TopicChange | undefined {
     const planned = this.#planned(request);
     const change = planned && this.#allowed(planned);

@@ -6,11 +6,11 @@ import type { CommittedTopics, Partition } from "#storage/log";
 import * as limits from "../limits.ts";
 
 /**
- * For each byte that clients have appended since the last compaction round, the next round may copy that byte and this
- * many already compacted bytes without being throttled.
+ * A compaction round is not throttled as long as it copies only the newly appended bytes, plus this many previously
+ * compacted bytes per new byte. Bytes are new if clients have appended them since the last round.
  */
 const COPIED_PER_APPENDED = 3;
-/** Topics up to this size have no limit, so that a user who tries compaction sees its rounds immediately. */
+/** Compaction is not throttled for topics up to this size, so that a user who tries it out sees results immediately. */
 const SMALL_BYTES = 1024 * 1024;
 const HOUR_MS = 3_600_000;
 

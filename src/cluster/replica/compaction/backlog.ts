@@ -13,7 +13,7 @@ interface DueRound {
   cancellations: number;
 }
 
-/** The highest values among the due rounds. */
+/** The longest time that any pending compaction round has been due, and the most times that any has been cancelled. */
 export interface BacklogStatus {
   readonly overdueMs: number;
   readonly cancellations: number;
@@ -59,7 +59,10 @@ export class Backlog {
     this.#inherited = new WeakSet(topics.flatMap(({ topic }) => topic.partitions));
   }
 
-  /** Whether the partition's round may have become due before this term, in which case only the log shows when. */
+  /**
+   * Whether the partition may have become due for compaction before the current leader term. If so, the time at which
+   * it became due must be estimated from the timestamps in the log.
+   */
   isInherited(partition: Partition): boolean {
     return this.#inherited.has(partition);
   }

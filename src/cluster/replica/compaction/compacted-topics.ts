@@ -43,7 +43,8 @@ export class CompactedTopics {
   }
 
   #update(): void {
-    // `removals` also counts each creation, change and deletion of a topic.
+    // Rebuild the list only if a topic may have changed. Despite its name, the `removals` counter also increases
+    // whenever a topic is created, changed or deleted.
     const { removals, table } = this.#committed;
     if (removals === this.#removals) return;
     this.#removals = removals;

@@ -77,7 +77,10 @@ export class Compaction {
     return running?.topicId === id.topicId && running.partition === id.partition;
   }
 
-  /** Schedules a round even if it removes nothing. It moves the records to the end of the log. */
+  /**
+   * Schedules a compaction round in order to rewrite the partition's records at the end of the log. The round runs even
+   * if it has no records to remove.
+   */
   relocate(id: PartitionId): void {
     if (this.#isOn) this.#relocations.add(keyOf(id));
   }
@@ -90,7 +93,8 @@ export class Compaction {
     const untilMs = Math.floor(nowMs) + this.#allowance.waitMs(partition, nowMs);
     const compaction = untilMs > nowMs ? compactionOf(partition.topic.settings) : undefined;
     if (compaction?.state !== "enabled") return undefined;
-    // A follower assumes that records have waited since the last round.
+    // Only the leader reads the append time of the oldest uncompacted record. A follower uses the time of the last
+    // compaction round instead.
     const sinceMs =
       this.#compactor.waitingSinceMs(partition) ?? partition.lastRound?.timeMs ?? nowMs;
     return untilMs > sinceMs + compaction.rule.lagMsMax ? untilMs : undefined;

@@ -31,7 +31,10 @@ import { RunningCompactionRound } from "./round.ts";
 import type { RoundPlan, RoundResult } from "./round.ts";
 
 const OUTCOME = labelsBy("outcome");
-/** The cost of examining a partition, and of one read for it, in equivalent bytes of a round's work. */
+/**
+ * The work that is reported to `Pace` for checking whether a partition is due, and for each read that the check needs.
+ * `Pace` measures work in bytes, so each value is the number of bytes that would take as long to process.
+ */
 const LOOK_WORK_BYTES = 256;
 const READ_WORK_BYTES = 64 * 1024;
 
@@ -48,7 +51,7 @@ interface FirstBatch {
 /** The leader's cached information about a partition. It is discarded after a settings change or an erasure. */
 interface Notes {
   readonly compacted: CompactedTopic;
-  /** The index of its last erasure. */
+  /** The index of the last entry that erased records of this topic; 0 if there is none. */
   readonly erasedAt: number;
   first?: FirstBatch | undefined;
   /**
@@ -85,11 +88,16 @@ interface Due {
 
 interface Plan extends RoundPlan {
   readonly waiting: Pick<Waiting, "bytes" | "endOffset">;
-  /** How long the round has been due, estimated from the log. 0 unless it may have become due before this term. */
+  /**
+   * How long the compaction round has been due, estimated from the timestamps in the log. The estimate is made only if
+   * the round may have become due before the current leader term. Otherwise the value is 0.
+   */
   readonly overdueMs: number;
 }
 
-/** Finds the partitions that are due, runs their rounds, and reports the results. Only on a leader. */
+/**
+ * Finds the partitions that are due for compaction, compacts them, and reports the results. It runs only on the leader.
+ */
 export class Compactor {
   readonly #deps: CompactorDeps;
   readonly #topics: CompactedTopics;
@@ -125,7 +133,7 @@ export class Compactor {
     return this.#backlog.status;
   }
 
-  /** The number of topics that miss `max.compaction.lag.ms` because of their `Allowance`. */
+  /** The number of topics that exceed `max.compaction.lag.ms` because `Allowance` throttles their compaction. */
   get lateTopics(): number {
     return this.#late.size;
   }
@@ -141,7 +149,10 @@ export class Compactor {
     this.#round?.close();
   }
 
-  /** Runs one round for each partition that is due. That can take hours, so cheaper rounds that become due run in between. */
+  /**
+   * Compacts each partition that is due. Working through the queue can take hours, so the search is repeated between
+   * compaction rounds. A newly due partition may jump the queue if it is cheaper to compact than the next one.
+   */
   async look(relocates: (id: PartitionId) => boolean, pace: Pace): Promise<void> {
     const { clock, limits: given } = this.#deps;
     await this.#cancelLeftover();
@@ -149,8 +160,9 @@ export class Compactor {
     let searchAtMs = clock.monotonic() + given.intervalMs;
     await this.#compactAll(queue, pace, async (next) => {
       if (clock.monotonic() < searchAtMs) return;
-      // Include unfinished relocations in the search, so that they stay in the backlog. Do not run them early, though:
-      // they are still in `queue`, and a relocation always copies, so it would run twice.
+      // Include the pending relocations in the search, so that they stay in the backlog. But do not let them jump the
+      // queue, because they would run again when their turn in `queue` comes. An ordinary round is no longer due after
+      // it has run, whereas a relocation copies the partition unconditionally.
       const found = await this.#search((each) => relocates(each) && this.#backlog.has(each), pace);
       const others = found.filter((each) => !each.relocates && each.partition !== next.partition);
       await this.#compactAll(overtaking(others, next), pace);
@@ -162,7 +174,10 @@ export class Compactor {
     return !this.#isClosed && this.#deps.appends.isLeading;
   }
 
-  /** Deletes the copy of a round that an election, a crash or a full disk has ended. */
+  /**
+   * Deletes the unfinished compacted copy that remains if a compaction round was interrupted by an election, a crash or
+   * a full disk.
+   */
   async #cancelLeftover(): Promise<void> {
     const { log, appends, consensus, observer } = this.#deps;
     const copy = log.topics.unfinishedCopy;
@@ -201,10 +216,12 @@ export class Compactor {
     const { copy, ownBytes, ownLowestOffset, nextOffset } = partition;
     const coldSegmentsFrom = (index: number): number =>
       coldEnds.length - firstIndexWhere(coldEnds.length, (at) => (coldEnds[at] as number) > index);
-    // The id of a topic or a copy is the index of the entry that created it.
+    // If the index of the oldest uncompacted batch is unknown, use the topic id as a lower bound. This works because
+    // the id of a topic, like that of a compacted copy, is the index of the entry that created it.
     const firstIndex = this.#notesOf(candidate).first?.index ?? partition.topicId;
-    // Estimate the number of archive requests. Uncompacted records can be in every archived segment from `firstIndex`
-    // on, but need at most one request each. The compacted copy was written contiguously, so it counts as one.
+    // Estimate the number of archive requests. For the uncompacted records, assume one request per archived segment
+    // from `firstIndex` on, but no more requests than records. An archived compacted copy adds only one request,
+    // because it was written contiguously.
     const fetches =
       Math.min(nextOffset - ownLowestOffset, coldSegmentsFrom(firstIndex)) +
       Math.min(1, coldSegmentsFrom(copy?.topicId ?? Infinity));
@@ -245,7 +262,8 @@ export class Compactor {
         if (notes.needsFetch !== true && !this.#isWaiting(candidate)) {
           const plan = await this.#tryPlan(candidate, localReads);
           notes.needsFetch = plan instanceof ColdRead;
-          // A missing plan can also mean that planning failed. The partition then stays due.
+          // No plan normally means that the partition is not due, so skip it. If planning failed instead, a retry delay
+          // is now running, and the partition must remain due.
           if (plan === undefined && !this.#isWaiting(candidate)) continue;
         }
         if (!this.#backlog.has(partition)) {
@@ -294,7 +312,10 @@ export class Compactor {
     this.#deps.observer.log("warn", "compaction.stopped", fields);
   }
 
-  /** Whether invalid settings or a retry delay block the partition's round. It still counts as due. */
+  /**
+   * Whether the partition cannot be compacted now, because its settings are invalid or a retry delay is running. Such a
+   * partition still counts as due.
+   */
   #isWaiting(candidate: Candidate): boolean {
     if (candidate.compacted.compaction.state === "invalid") return true;
     const { retry } = this.#notesOf(candidate);
@@ -329,9 +350,9 @@ export class Compactor {
         : undefined;
       if (!isSame()) return undefined;
       if (plan === undefined) {
-        // After startup, an overdue partition may get no plan because the wall clock is not trusted yet. If it may be
-        // due, leave `Backlog.isInherited` set, so that a later plan still derives from the log how long it has been
-        // due.
+        // After startup, even an overdue partition may get no plan, because the wall clock is not trusted yet. So mark
+        // the partition as examined only if it is certainly not due. Once it is marked, later plans no longer use the
+        // log's timestamps to estimate how long it has been overdue.
         if (!this.#mayBeDue(candidate, { left: 1 })) this.#backlog.examined(partition);
         this.#backlog.delete(partition);
         return undefined;
@@ -372,8 +393,8 @@ export class Compactor {
     const isOver = state === "expired" || state === "doubtful";
     const cause = isOver ? "tombstones" : relocates ? "relocation" : due?.cause;
     if (cause === undefined) return undefined;
-    // Relocations are not throttled. The allowance guards against topic settings that cause excessive copying, whereas
-    // a relocation is caused by the operator's size limit.
+    // Do not throttle a relocation, which rewrites the partition to enforce the operator's size limit for the log.
+    // Throttling only guards against topic settings that cause excessive copying.
     const waitMs = relocates ? 0 : this.#allowance.waitMs(partition, nowMs);
     if (waitMs > 0) {
       if ((due?.waiting.ageMs ?? 0) >= rule.lagMsMax) this.#noteLate(partition, waitMs);
@@ -401,8 +422,8 @@ export class Compactor {
   }
 
   /**
-   * Estimates from the times in the log how long a round has been due. The log does not show skipped rounds or the time
-   * of a settings change, so the estimate is too high after these.
+   * Uses the timestamps in the log to estimate how long the partition has been due for compaction. The estimate is too
+   * high if a round was skipped or the topic's settings were changed, because the log does not show when that happened.
    */
   async #overdueMsByLog(
     candidate: Candidate,
@@ -434,8 +455,9 @@ export class Compactor {
   }
 
   /**
-   * Like `#overdueMsByLog`, for a partition that has no plan because planning failed or needs records from the archive.
-   * If a batch cannot be read, its append time is estimated from local metadata.
+   * Estimates how long a partition has been due for compaction when planning has failed or needs records from the
+   * archive. It works like `#overdueMsByLog`, but uses local metadata to estimate the append time of any batch that
+   * cannot be read.
    */
   async #overdueMsWithoutPlan(candidate: Candidate, reads: Reads): Promise<number> {
     const { compacted, partition } = candidate;
@@ -630,7 +652,10 @@ export class Compactor {
     observer.log("warn", "compaction.keyless-records-kept", keyless);
   }
 
-  /** Warns once of each kind of problem, and delays the next round. */
+  /**
+   * Delays the partition's next compaction round after a failure. Logs a warning unless the previous attempt failed
+   * with the same error code.
+   */
   #noteProblem(candidate: Candidate, { code, message }: ProglogError, durationMs: number): void {
     const { clock, observer, limits: given } = this.#deps;
     const notes = this.#notesOf(candidate);

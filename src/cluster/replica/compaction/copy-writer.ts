@@ -24,13 +24,16 @@ export class CopyWriter {
     this.#deps = deps;
   }
 
-  /** Proposes the entries. Rejects if it has to wait for an entry that fails, even one from an earlier call. */
+  /**
+   * Proposes the entries, and waits for commits only as needed to limit the uncommitted bytes. Rejects if an awaited
+   * entry fails. That entry may come from an earlier call.
+   */
   async write(entries: readonly CopyAppend[]): Promise<void> {
     const { limits, pace, steps, propose } = this.#deps;
     for (let at = 0; at < entries.length;) {
-      // Client appends share their fsync with the copy, and each extra entry delays them, so write one entry at a time
-      // while clients are active. Otherwise, group entries, because a write and an fsync cost the event loop more than
-      // the bytes do.
+      // While clients are appending, write one entry at a time. Their appends share an fsync with these entries, so
+      // each extra entry would delay them. On an idle server, write several entries together, because the fixed
+      // overhead of a write and an fsync takes more event loop time than the data itself.
       const { isBusy } = pace;
       const groupBytesMax = Math.min(pace.burstBytes, limits.uncommittedBytesMax / 2);
       const group = firstEntries(entries.slice(at), isBusy ? 0 : groupBytesMax);

@@ -118,7 +118,10 @@ export class Copying {
     yield workBytes;
   }
 
-  /** Covers the remaining offsets with gap batches. `last` is the batch that ends at `endOffset`. */
+  /**
+   * Completes the compacted copy. Any offsets between its last batch and `endOffset` are filled with gap batches, which
+   * have no records. The second argument describes the source batch that ends at `endOffset`.
+   */
   finish(endOffset: number, { leaderEpoch, appendedAt }: Source): void {
     if (this.#builder.count > 0) this.#close();
     for (const batch of gapBatches(this.#builder.nextOffset, endOffset, leaderEpoch)) {

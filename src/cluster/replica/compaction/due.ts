@@ -31,7 +31,7 @@ export interface Waiting {
   readonly copyBytes: number;
 }
 
-/** A round that ended after marking, because it would have removed too little. */
+/** Describes a compaction round that wrote no compacted copy, because it found too little to remove. */
 export interface Skipped extends Pick<Waiting, "bytes" | "endOffset"> {
   readonly cause: Cause;
   readonly durationMs: number;
@@ -45,13 +45,17 @@ export function lagMsOf(rule: CompactionRule, recentMs: number): number {
 }
 
 /**
- * If a leader's clock was ahead, all new records get that future time until the other clocks catch up. Their age is
- * then measured from a checkpoint: the partition's end offset at a known monotonic time.
+ * A partition's end offset at a known monotonic time. Checkpoints measure the age of records whose append time is in
+ * the future. That happens after a leader's clock was ahead: all new records get that leader's last timestamp until the
+ * other clocks catch up.
  */
 export interface Checkpoint {
   readonly endOffset: number;
   readonly atMs: number;
-  /** The previous checkpoint's `endOffset`. Records below it are older than `lagMsOf`, so they may be compacted. */
+  /**
+   * The `endOffset` of the previous checkpoint. Records below this offset are older than the minimum compaction lag
+   * (`lagMsOf`), so they may be compacted.
+   */
   readonly agedOffset: number;
 }
 
@@ -92,7 +96,10 @@ function ageMsMaxOf(rule: CompactionRule, isCheap: boolean): number {
   return Math.min(rule.lagMsMax, rule.lagMsMin + segmentMs);
 }
 
-/** A round is due once the waiting records have this size, and the first one has this age. */
+/**
+ * A condition that makes compaction due: the uncompacted records total at least `bytes`, and the oldest of them is at
+ * least `ageMs` old.
+ */
 export type Threshold = Pick<Waiting, "bytes" | "ageMs">;
 
 /**
@@ -164,7 +171,7 @@ export function tombstoneState(
   old: { readonly from: number; readonly to: number },
   nowMs: number,
 ): "kept" | "expired" | "doubtful" {
-  // Keep the tombstones while the clock is not trusted.
+  // An upper bound of `-Infinity` means that the wall clock is not trusted, so no tombstone may expire.
   if (old.to === -Infinity) return "kept";
   if (sinceMs < old.from || sinceMs > nowMs + logLimits.clockErrorMsMin) return "doubtful";
   return sinceMs < old.to ? "expired" : "kept";

@@ -62,8 +62,10 @@ export class Feeder {
   }
 
   /**
-   * Runs one job, which may leave batches for the next. `transfer` lists the buffers in `fields` that move to the job.
-   * Afterwards, use only the buffers in the output.
+   * Runs one job on the queued batches. Batches that the job does not process stay queued for the next job.
+   *
+   * `transfer` lists the buffers in `fields` to transfer if the job runs in a worker thread. A transfer detaches them,
+   * so afterwards use only the buffers in the job's output.
    */
   async run<Fields, Output extends RoundJobOutput>(
     job: RoundJob<Fields & RoundJobInput, Output>,
@@ -86,8 +88,8 @@ export class Feeder {
       output = await jobs.run(inThread(job, codecs), input, options);
       // If the job consumed all batches, the buffer's `start` and `end` were reset to 0, so use the original `end`.
       const takenEnd = output.sources.end === 0 ? end : output.sources.start;
-      // Count the event loop's part of the work: reading the batches that the job consumed, and verifying their
-      // checksums.
+      // Although the job ran in a worker thread, the main thread read its batches and verified their checksums. Count
+      // that work toward compaction's next pause.
       this.#steps.count(takenEnd - start);
     }
     this.#sources = output.sources;

@@ -53,7 +53,7 @@ export interface MarkingInput extends RoundJobInput {
 export interface MarkInput extends MarkingInput {
   /** Set for the first job of each pass over the records, except the first pass. */
   readonly beginsPass: boolean;
-  /** Whether the copy can have large records. */
+  /** Whether the compacted copy may contain records so large that they need `LARGE_RECORDS_LEVEL`. */
   readonly mayBeLarge: boolean;
 }
 
@@ -127,14 +127,15 @@ function stateIn(session: JobSession | undefined, initial: MarkingState | undefi
   assert(session !== undefined, "marking has a session");
   if (initial !== undefined) {
     session.kept = initial;
-    // An idle thread runs no garbage collection, so the memory must be freed explicitly.
+    // Free the marking state explicitly when the session ends, because an idle worker thread runs no garbage
+    // collection.
     session.onEnd(() => WITHOUT_PAUSES.advance(freeKept(session)));
   }
   assert(session.kept !== undefined, "the jobs of a session run in one thread");
   return session.kept as MarkingState;
 }
 
-/** Frees the state of marking, if this thread has it. Yields the work done, in bytes. */
+/** Frees the session's `MarkingState`, if it is stored in the current thread. Yields the work done, in bytes. */
 export function freeKept({ kept }: JobSession): Generator<number, void> {
   return freeWords(...(kept === undefined ? [] : buffersOf(kept as MarkingState)));
 }

@@ -94,14 +94,17 @@ export class KeyTable {
     this.#limitCount();
   }
 
-  /** The memory in use. The system provides the rest of a large array only when it is written. */
+  /**
+   * The memory that the table uses. The unused part of `#words` is not counted, because the OS allocates its pages only
+   * when they are first written.
+   */
   get usedBytes(): number {
     return this.#slots.byteLength + 4 * this.#state.usedWords;
   }
 
   /**
-   * Extrapolates `recordBytes` from the current hash range to include the ranges that later passes would process. The
-   * result is exact in the last pass.
+   * Estimates the total size of the latest records of all keys in this pass and in later passes. It scales up
+   * `recordBytes`, which covers only the current hash range. The result is exact in the last pass.
    */
   get remainingRecordBytes(): number {
     const state = this.#state;
@@ -114,9 +117,9 @@ export class KeyTable {
   }
 
   /**
-   * Stores `record` as the latest record of the key from `start` to `end`, and returns the key's previous record.
-   * Returns `NO_EARLIER` for a new key and for one outside the range. After `TABLE_FULL`, call `ensureCapacity` and try
-   * again.
+   * Stores `record` as the latest record number for the key in `source[start, end)`, and returns the key's previous
+   * record number. Returns `NO_EARLIER` if the key is new or is outside the table's hash range. If the result is
+   * `TABLE_FULL`, call `ensureCapacity` and try again.
    */
   put(source: Uint8Array, start: number, end: number, record: number, recordBytes: number): number {
     const state = this.#state;

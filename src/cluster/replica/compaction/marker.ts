@@ -28,7 +28,10 @@ export class Marker {
     this.#beginsPass = true;
   }
 
-  /** Marks some of the batches in the feeder. */
+  /**
+   * Runs one job that finds the records to remove in the feeder's queued batches. The job may leave some batches
+   * queued.
+   */
   async mark(rules: MarkingRules, mayBeLarge: boolean): Promise<MarkOutput> {
     const { initial, options } = this.#nextJob();
     const fields = { rules, initial, beginsPass: this.#beginsPass, mayBeLarge };

@@ -8,9 +8,12 @@ import type { CompactionLimits } from "./options.ts";
 import type { Resizable } from "./resizable.ts";
 
 export interface MarkingRules extends Pick<CompactionLimits, "stepBytes"> {
-  /** The first batch can contain records below this offset, which were removed earlier. */
+  /**
+   * The partition's lowest offset. Records below it are already deleted, although the first batch may still contain
+   * some.
+   */
   readonly lowestOffset: number;
-  /** Records below this offset are in the previous copy. */
+  /** The first uncompacted offset. Records below it come from the compacted copy that the previous round wrote. */
   readonly ownLowestOffset: number;
   /** Tombstones below this offset are removed. */
   readonly expiredOffset: number;

@@ -1,6 +1,6 @@
 /**
- * Orders the due rounds. A cancelled round loses all its work, so cheap rounds must not wait behind a round that may
- * never finish.
+ * Decides the order in which compaction rounds run. A cancelled round has to start over, so an expensive round may
+ * never finish. Cheap rounds therefore run first.
  */
 import * as limits from "../limits.ts";
 
@@ -26,7 +26,10 @@ export function inOrder<Round extends QueuedRound>(rounds: readonly Round[]): Ro
   return rounds.toSorted((a, b) => rankOf(a) - rankOf(b));
 }
 
-/** The rounds that may run before `next`. Together they cost less than it does, so they cannot starve it. */
+/**
+ * Selects the compaction rounds that may jump the queue ahead of `next`. Their total cost is kept below the cost of
+ * `next`, so that they cannot delay it indefinitely.
+ */
 export function overtaking<Round extends QueuedRound>(
   rounds: readonly Round[],
   next: QueuedRound,

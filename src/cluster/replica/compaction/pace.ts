@@ -5,13 +5,16 @@ import * as limits from "../limits.ts";
 import type { ReplicaPorts } from "../dependencies.ts";
 import type { CompactionLimits } from "./options.ts";
 
-/** Reading, checksums and writing happen outside the measured work. This estimates their time. */
+/**
+ * The assumed throughput of reading, checksumming and writing batches. `Pace` does not time these operations, so it
+ * estimates their duration from the number of bytes.
+ */
 const UNMEASURED_BYTES_PER_MS = 512 * 1024;
 /** The timer resolution. */
 const SLEEP_MS_MIN = 1;
 /**
- * While nothing is written to the compacted copy, unused rate limit accumulates for at most this long. This lets the
- * writer make up for the time that one job with gzip compression can take.
+ * After a pause in writing the compacted copy, the writer may exceed its rate limit to make up for at most this much
+ * lost time. That covers the pause while one job compresses batches with gzip.
  */
 const CREDIT_MS_MAX = 50;
 /** The size of one read, as a multiple of `stepBytes`. `busy` applies while clients are appending. */
@@ -47,7 +50,7 @@ export interface PaceDeps extends Pick<ReplicaPorts, "clock"> {
  */
 export class Pace {
   readonly #deps: PaceDeps;
-  /** Stopping the loop ends the current wait and all later waits. */
+  /** All pauses use this loop, so that they return immediately once the loop is stopped. */
   readonly #loop: BackgroundLoop;
   #workBytes = 0;
   #workMs = 0;
@@ -103,7 +106,10 @@ export class Pace {
     return step.done === true;
   }
 
-  /** Ends a step. */
+  /**
+   * Yields to the event loop. While clients are appending, also sleeps long enough to keep compaction within
+   * `loopShare`.
+   */
   async pause(): Promise<void> {
     const { limits: given } = this.#deps;
     const workMs = this.#workMs + this.#workBytes / UNMEASURED_BYTES_PER_MS;
@@ -114,7 +120,7 @@ export class Pace {
     else await this.#loop.pause(0);
   }
 
-  /** Returns steps that call `check` after each pause. `check` can throw to abort the work. */
+  /** Returns a wrapper around this `Pace` that calls `check` after each pause. `check` can throw to abort the work. */
   checkedBy(check: () => void): Steps {
     const isDue = (): boolean => this.isDue;
     return {
@@ -142,7 +148,7 @@ export class Pace {
     if (allowedAt - nowMs >= SLEEP_MS_MIN) await this.#sleep(allowedAt - nowMs);
   }
 
-  /** Runs a read, and waits for the cold records that it needs. */
+  /** Runs `read`. If it needs records that are only in the archive, waits until they have been fetched. */
   fetching<T>(read: () => Promise<T>): Promise<T> {
     return withFetches(read, "", this.#loop.signal);
   }

@@ -29,8 +29,9 @@ export function growWords(buffer: Resizable, length: number): Int32Array {
 }
 
 /**
- * Frees the buffers, whose views must not be used again. Yields the work done, in bytes. A buffer that a failed job did
- * not return is already empty.
+ * Frees the buffers, and yields the work done, in bytes. Views of the buffers must not be used afterwards. It is safe
+ * to pass a buffer that was transferred to a worker thread whose job then failed, because a detached buffer has length
+ * 0.
  */
 export function* freeWords(...buffers: readonly Resizable[]): Generator<number, void> {
   for (const buffer of buffers) {

@@ -45,7 +45,10 @@ import { BATCH_WORK_BYTES, batchesIn, isUndecodable } from "./sources.ts";
 import { Spans } from "./spans.ts";
 import type { Span } from "./spans.ts";
 
-/** A batch of a copy expires at most this fraction of `retention.ms` later than its oldest record. */
+/**
+ * Compaction merges older and newer records into one batch, which delays the deletion of the older ones. The delay is
+ * limited to this fraction of `retention.ms`.
+ */
 const PERIOD_FRACTION = 1 / 16;
 
 export interface RoundPlan {
@@ -68,7 +71,10 @@ export interface RoundPlan {
    * Batches below this offset are old enough to compact, even if their append time says otherwise (see `Checkpoint`).
    */
   readonly agedOffset: number;
-  /** The tombstones of the current copy, if they have not expired. */
+  /**
+   * The `delete.retention.ms` timer of the tombstones in the current compacted copy; undefined unless it is still
+   * running.
+   */
   readonly keptTombstones: Tombstones | undefined;
   /** Tombstones below this offset are removed. */
   readonly expiredOffset: number;
@@ -105,14 +111,14 @@ interface Extent {
   endOffset: number;
   last: Source | undefined;
   /**
-   * `ownBytes` is the size of the batches that are compacted for the first time, as they were appended. `hiddenBytes`
-   * is the part of it from batches in which consumers see no record.
+   * `ownBytes` is the original size of the batches that have never been compacted before. `hiddenBytes` counts only
+   * those of these batches that contain no record visible to consumers.
    */
   ownBytes: number;
   hiddenBytes: number;
   /** The total stored size of the batches that contain records. Compressed batches count with their compressed size. */
   storedBytes: number;
-  /** Whether the pass ended early at `recordsMax`. */
+  /** Whether the marking pass stopped early because it reached the limit of `recordsMax` records per round. */
   isCut: boolean;
 }
 
@@ -122,7 +128,7 @@ interface Extent {
  */
 export class RunningCompactionRound {
   readonly of: PartitionId;
-  /** Why the round has failed, or has ended before the planned offset. */
+  /** The error that made the compaction round fail, or made it stop before the plan's `endOffset`. */
   problem: ProglogError | undefined;
   /** The bytes that the round has appended to its copy. */
   copiedBytes = 0;
@@ -189,8 +195,8 @@ export class RunningCompactionRound {
   }
 
   /**
-   * Whether the copy may contain large records. Compaction raises the log's feature level for them only if the topic
-   * allows them.
+   * Whether the compacted copy may contain records that need `LARGE_RECORDS_LEVEL`. It may if the log already has that
+   * feature level, or if the topic's size limit allows such records. In the second case, writing one raises the level.
    */
   get #mayBeLarge(): boolean {
     if (this.#deps.log.control.featureLevel >= LARGE_RECORDS_LEVEL) return true;
@@ -234,8 +240,9 @@ export class RunningCompactionRound {
       removedBytes: tally.recordBytes + hiddenBytes - tally.keptBytes,
       hasNewTombstone: tally.hasNewTombstone,
     };
-    // A `size` round that removes too little is normally skipped until more records arrive. If marking stopped at
-    // `recordsMax`, a later round would see the same records. So use the rule for `age`, which accepts any gain.
+    // A round triggered by `size` is normally skipped if it would remove too little, and is retried when more records
+    // have arrived. That cannot help if marking stopped at `recordsMax`, because the retry would scan the same records.
+    // In that case, treat the round as triggered by `age`, so that it copies if it can remove anything at all.
     const cause = isCut && this.#plan.cause === "size" ? "age" : this.#plan.cause;
     if (last === undefined || endOffset < this.#ownLowestOffset || !isWorthCopying(cause, gain)) {
       if (isCut) this.problem = tooManyRecords(this.#deps.limits.recordsMax);
@@ -255,7 +262,7 @@ export class RunningCompactionRound {
 
   // --- marking -------------------------------------------------------------------------------------
 
-  /** Marks up to the planned end, or to the first batch that cannot be decoded. */
+  /** Finds the records to remove below the plan's `endOffset`. Stops early before a batch that cannot be decoded. */
   async #markDecodable(): Promise<Marked> {
     for (let limitOffset = this.#plan.endOffset; ;) {
       const extent: Extent = {
@@ -436,7 +443,10 @@ export class RunningCompactionRound {
     return (this.#copyId = copy.topicId);
   }
 
-  /** Resolves with the offset of the first tombstone in the copy, when all batches are committed. */
+  /**
+   * Writes the surviving records to the compacted copy, and waits until they are committed. Resolves with the offset of
+   * the copy's first tombstone.
+   */
   async #copy(copyId: number, { spans, extent, tally }: Marked, last: Source): Promise<number> {
     const { limits } = this.#deps;
     const { retentionMs } = retentionOf(this.#plan.partition.topic.settings);
@@ -517,13 +527,14 @@ export class RunningCompactionRound {
     const partition = this.#deps.log.committedTopics.table.partition(this.of);
     assert(partition !== undefined, "the check has found the partition");
     const { appendedBytes, nextOffset } = partition;
-    // The byte counts of earlier removals may be estimates, so the sum is capped.
+    // `partition.removedBytes` may be an estimate, so make sure that the new total does not exceed the bytes appended.
     const removedBytes =
       endOffset === nextOffset
         ? appendedBytes
         : Math.min(appendedBytes, partition.removedBytes + ownBytes);
-    // A compacted copy has only one `delete.retention.ms` timer. Keep the running timer if any tombstone that it covers
-    // has survived. The timer for newer tombstones starts only after those have been removed.
+    // A compacted copy has only one `delete.retention.ms` timer. If the new copy still contains old tombstones for
+    // which the timer is running, carry the timer over. It restarts for newer tombstones only after the old ones are
+    // removed.
     const tombstones = firstTombstone < (keptTombstones?.offset ?? 0) ? keptTombstones : undefined;
     // Start no timer if the only tombstone is the partition's last record. Compaction always keeps that record, so an
     // idle partition would be compacted in vain each time the timer expired.

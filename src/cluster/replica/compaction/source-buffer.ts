@@ -1,6 +1,12 @@
-/** The batches for one job, in one buffer. Posting an object per batch to a thread would cost more than marking. */
+/**
+ * Packs the input batches of a compaction job into one buffer. Posting each batch to a worker thread as a separate
+ * object would take longer than the marking job itself.
+ */
 
-/** Before each batch, as doubles: its size, the number of its first record, and the time of its append. */
+/**
+ * The layout of the header that precedes each batch in the buffer. It has three 64-bit floats: the batch's size, the
+ * number of its first record, and its append time. `bytes` is the size of the header.
+ */
 const HEAD = { batchBytes: 0, firstRecord: 8, appendedAt: 16, bytes: 24 } as const;
 /** The cost of copying a byte, relative to marking one. */
 const COPIED_WORK_BYTES = 1 / 4;
@@ -13,7 +19,10 @@ export interface SourceBatch {
   readonly appendedAt: number;
 }
 
-/** A queue of batches, as plain data. It has its own copy of them, because a read can share memory with a cache. */
+/**
+ * A queue of batches that can be transferred to a worker thread. The batches are copied into `bytes`, because a batch
+ * read from the log can share its memory with a cache.
+ */
 export interface SourceBuffer {
   bytes: Uint8Array<ArrayBuffer>;
   start: number;

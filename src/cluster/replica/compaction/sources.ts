@@ -6,7 +6,7 @@ import * as limits from "../limits.ts";
 import type { CompactionCodecs } from "./options.ts";
 import type { Pace, Steps } from "./pace.ts";
 
-/** The errors that the content of a batch causes. */
+/** The error codes that indicate a problem with a batch's content, as opposed to a failed read. */
 const UNDECODABLE: ReadonlySet<string> = new Set([
   "BATCH_TOO_LARGE",
   "CORRUPT_BATCH",

@@ -41,8 +41,8 @@ export class Spans {
   }
 
   /**
-   * Appends to `spans` each span that has a record not in `removed`, and merges adjacent ones. `endOffset` is the
-   * offset after the last batch. Yields the work done, in bytes.
+   * Finds the spans in which at least one record survives compaction, and appends them to `spans`. Adjacent spans are
+   * merged. `endOffset` is the offset after the last batch. Yields the work done, in bytes.
    */
   *findSurvivors(removed: Bitmap, endOffset: number, spans: Span[]): Generator<number, void> {
     for (const [at, firstRecord] of this.#records.entries()) {

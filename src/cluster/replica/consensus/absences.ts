@@ -21,7 +21,7 @@ export class Absences {
   #listenedMs = 0;
   readonly #heardAtMs = new Map<ReplicaId, number>();
   #countsFromMs = 0;
-  /** Undefined unless this replica leads. */
+  /** The value of `#listenedMs` when this replica was elected; undefined unless it is the leader. */
   #electedAtMs: number | undefined;
   /** The monotonic clock time up to which elapsed time has been accounted for. */
   #countedUntilMs: number;

@@ -19,8 +19,9 @@ export interface ApplierDeps {
 }
 
 /**
- * Applies committed entries. Records need no work, because the log is the state. A configuration is
- * made durable and passed to the core; a log start is passed to the trimmer.
+ * Applies committed entries. Entries with records need no work, because clients read them directly from the log. A
+ * membership change is made durable and then passed to the Raft core. A new log start is passed to `Trimmer`, which
+ * deletes the segments before it.
  */
 export class Applier {
   readonly #deps: ApplierDeps;

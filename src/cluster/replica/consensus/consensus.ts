@@ -82,7 +82,10 @@ export class Consensus {
   #core: Raft;
   #commitIndex: number;
   #commitOffset: number;
-  /** Kept here, so that it survives a replacement of the core. */
+  /**
+   * The index at which this replica's log has diverged, or 0. It is stored outside the Raft core so that it survives a
+   * restart of the core.
+   */
   #divergedIndex: number;
   /** Term and first index of this replica's latest leadership. */
   #leadsFrom: { readonly term: number; readonly index: number } | undefined;
@@ -91,7 +94,8 @@ export class Consensus {
   #inbox: PeerMessage[] = [];
   #isScheduled = false;
   /**
-   * Input is ignored: before `start`, while the core is replaced, or after a failure or `close`.
+   * While this is true, all input is ignored. It is true before `start`, while the Raft core is restarting, and after a
+   * failure or `close`.
    */
   #isStopped = true;
   #isClosed = false;
@@ -231,11 +235,17 @@ export class Consensus {
   get timeoutMs(): number {
     return this.#core.patienceTicks * this.timing.tickMs;
   }
-  /** How long this leader's next commit has made no progress. */
+  /**
+   * How long this leader has had uncommitted entries without a new acknowledgement from any voter that is needed to
+   * commit them. It is 0 unless this replica is the leader.
+   */
   get stalledMs(): number {
     return this.#core.stalledTicks * this.timing.tickMs;
   }
-  /** How long the current write has waited for the disk. Counted in ticks, so a blocked event loop adds nothing. */
+  /**
+   * How long the current disk write has been running. It is measured in Raft ticks, which excludes any time during
+   * which the event loop was blocked.
+   */
   get writeWaitMs(): number {
     return this.#core.storageElapsedTicks * this.timing.tickMs;
   }
@@ -266,7 +276,10 @@ export class Consensus {
   get heard(): Pick<Mail, "silentMs" | "missedMs" | "matched"> {
     return this.#mail;
   }
-  /** The offset after the last committed record on a follower; undefined if it is not known. */
+  /**
+   * Returns the offset after the last committed record that the given follower has acknowledged to this leader, or
+   * undefined if that offset is unknown.
+   */
   highWatermarkOf(replicaId: ReplicaId): number | undefined {
     const matched = this.isLeader ? this.#mail.matched(replicaId) : undefined;
     if (matched === undefined) return undefined;
@@ -425,9 +438,9 @@ export class Consensus {
   }
 
   /**
-   * Resumes the deletion of segments before the log start. After a restart, the trimmer may not have been started yet.
-   * If some segments are only in the archive, this starts it. An interrupted deletion could otherwise leave the log
-   * dependent on the archive for segments that should be gone.
+   * Resumes the deletion of segments before the log start. If no deletion has run since startup, this starts one,
+   * provided that some segments exist only in the archive. A restart may have interrupted their deletion, and the log
+   * would otherwise keep depending on the archive for segments that it no longer needs.
    */
   trimMore(): void {
     const { lastIndex, tiering } = this.#log;
@@ -489,7 +502,10 @@ export class Consensus {
     this.#applier.submit(task);
   }
 
-  /** The first entry of the leader's term marks the start of its leadership. */
+  /**
+   * Stores the index of the no-op entry with which this leader begins its term. `isEstablished` becomes true when that
+   * entry is committed.
+   */
   #noteBeginning({ entries }: StorageAppend): void {
     const { role, term } = this.#core;
     if (role !== "leader" || this.#leadsFrom?.term === term) return;
@@ -731,7 +747,10 @@ interface ConsensusHandler {
    * the old core must be reported again.
    */
   coreRestarted(): void;
-  /** The log truncated its unsynced tail, and a new core started from the remaining entries. */
+  /**
+   * Called after a write has found the disk full. The log has discarded its unsynced entries, and the Raft core has
+   * restarted from the remaining ones.
+   */
   diskFull(error: ProglogError): void;
   /** The log has failed and accepts no more entries. */
   logFailed(error: ProglogError): void;

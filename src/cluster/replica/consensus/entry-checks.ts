@@ -4,7 +4,9 @@ import type { Entry } from "#base";
 import { decodeSkip, isSkip } from "#storage/log";
 import type { Message, Raft } from "#cluster/raft";
 
-/** The known end of a log. */
+/**
+ * The position that received entries must follow: the index of the preceding entry, and the offset after that entry.
+ */
 export interface LogEnd {
   readonly index: number;
   readonly nextOffset: number;
@@ -46,8 +48,8 @@ function isWellFormed({ type, recordCount, baseOffset, appendedAt }: Entry): boo
 }
 
 /**
- * Whether a leader's append matches this log. If not, the core's response starts the search for the
- * matching index.
+ * Whether the message is an AppendEntries whose previous index and term match this log. On a mismatch, the Raft core's
+ * rejection makes the leader search for the last index at which the logs agree.
  */
 export function isSequel(message: Message, log: Pick<Raft, "termAt">): boolean {
   if (message.kind !== "appendEntries") return false;

@@ -39,7 +39,7 @@ export class Mail {
   readonly #peers: Peers;
   readonly #freeBytes = new Map<ReplicaId, number>();
   readonly #heardAt = new Map<ReplicaId, number>();
-  /** When a marker was last sent to each follower. */
+  /** The monotonic time at which an `installSnapshot` message was last sent to each follower. */
   readonly #markersSentAt = new Map<ReplicaId, number>();
   readonly #startedAt: number;
   readonly #absences: Absences;
@@ -130,8 +130,9 @@ export class Mail {
   }
 
   /**
-   * Passes a tick to the core. An unacknowledged snapshot is considered lost after four election timeouts. Other
-   * responses do not confirm it: they may belong to earlier appends.
+   * Passes a tick to the Raft core, and reports a snapshot as lost if the follower has not acknowledged it within four
+   * election timeouts. Other responses from that follower do not prove that the snapshot arrived, because they may
+   * belong to earlier appends.
    */
   tick(): void {
     const core = this.#deps.core();

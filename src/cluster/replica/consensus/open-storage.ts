@@ -21,13 +21,14 @@ type StorageDeps = Omit<RaftStorageDeps, "log" | "onAvailable"> & {
 };
 
 /**
- * Determines the state at startup. The commit index comes from the last fence; on a sole voter, all stored entries are
- * committed, because no other replica can overrule it. The configuration is that of the last committed configuration
- * entry, even if a crash prevented saving it.
+ * Recovers the Raft state from the log at startup. The commit index is read from the last fence, the mark that begins
+ * each write. On a sole voter, all stored entries count as committed, because no other replica can replace them. The
+ * configuration comes from the last committed configuration entry, even if the server crashed before saving it in the
+ * hard state.
  *
- * A replica of a cluster that has lost data is marked as `damaged`, durably, before anything is
- * truncated or sent. The core sees its log up to the first uncommitted loss; the leader's entries
- * replace the rest.
+ * If this replica has lost data and is not the sole voter, its `damaged` flag is made durable before anything is
+ * truncated or sent. The Raft core then sees the log only up to the first lost entry above the commit index. The
+ * leader's entries replace the rest.
  */
 export async function openStorage(
   deps: StorageDeps,
@@ -51,8 +52,8 @@ export async function openStorage(
   if (log.repairs.damage.some(({ toIndex }) => toIndex >= commitIndex)) {
     storage.cut(visibleEnd(log, await markIfDamaged(log, hard, replicaId), commitIndex) + 1);
   }
-  // `lacked` is a range of entries that was skipped while the committed topic table was rebuilt. The rebuild does not
-  // register the range as damaged, so read its first entry, which registers it for repair. This must come after
+  // `lacked` is a range of entries that was missing when `startAsOf` rebuilt the committed topic table. The rebuild
+  // does not register the range for repair, but a failed read does, so read the range's first entry. Do this after
   // `markIfDamaged`, which would otherwise see the damage and stop this replica from voting.
   if (lacked !== undefined && lacked.fromIndex <= commitIndex) {
     await intactEntry(log, lacked.fromIndex);
@@ -60,7 +61,10 @@ export async function openStorage(
   return { storage, commitIndex, commitOffset: await offsetAfter(log, commitIndex) };
 }
 
-/** The last index that the core may see. */
+/**
+ * Returns the index to report to the Raft core as the end of the log. On a damaged replica, this excludes the first
+ * lost entry above the commit index, and all entries after it.
+ */
 export function visibleEnd(log: Log, damaged: boolean, commitIndex: number): number {
   const lost = damaged
     ? log.repairs.damage.find(({ toIndex }) => toIndex > commitIndex)
@@ -92,8 +96,8 @@ export function isAlone(configuration: Configuration, replicaId: ReplicaId): boo
 }
 
 /**
- * Marks a replica as damaged if data was lost. A sole voter continues with what it has, because no
- * other replica could restore it.
+ * Sets the durable `damaged` flag if the log has lost data, and returns the flag. A sole voter is never flagged. No
+ * other replica could restore the lost data, so the sole voter continues with its remaining entries.
  */
 async function markIfDamaged(
   log: Log,
@@ -121,8 +125,8 @@ export async function offsetAfter(log: Log, index: number): Promise<number> {
   const local = log.tiering.localFrom(index).start;
   if (local.index > index) return local.offset;
   const entry = await intactEntry(log, index);
-  // The commit index never falls in the middle of a skip entry's range, because the `.side` file that follows a sparse
-  // segment marks that whole segment as committed.
+  // A skip entry stands for a range of dropped entries. If `entry` is one, the commit index is always the last index of
+  // that range, because the `.side` file after a sparse segment marks the whole segment as committed.
   if (entry !== undefined && indexAfter(entry) === index + 1) return cursorAfter(entry).offset;
   return offsetInDamage(log.repairs.damage, index) ?? log.records.lowestOffset;
 }

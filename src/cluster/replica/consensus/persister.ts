@@ -104,7 +104,7 @@ export class Persister {
     this.#alone = false;
   }
 
-  /** Drops all tasks. Resolves when none of them changes the log any more. */
+  /** Discards all storage tasks, and waits until those that had already started have stopped modifying the log. */
   async stop(): Promise<void> {
     this.restart();
     await this.settled();
@@ -260,8 +260,8 @@ export class Persister {
     for (const entry of entries) {
       const { nextOffset } = this.#log;
       if (entry.baseOffset !== nextOffset) {
-        // Equal terms with different offsets: one of the two logs is corrupt, and it is unknown
-        // which.
+        // This log and the leader's agree on the previous entry's term, so their offsets should agree too. One of the
+        // two logs is corrupt, but this replica cannot tell which.
         const message = `entry ${entry.index} from the leader has offset ${entry.baseOffset}, but the log's next offset is ${nextOffset}`;
         throw new ProglogError("DATA_LOSS", message);
       }

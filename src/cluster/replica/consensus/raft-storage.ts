@@ -21,7 +21,9 @@ export interface RaftStorageDeps {
   readonly observer: Observer;
   /** The read rate for followers that are behind, in bytes per second; 0 means no limit. */
   readonly catchUpBytesPerSecond: number;
-  /** Called when requested entries or a marker have been loaded. */
+  /**
+   * Called when a background read has loaded the entries or the snapshot (prefix marker) that the Raft core requested.
+   */
   readonly onAvailable: () => void;
 }
 
@@ -63,7 +65,10 @@ export class RaftStorage implements Storage {
   readonly #loading = new Set<number>();
   #marker: PrefixMarker | undefined;
   #markerLoading = false;
-  /** The reads that hit damage and wait for their retry. Otherwise each Raft message would repeat them. */
+  /**
+   * The start indexes of reads that failed on damaged data. These reads are suppressed until their retry delay ends.
+   * Otherwise, every Raft message would trigger the failing read again.
+   */
   readonly #damaged = new Set<number>();
   /** The memory used by cached large entries, as last added to the process-wide counter `heldEntries`. */
   #largeBytes = 0;
@@ -142,7 +147,7 @@ export class RaftStorage implements Storage {
     }
   }
 
-  /** Removes entries from `fromIndex`. */
+  /** Removes the entry at `fromIndex` and all later entries. */
   cut(fromIndex: number): void {
     this.#generation++;
     this.#tail.cut(fromIndex);
@@ -153,14 +158,15 @@ export class RaftStorage implements Storage {
   }
 
   /**
-   * Runs work that changes the log's files, then reloads the terms, because lost ones may have been
-   * restored.
+   * Runs `work`, which modifies the log's files. Then reloads the cached entry terms, because `work` may have restored
+   * lost entries.
    */
   async reread(work: () => Promise<void>): Promise<void> {
     await work();
     const runs = await this.#log.entries.termRuns();
-    // The log has to guess the terms of damaged entries. At or above the commit index, a wrong guess would look like a
-    // conflict with the leader's log, so keep the current terms. They are reloaded once that damage is repaired.
+    // Keep the cached terms if any entry at or above the commit index is still damaged. The log has to guess the term
+    // of such an entry, and a wrong guess would look like a conflict with the leader's log. The terms are reloaded once
+    // the damage is repaired.
     const { repairs, commitIndex } = this.#log;
     if (repairs.damage.some(({ toIndex }) => toIndex >= commitIndex)) return;
     this.#runs = runs;
@@ -234,8 +240,8 @@ export class RaftStorage implements Storage {
 
   entries(low: number, high: number, bytesMax: number): Slice {
     if (low < this.#log.entries.firstIndex) return "compacted";
-    // Bypass the cache for a merged segment: it may still hold the original entries, and the follower would have to
-    // write records that were already removed.
+    // Bypass the cache if `low` is in a sparse segment. The cache may still contain entries that the segment has
+    // dropped, and sending them would make the follower write records that were already removed.
     const isSparse = low <= this.#log.commitIndex && this.#log.entries.isSparseAt(low);
     const found = isSparse ? undefined : this.#inMemory(low, high, bytesMax);
     if (found !== undefined) return found;
@@ -270,8 +276,9 @@ export class RaftStorage implements Storage {
   }
 
   /**
-   * Reads entries and skips for a follower that is fetching a sparse snapshot, at the catch-up rate. A low rate makes
-   * the response smaller, because the follower waits only briefly for it.
+   * Reads entries, including skip entries, for a follower that is fetching a sparse snapshot. The catch-up rate limit
+   * applies. A long pause would make the follower's request time out, so a low rate is enforced by returning fewer
+   * entries.
    */
   async readForSparseSnapshot(low: number, toIndex: number): Promise<Entry[]> {
     const pausedBytes =
@@ -308,7 +315,8 @@ export class RaftStorage implements Storage {
     if (misjudged !== undefined && generation === this.#generation) {
       await this.#correctTerms(misjudged);
     }
-    // The segment may have been merged during the read, and the archive can have skips for a cold one.
+    // Skip entries can only be sent in a sparse snapshot. Check for them again, because the segment may have become
+    // sparse during the read, and a read from the archive can return skip entries too.
     if (isSparse() || entries.some(isSkip)) return this.#readSparseSnapshotEnd(low, generation);
     if (generation !== this.#generation || entries[0]?.index !== low) return;
     const bytes = payloadBytesOf(entries);
@@ -319,7 +327,8 @@ export class RaftStorage implements Storage {
   async #readSparseSnapshotEnd(low: number, generation: number): Promise<void> {
     const marker = await this.#log.entries.markerAfter(low);
     if (generation !== this.#generation || marker === undefined) return;
-    // Cap the counted size, so that a large state does not evict every chunk, including its own.
+    // Count the snapshot as at most half of the cache's budget. Otherwise, a large snapshot could evict all other
+    // cached chunks, and then be evicted itself.
     const bytes = Math.min(marker.state.length, memoryPlan().catchUpBytes / 2);
     this.#keep({ low, entries: [], bytes, hasLarge: false, sparseSnapshotEnd: snapshotOf(marker) });
   }
@@ -339,9 +348,10 @@ export class RaftStorage implements Storage {
    * messages with the wrong term. A cached term can be wrong because it was guessed while the entry was unavailable:
    *
    * - A server that joined while an archive pack was lost uses the term of the pack's last entry for the whole pack.
-   * - If startup finds damaged entries without an index, it uses the term that follows them.
+   * - If startup finds damaged entries without an index, it uses the term of the entry that follows them.
    *
-   * Higher terms stay as cached, because appends continue during the reload.
+   * Terms higher than both the guessed and the actual term keep their cached values. Appends continue during the
+   * reload, so the reloaded list may lack the newest terms.
    */
   async #correctTerms({ index, term: actual }: Entry): Promise<void> {
     if (index > this.#log.commitIndex) return;
@@ -458,7 +468,7 @@ export class RaftTail {
     return this.#entries.slice(from, within(this.#entries, from, from + high - low, bytesMax));
   }
 
-  /** Removes entries from `fromIndex`. */
+  /** Removes the entry at `fromIndex` and all later entries. */
   cut(fromIndex: number): void {
     for (let last = this.#entries.peekLast(); last !== undefined; last = this.#entries.peekLast()) {
       if (last.index < fromIndex) return;
@@ -500,7 +510,10 @@ function tailBytesOf({ payload }: Entry): number {
   return Math.min(payload.length, baseLimits.entryPayloadBytesMax);
 }
 
-/** The end of the longest run from `from` with at most `bytesMax` bytes, but at least one entry. */
+/**
+ * Returns the exclusive end of the longest slice of `entries` that starts at `from` and fits into `bytesMax`. The slice
+ * always includes at least one entry.
+ */
 export function within(
   entries: Pick<readonly Entry[], "at" | "length">,
   from: number,

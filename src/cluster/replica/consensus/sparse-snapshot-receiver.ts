@@ -30,7 +30,10 @@ import type { EntryId, InstallSnapshot, Raft, RaftEnvelope, ReplicaId } from "#c
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
-/** The data of a snapshot that the core has accepted. */
+/**
+ * The payload of a snapshot that this follower's Raft core has accepted from the leader. For a sparse snapshot, it
+ * includes the file with the fetched entries.
+ */
 export interface ReceivedMarker extends PrefixMarker {
   readonly sparseSnapshot?: {
     readonly file: SparseSnapshot;
@@ -55,7 +58,7 @@ export interface SparseSnapshotReceiverDeps {
   /** Returns undefined while the core is being replaced. */
   readonly core: () => Raft | undefined;
   readonly fetch: FetchSparseSnapshot;
-  /** Passes a message to the core, and its storage task to the persister. */
+  /** Passes a message to the Raft core, and then submits the resulting storage task to `Persister`. */
   readonly step: (envelope: RaftEnvelope) => void;
 }
 
@@ -66,10 +69,13 @@ interface Offer extends RaftEnvelope {
 export class SparseSnapshotReceiver {
   readonly #deps: SparseSnapshotReceiverDeps;
   readonly #closed = new AbortController();
-  /** The latest message that waits for the running transfer. */
+  /**
+   * The latest `installSnapshot` message that arrived during the running transfer. It is handled when that transfer
+   * ends.
+   */
   #next: Offer | undefined;
   #running: Promise<void> | undefined;
-  /** Set while the persister has the file. */
+  /** Set while `Persister` is installing the snapshot's file. `release` resolves it. */
   #installing: Deferred<void> | undefined;
 
   constructor(deps: SparseSnapshotReceiverDeps) {

@@ -1,6 +1,9 @@
 import type { Clock } from "#base";
 
-/** The timer of the core. A due tick wakes the loop, which takes it in its next turn. */
+/**
+ * Generates the ticks for the Raft core. When the timer fires, it sets a flag and wakes `Consensus`, which passes the
+ * tick to the core in its next turn.
+ */
 export class Ticks {
   readonly #clock: Clock;
   readonly #tickMs: number;
@@ -32,8 +35,8 @@ export class Ticks {
 
   #next(): () => void {
     return this.#clock.after(this.#tickMs, () => {
-      // At most one tick is due, however long the event loop was blocked: time without input must
-      // not cause an election.
+      // Do not make up for ticks that were missed while the event loop was blocked. No heartbeats could be processed
+      // during that time, so counting it could trigger a needless election.
       this.#due = true;
       this.#wake();
       this.#cancel = this.#next();

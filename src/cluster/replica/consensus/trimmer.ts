@@ -54,7 +54,8 @@ export class Trimmer {
       for (let next = this.#wanted; next !== undefined; next = this.#wanted) {
         this.#wanted = undefined;
         this.#last = next;
-        // Each call deletes only some segments, so repeat while it makes progress. A segment in use stops the progress.
+        // `startAt` deletes only some segments per call, so repeat it as long as the number of remaining segments
+        // falls. The number stops falling when a segment is still in use.
         for (let before = Infinity; ; before = this.#segmentsLeft) {
           this.#segmentsLeft = await this.#retention.startAt(next);
           if (this.#segmentsLeft === 0 || this.#segmentsLeft >= before || this.#waiting > 0) break;

@@ -47,7 +47,7 @@ export interface ForwardedAppend {
   readonly subject: string;
   readonly expectedOffset: number | undefined;
   readonly stamp: ProducerStamp | undefined;
-  /** The partition of a topic. Servers without topics reject a request with this field. */
+  /** The topic and partition to append to. Server versions that predate topics reject a request that has this field. */
   readonly to?: AppendTarget | undefined;
   /** The client stream and the append's position in it, from 0. */
   readonly stream: { readonly id: number; readonly position: number } | undefined;

@@ -61,8 +61,8 @@ export class LeaderWait {
   }
 
   /**
-   * Repeats an attempt that failed with `caught`; `seenFirst` is the value of `changes` before it.
-   * Settles like the last attempt.
+   * Retries an append that failed with `caught`, once a new leader is known. `seenFirst` is the value that `changes`
+   * had before the failed attempt. Returns the result of the last attempt, or throws its error.
    */
   async again<T>(
     caught: unknown,
@@ -92,8 +92,8 @@ export class LeaderWait {
   }
 
   /**
-   * Waits until a leader is known after `changes` has moved from `seen`. Returns false after `ms`
-   * or an abort.
+   * Waits until the `changes` counter differs from `seen` and a leader is known. Resolves with false if `ms` elapses or
+   * `signal` is aborted first.
    */
   moved(seen: number, ms: number, signal: AbortSignal | undefined): Promise<boolean> {
     const view = this.#view;

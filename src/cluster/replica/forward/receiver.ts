@@ -49,8 +49,9 @@ export class ForwardedAppends {
     this.#overLimit.add(subject),
   );
   /**
-   * The subjects whose streams were evicted in this term. Most evicted streams have already ended, which the leader
-   * cannot know. So the limit is reported only when it causes an append to be rejected.
+   * The authenticated clients that had a stream evicted from `#streams` in this term. An eviction is usually harmless,
+   * because most evicted streams have already ended without the leader being notified. So `forwardedStreamsMax` is
+   * reported as exceeded only when an eviction causes an append to be rejected.
    */
   readonly #overLimit = new Set<string>();
   #term = 0;
@@ -171,7 +172,7 @@ export class ForwardedAppends {
       throw error;
     }
     known.next += 1;
-    // Later appends of a stream that the map has dropped are rejected.
+    // If the map is full, this evicts a stream, and any later appends on the evicted stream are rejected.
     this.#streams.set(key, subject, known);
     return known.stream;
   }

@@ -46,7 +46,7 @@ import type { ForwardedAppend, ForwardKind, ForwardResult } from "./codec.ts";
 
 /** The parts of the local `Replica` that forwarding uses. */
 export interface LocalReplica {
-  /** Whether this replica is the leader, or is alone and will be. */
+  /** Whether this replica handles appends itself: it is the leader, or it is the only replica and will elect itself. */
   readonly decides: boolean;
   /** The leader, if it is known. */
   readonly leader: ConfigurationMember | undefined;
@@ -55,7 +55,9 @@ export interface LocalReplica {
     Appends,
     "append" | "appendAll" | "appendBatch" | "createProducer" | "notLeader"
   >;
-  /** Whether the leader can read `partitionCount` of a target. */
+  /**
+   * `isPlacementChecked` is true if the leader's version can decode the `partitionCount` field of a forwarded append.
+   */
   readonly levels: { readonly isPlacementChecked: boolean };
 }
 
@@ -134,7 +136,8 @@ export class Forwarder {
   constructor(deps: ForwarderDeps) {
     this.#deps = deps;
     this.#local = deps.local;
-    // Starts at a random number, because the leader may remember streams from before a restart.
+    // Start the stream ids at a random number. The leader may still be tracking ids that this server used before a
+    // restart, and would mistake a new stream with the same id for the old one.
     this.#nextStream = below(deps.random, 2 ** 31) * 2 ** 16;
   }
 
@@ -286,7 +289,10 @@ export class Forwarder {
     }
   }
 
-  /** This server has become leader: decides the queued appends itself. */
+  /**
+   * Passes the queued appends to the local replica instead of forwarding them, because this server has become the
+   * leader.
+   */
   #keep(): void {
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
       const { session, local, resolve } = next;
@@ -382,7 +388,10 @@ export class Forwarder {
       });
   }
 
-  /** A request that was not sent becomes `NOT_LEADER`, so that the client tries another server. */
+  /**
+   * Converts a forwarding failure into the error for the client. If the request was never sent to the leader, the error
+   * is `NOT_LEADER`, so that the client tries another server.
+   */
   #failureOf(caught: unknown, leader: ConfigurationMember): ProglogError {
     const error = problemOf(caught);
     if (error.code !== "UNAVAILABLE") return error;
