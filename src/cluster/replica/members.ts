@@ -16,10 +16,12 @@ interface Change {
 type Learners = Pick<PeerEntries, "mayBeIncomplete" | "ping">;
 
 /**
- * Membership changes, made by the leader (thesis chapter 4). A new member starts as a learner and
- * becomes a voter when it has caught up. A known name with a new id is a replica that lost its
- * disk. The change that makes it a voter also removes the old replica, whose earlier votes and
- * acknowledgements therefore count until then.
+ * Makes membership changes on the leader (Raft thesis, chapter 4). A new member starts as a learner, and becomes a
+ * voter when it has caught up.
+ *
+ * A server that has lost its disk rejoins with the same name and a new replica id. One configuration change promotes
+ * the new replica and removes the old one. Until that change, the old replica's earlier votes and acknowledgements
+ * still count.
  */
 export class Members {
   readonly #consensus: Consensus;
@@ -27,8 +29,8 @@ export class Members {
   readonly #learners: Learners;
   #changes: Change[] = [];
   /**
-   * The index that a learner must reach to be promoted: the commit index as sampled at `atMs`, under the configuration
-   * `of`. See `keepsPace`.
+   * A learner must reach `index` to be promoted (see `keepsPace`). `index` is the commit index as it was at the time
+   * `atMs`, and `of` is the Raft configuration at that time.
    */
   #goal: { readonly of?: Configuration; readonly atMs: number; readonly index: number } = {
     atMs: 0,
@@ -42,9 +44,9 @@ export class Members {
   }
 
   /**
-   * Adds a learner, unless it is a member already. Rejects with `CONFIGURATION` until this leader has
-   * listened for ten seconds without a message from another replica with this name, and if the
-   * cluster has too many members.
+   * Adds a replica as a learner, unless it is already a member. Rejects with `CONFIGURATION` if the cluster would have
+   * too many members, or if another replica with the same name may still be running. That replica counts as running
+   * until this leader has received no message from it for ten seconds.
    */
   async addLearner(member: ConfigurationMember): Promise<void> {
     if (this.#all().some(({ replicaId }) => replicaId === member.replicaId)) return;
@@ -127,7 +129,7 @@ export class Members {
 
   /** Rejects pending changes; their outcome is unknown. */
   leadershipLost(): void {
-    // Creating an error with its stack is expensive, and roles change often.
+    // Return early to avoid creating the error: capturing a stack trace is expensive, and role changes are frequent.
     if (this.#changes.length === 0) return;
     this.fail(
       new ProglogError(
@@ -171,7 +173,8 @@ export class Members {
   }
 
   /**
-   * A joint configuration may list every member twice, and every replica must be able to store it.
+   * Throws if adding the member would exceed the limit on the member count, or make the configuration too large to
+   * store. The size check assumes the worst case: a joint configuration that lists every member twice.
    */
   #rejectTooMany(added: ConfigurationMember): void {
     const voters = [...this.#all(), added];

@@ -22,7 +22,7 @@ export type AppendAllOptions = Pick<
   "origin" | "signal" | "span" | "isChecked" | "isOfServer"
 >;
 
-/** Facts about this server from outside the replica. */
+/** This server's identity, addresses and fsync mode, for the server list that `Replica.servers` returns. */
 export interface ServerDescription {
   readonly clusterId: string;
   /** `--node-name`. */
@@ -32,7 +32,7 @@ export interface ServerDescription {
   readonly fsyncRelaxed: boolean;
 }
 
-/** Facts about another server; unknown ones are omitted. */
+/** Another server's addresses and fsync mode. A field is omitted if its value is unknown. */
 export type PeerDescription = Partial<
   Pick<ServerInfo, "rpcAddress" | "httpAddress" | "fsyncRelaxed">
 >;
@@ -70,11 +70,11 @@ export interface ReplicaTiming {
 
 /** The size limit for all topics together. It is not stored in the log, so the current leader's value applies. */
 export interface TotalRetentionOptions {
-  /** The size of all segments; 0: no limit. */
+  /** The maximum total size of all segments; 0 means no limit. */
   readonly bytesMax: number;
   /**
-   * Writes the state in an internal topic to the end of the log, and removes its older records. Resolves
-   * with whether it succeeded, and never rejects.
+   * Rewrites the consumer group state of an internal topic at the end of the log, then deletes that topic's older
+   * records. Resolves with true on success and false on failure; never rejects.
    */
   readonly rewriteGroups: (topic: string) => Promise<boolean>;
 }
@@ -111,16 +111,19 @@ export interface ReplicaOptions {
   readonly jobs?: JobRunner | undefined;
   /** The links to other replicas. Default: none. */
   readonly peers?: Peers | undefined;
-  /** An archive. Damaged entries are restored from it if no other replica has them, or if this replica is alone. */
+  /** The archive, which repair uses as a last resort when no other replica can supply the damaged entries. */
   readonly lastSource?: EntrySource | undefined;
-  /** Keeps `divergedIndex` across restarts. `index` is the saved one, or 0. Default: a restart clears it. */
+  /**
+   * Persists `ReplicaStatus.divergedIndex` across restarts. `index` is the previously saved value, or 0. Without this
+   * option, a restart clears `divergedIndex`.
+   */
   readonly divergence?:
     { readonly index: number; readonly save: (index: number) => void } | undefined;
   /** The random source for election timeouts. */
   readonly random?: Random | undefined;
   /**
-   * The read rate for followers that are behind, as long as no commit depends on them; 0 means no
-   * limit. Default: `limits.catchUpBytesPerSecond`.
+   * Limits how fast the leader reads its log to catch up lagging followers. The limit does not apply to a follower that
+   * is needed for a commit. 0 means no limit. Default: `limits.catchUpBytesPerSecond`.
    */
   readonly catchUpBytesPerSecond?: number | undefined;
   /** Default: no limit. */

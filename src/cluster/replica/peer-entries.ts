@@ -80,10 +80,11 @@ export class PeerEntries {
   }
 
   /**
-   * Whether this is a new replica that has yet to copy, from other replicas, the entries that the archive has lost. An
-   * incomplete replica ignores pings, which keeps the leader from promoting it (`Members.promote`). An early promotion
-   * could lose a copy of those entries: it removes the old replica of the same name, and Raft assumes that this replica
-   * has them.
+   * Whether this is a new replica that must still copy entries from other replicas, because the archive has lost those
+   * entries. An incomplete replica ignores pings, which keeps the leader from promoting it (`Members.promote`).
+   *
+   * Raft assumes that this replica already has the entries, and a promotion removes the old replica of the same name.
+   * So promoting too early could leave the cluster with one copy fewer.
    */
   get isIncomplete(): boolean {
     const { log, replicaId, consensus } = this.#deps;
@@ -107,7 +108,10 @@ export class PeerEntries {
     for (const end of this.#openRequests.values()) end(undefined);
   }
 
-  /** Sends one request. The timeout grows with the expected `bytes`, so that they can cross a slow link. */
+  /**
+   * Sends one request for entries to a replica. `bytes` is the expected size of the response. The timeout grows with
+   * that size, so that a large response has time to arrive over a slow link.
+   */
   ask(to: ReplicaId, fromIndex: number, toIndex: number, bytes: number): Promise<FetchResult> {
     const { peers, name: log, replicaId: from, clock } = this.#deps;
     if (this.#isClosed) return Promise.resolve(undefined);
@@ -166,8 +170,8 @@ export class PeerEntries {
       if (end === from) break;
     }
     if (end === from || (hasAllResponses && hasWaitedForSilent)) {
-      // The other replica may have rewritten its segment without removed records. This one must have
-      // applied those removals first, or it would serve the emptied batches as records.
+      // The other replica may have stripped deleted records from these entries. Catch up first, so that this replica
+      // has applied the same deletions. Otherwise it would serve the emptied batches as if they held records.
       if (found !== undefined) await this.#readBarrier();
       return found;
     }
@@ -245,7 +249,7 @@ export class PeerEntries {
     if (ageMs > limits.silentVoterWaitMs) this.#silentSinceMs.clear();
     const silent = others.filter((_, at) => !responses[at]).map((voter) => voter.replicaId);
     this.#silentSinceMs = new Map(silent.map((id) => [id, this.#silentSinceMs.get(id) ?? atMs]));
-    // True without silent voters, because the maximum of nothing is -Infinity.
+    // If every voter responded, the map is empty and `Math.max` returns -Infinity, so the result is true.
     const hasWaitedForSilent =
       atMs - Math.max(...this.#silentSinceMs.values()) >= limits.silentVoterWaitMs;
     this.#responsive = {
@@ -304,7 +308,8 @@ export class PeerEntries {
     if (consensus.isLeader) log.tiering.doubt(fromIndex);
     for (let next = fromIndex; ;) {
       const first = Math.max(next, log.tiering.localFrom(next).start.index);
-      // After a restart, a replica can have entries without knowing that they are committed.
+      // After a restart, this replica can have entries without knowing that they are committed. Fail temporarily in
+      // that case, because an empty response would wrongly report the entries as missing.
       if (consensus.agreedIndex < first && first <= Math.min(toIndex, log.lastIndex)) {
         throw new ProglogError("UNAVAILABLE", `entry ${first} is not known to be committed`);
       }

@@ -18,8 +18,8 @@ export interface RangeEraserDeps {
 }
 
 /**
- * Appends the entries that erase ranges of offsets, on the leader. `agent/erasure/eraser.ts` finds
- * the ranges, and explains what follows from such an entry.
+ * On the leader, appends the log entries that erase ranges of records. `agent/erasure/eraser.ts` chooses the ranges,
+ * and documents the effects of an erasure entry.
  */
 export class RangeEraser {
   readonly #deps: RangeEraserDeps;
@@ -52,8 +52,9 @@ export class RangeEraser {
   }
 
   /**
-   * Erases committed records that the caller has already checked with a dry run in memory. It may take several entries,
-   * so after a failure the first ranges may already be erased. Rejects like `checkCapacity`.
+   * Erases ranges of committed records. The caller must already have checked them with an in-memory dry run. The ranges
+   * may be split across several log entries, so a failure can leave only the first ranges erased. Rejects with
+   * `RESOURCE_EXHAUSTED` if the erasure table has no room for them.
    */
   async eraseAll(erasures: readonly Erasure[]): Promise<void> {
     await this.#deps.forgetter.ensureCapacity(() => this.checkCapacity(erasures.length));

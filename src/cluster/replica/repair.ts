@@ -31,8 +31,8 @@
  * again. Attempts continue indefinitely, because a source can come back. But once each source has failed twice, reads
  * of the range fail with `DATA_LOSS` in place of `UNAVAILABLE`.
  *
- * Each damaged segment counts its own failures. The oldest one with untried sources goes first. If there is
- * none, they take turns, so a range that no source has delays the others only briefly.
+ * Each damaged segment counts its own failures. The oldest segment with untried sources is repaired first. If there is
+ * none, the segments take turns, so an unrepairable segment delays the others only briefly.
  *
  * ## Entries that the others no longer have
  *
@@ -64,8 +64,8 @@
  * - **A follower appends nothing after committed damage in its active segment** (`holdsAppends`). Startup has computed
  *   the producers and topics without the damaged entries. A new segment would store that state in its side file, and
  *   later starts would begin there. `Consensus` drops the leader's appends meanwhile, and the leader sends them again.
- * - **No read barrier passes while the topics lack entries** (`lacksTopics`). A skipped entry may have
- *   deleted a topic or erased a record, and a read would return it without any error.
+ * - **Read barriers wait while the topic table is incomplete** (`lacksTopics`). A damaged, unapplied entry may
+ *   have deleted a topic or erased a record, and a read would return the deleted data without any error.
  *
  * ## A worked failure
  *
@@ -98,8 +98,8 @@
  *   deletes a partial copy.
  * - The segment is replaced, and the flag is not cleared. The replica is damaged, and needs only a cure.
  *   A cure from before the crash does not count, because it was only in memory.
- * - The flag is stored, and the log is not yet given up, or partly. Startup completes a truncation that has begun.
- *   Otherwise the repair begins again.
+ * - The flag is stored, and the log is not yet fully truncated at the damage. If the truncation has begun, startup
+ *   completes it. Otherwise the repair begins again.
  * - The flag is cleared. The replica is whole.
  */
 import { BackgroundLoop, problemOf, ProglogError } from "#base";
@@ -126,8 +126,9 @@ export interface RepairDeps {
   /** The archive, if there is one. It is asked after the replicas in `sources`. */
   readonly lastSource: EntrySource | undefined;
   /**
-   * A repair of the active segment may truncate it at damage above this index. That is safe only for a
-   * `damaged` replica, whose core does not see those entries (`visibleEnd`).
+   * The last index that a repair must preserve. If the active segment has damage above this index, the repair may
+   * truncate the segment there. Truncating is safe only on a replica marked `damaged`, because its Raft core already
+   * treats those entries as absent (`visibleEnd`).
    */
   readonly keepIndex: () => number;
   /** Runs work on the log's files while nothing is appended. */
@@ -177,8 +178,9 @@ export class Repair {
   }
 
   /**
-   * Whether the committed topic table is missing damaged entries that may still be restored. A sole voter waits only
-   * until its archive has failed twice. It has no other source, so it then continues without those entries.
+   * Whether the committed topic table is incomplete, because it was built without damaged entries that a repair may
+   * still restore. A sole voter can repair only from its archive. After two failed attempts, it stops waiting and
+   * continues without those entries.
    */
   get lacksTopics(): boolean {
     return this.#awaitsSkippedEntries || this.#deps.log.committedTopics.lacksEntries;
@@ -190,15 +192,18 @@ export class Repair {
     return log.repairs.tailDamage.some(({ fromIndex }) => fromIndex <= commitIndex());
   }
 
-  /** Whether committed entries are damaged. The leader's entries replace damage above the commit index. */
+  /**
+   * Whether any committed entry is damaged. Damaged entries above the commit index need no repair, because normal
+   * replication from the leader replaces them.
+   */
   isNeeded(): boolean {
     const [first] = this.#deps.log.repairs.damage;
     return first !== undefined && first.fromIndex <= this.#deps.commitIndex();
   }
 
   /**
-   * Whether a repair may still succeed: for some damaged range that readers need, not every source has failed twice
-   * yet.
+   * Whether a repair may still succeed for some damaged range that readers need. A range counts as repairable until
+   * every source has failed twice to supply it.
    */
   get hasUntriedSources(): boolean {
     const visible = new Set(this.#deps.log.repairs.damage);
@@ -269,15 +274,15 @@ export class Repair {
       await this.#checkSourceHas(next, source);
       if (!(await log.repairs.run(source, keepIndex(), exclusively, fromIndex))) return;
       this.#failures.delete(fromIndex);
-      // Run an empty exclusive task, because a follower reloads the entries' terms after each such task. Repairing a
-      // sealed segment does not trigger that reload.
+      // Make a follower reload the Raft terms of its entries. It does so after every `exclusively` call, but repairing
+      // a sealed segment does not trigger that reload, so run an empty task here.
       await exclusively(() => Promise.resolve());
       observer.count("log_segments_mended_total");
       observer.log("info", "replica.segment-mended");
       if (!this.isNeeded()) onRepaired();
     } catch (caught) {
-      // A segment that was truncated or replaced meanwhile counts as a failure too. The next attempt
-      // looks at the damage again, and the count applies only while it begins at the same index.
+      // An attempt also counts as failed if the segment was truncated or replaced while it ran. The next attempt looks
+      // up the damaged range again, and keeps this failure count only if the range still starts at the same index.
       const error = problemOf(caught);
       // A range that no source has would otherwise be logged twice a second, forever.
       const isLogged = this.#isUntried(next);

@@ -162,8 +162,9 @@ export class ReplicaPartition {
   }
 
   /**
-   * Retries a read of records that other replicas have compacted, once this replica has the compacted copy. If the
-   * leader has no copy either, as after a forced recovery, the records are lost.
+   * Retries a read that failed because other replicas have compacted the records and this replica does not have the
+   * compaction's output yet. Catches up with the leader first. If the leader does not have that output either, for
+   * example after a forced recovery, the records are lost.
    */
   async #repeatWithCopy<T>(read: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
     const { erasures } = this;

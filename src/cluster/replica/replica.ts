@@ -86,14 +86,15 @@ export class Replica implements AsyncDisposable {
   /** The high watermark last reported to the commit listeners. */
   #highWatermark: number;
   /**
-   * Settled when a sole voter leads for the first time, or cannot because its disk is full or its
-   * log failed.
+   * Startup of a sole voter waits for this promise. It settles when the replica first becomes leader, or when a full
+   * disk or a log failure prevents that.
    */
   #starting: Deferred<void> | undefined;
 
   /**
-   * Builds each part after those that it needs. There is one cycle: a read barrier waits for repair,
-   * which gets its entries from `PeerEntries`, which uses read barriers for entries of the archive.
+   * Creates the replica's components in dependency order. There is one circular dependency: read barriers wait for
+   * `Repair`, `Repair` fetches entries through `PeerEntries`, and `PeerEntries` uses read barriers when it fetches
+   * entries that the archive has lost.
    */
   private constructor(options: ReplicaOptions, ports: ReplicaPorts, consensus: Consensus) {
     const { log, producers, replicaId, inflate, lastSource } = options;
@@ -205,9 +206,10 @@ export class Replica implements AsyncDisposable {
   }
 
   /**
-   * Opens the log for the cluster. A sole voter is the leader when this resolves, and its vote and
-   * the first entry of its new term are durable. If its disk is full, this entry is delayed: reads
-   * work, and each append tries again. With other voters, this resolves before a leader is known.
+   * Starts a replica on an open log. If there are other voters, this resolves before a leader is known.
+   *
+   * A sole voter is already the leader when this resolves, and its vote and the first entry of its new term are
+   * durable. If the disk is full, writing that entry is postponed: reads work, and each append retries the write.
    */
   static async start(options: ReplicaOptions): Promise<Replica> {
     const ports = portsOf(options);
@@ -246,7 +248,7 @@ export class Replica implements AsyncDisposable {
     return this.appends.isLeading;
   }
 
-  /** Whether this replica is the leader, or is alone and will be. */
+  /** Whether this replica is the leader, or is the only replica and will therefore become the leader. */
   get decides(): boolean {
     return this.#consensus.isLeader || this.#consensus.isAlone;
   }
@@ -266,7 +268,7 @@ export class Replica implements AsyncDisposable {
     return this.#options.log.committedTopics.table;
   }
 
-  /** Reads the records of a partition, by default of `default`. `observer` gets the metrics of the reads. */
+  /** Creates a reader for a partition, or for the `default` topic if none is given. Read metrics go to `observer`. */
   reader(
     records: PartitionRecords = this.partitions.default,
     observer: Observer = silentObserver,
@@ -382,7 +384,7 @@ export class Replica implements AsyncDisposable {
    */
   #reportIfRepaired(): void {
     if (!this.#consensus.damaged || this.repair.isNeeded()) return;
-    // One of the repaired entries may have advanced the log start, so apply the log start again.
+    // A repaired entry may have advanced the log start, so trim the log to that start again.
     this.#consensus.trim();
     this.#consensus.repaired();
   }

@@ -121,7 +121,7 @@ export class Retention {
     return this.#loop.run(() => this.#pass());
   }
 
-  /** The current rule of `default`, as last decided. */
+  /** The latest retention limits of the `default` topic. The entry that set them may not be committed yet. */
   get rule(): RetentionRule {
     const { retentionBytes, retentionMs } = this.#log.control.logStart;
     return { retentionBytes, retentionMs };
@@ -132,11 +132,12 @@ export class Retention {
     return this.#deps.total?.bytesMax ?? 0;
   }
 
-  /** Changes the rule on all replicas, durably. Appends nothing if the rule is unchanged. */
+  /** Sets the retention limits of the `default` topic by committing a log entry, unless they are unchanged. */
   async set(rule: RetentionRule): Promise<void> {
     const { retentionBytes, retentionMs } = rule;
     if (this.#hasCommitted(rule)) {
-      // Without the barrier, a deposed leader would acknowledge a rule that its successor has changed.
+      // The limits appear to be set already. Confirm that with a read barrier: this leader may have been deposed, and a
+      // newer leader may have changed them.
       await this.#deps.readBarrier();
       if (this.#hasCommitted(rule)) return;
     }
@@ -175,11 +176,11 @@ export class Retention {
   }
 
   /**
-   * Removes all committed records of a topic, by one entry. Resolves with the end of each partition,
-   * or rejects with `UNKNOWN_LOG`.
+   * Deletes all committed records of a topic with a single log entry. Resolves with the end offset of each partition.
+   * Rejects with `UNKNOWN_LOG` if the topic does not exist.
    */
   async truncateTopic(name: string, signal?: AbortSignal): Promise<number[]> {
-    // Without the barrier, a deposed leader could find nothing to remove and report success.
+    // Catch up first. Otherwise a deposed leader with a stale log could see an empty topic and wrongly report success.
     await this.#deps.readBarrier(signal);
     const { table } = this.#log.committedTopics;
     const topic = topicNamed(table, name);
@@ -198,13 +199,16 @@ export class Retention {
   async #removalTo(end: number, records: PartitionRecords): Promise<Removal> {
     const row = this.#log.topics.partition(records);
     if (row === undefined) throw new ProglogError("UNKNOWN_LOG", "the topic is being deleted");
-    // If no append is in flight, the removal covers the whole partition, so its size in bytes is known exactly.
+    // If no record follows `end`, the whole partition is deleted, so the number of deleted bytes is known exactly.
     return end === row.nextOffset
       ? removalOfAll(row)
       : this.#log.retention.topics.removalBefore(row, end);
   }
 
-  /** `default` has no row in the topic table: its lowest offset is a part of the log start. */
+  /**
+   * Deletes the records of the `default` topic below `offset` by advancing the log start. Unlike other topics,
+   * `default` stores its lowest offset in the log start, not in the topic table.
+   */
   async #startDefaultAt(offset: number): Promise<void> {
     const plan = (): LogStart => {
       const present = this.#log.control.logStart;
@@ -260,7 +264,7 @@ export class Retention {
     if (offset === undefined) return;
     const plan = (): LogStart => {
       const present = this.#log.control.logStart;
-      // An operator may have changed `retentionMs` since `offset` was computed.
+      // If an operator has changed `retentionMs` since `offset` was computed, `offset` is stale, so delete nothing.
       const isDue = present.retentionMs === retentionMs && offset > present.offset;
       return isDue ? this.#log.retention.logStartAt(offset) : present;
     };
@@ -281,8 +285,8 @@ export class Retention {
   }
 
   /**
-   * Whether the current log start is committed. An uncommitted one may be lost, so a repeated
-   * request must be decided again.
+   * True if every entry is committed, including the one that set the current log start. Otherwise that entry may still
+   * be lost, so a request for the same log start cannot be acknowledged without proposing it again.
    */
   get #isInForce(): boolean {
     return this.#log.commitIndex >= this.#log.lastIndex;

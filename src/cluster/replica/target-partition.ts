@@ -2,7 +2,7 @@ import { DEFAULT_TOPIC_ID } from "#base";
 import type { TopicState } from "#base";
 import type { Partition, PartitionId } from "#storage/log";
 
-/** The partition for which the leader decides an append. */
+/** The destination partition of an append. */
 export type TargetPartition = Partition | DefaultPartition;
 
 /**

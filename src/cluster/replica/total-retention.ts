@@ -48,19 +48,19 @@ interface Deleted {
  * producers survive the deletion of the entries that created them, because each segment's side file stores them.
  */
 export class TotalRetention {
-  /** The append time up to which the latest cut has deleted records. */
+  /** The append time up to which records have been deleted to enforce the total size limit. */
   cutAtMs: number = -Infinity;
   readonly #deps: TotalRetentionDeps;
   readonly #options: TotalRetentionOptions;
   /**
-   * The index of the latest cut. It only affects when the next cut happens. Losing it is harmless, because each cut
-   * removes everything before its own index.
+   * The log index before which the latest cut (size-based deletion) deleted records. It only affects when the next cut
+   * happens. It need not be persisted, because each cut covers the whole log before its own index.
    */
   #cutIndex = 0;
   /**
-   * The index of the latest complete cut: one that kept no unfinished records and in which no rewrite of group state
-   * failed. While this is below `#cutIndex`, later passes retry the remaining work. The two are tracked separately so
-   * that an incomplete cut does not delay new cuts.
+   * Like `#cutIndex`, but for the latest deletion that fully succeeded: it left no unfinished records behind, and no
+   * rewrite of consumer group state failed. While this index is below `#cutIndex`, retention passes retry the remaining
+   * work. The two indexes are separate so that an incomplete deletion does not delay new ones.
    */
   #completeIndex = 0;
 

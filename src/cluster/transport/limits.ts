@@ -9,8 +9,8 @@ export const freePortAttemptsMax = 16;
 /** The maximum connections per port whose protocol is not known yet. Beyond it, the oldest is closed. */
 export const handshakesMax = 4_096;
 /**
- * File descriptors that client connections leave free, but at most half of the process's limit: for
- * 64 segments, links to other servers, gossip, health checks, and Node itself.
+ * The number of file descriptors reserved for uses other than client connections: 64 segments, links to other servers,
+ * gossip, health checks, and Node itself. At most half of the process's descriptor limit is reserved.
  */
 export const otherDescriptors = 256;
 /**

@@ -1,4 +1,4 @@
-/** Servers word their advice for the command line. The console names its own controls instead. */
+/** Advice from the server mentions CLI commands. This module replaces them with the console's buttons and pages. */
 
 const CONTROLS: ReadonlyMap<string, string> = new Map([
   ["list", "the Groups page"],

@@ -19,7 +19,7 @@ export function useFailureTimes(
   deadTopic: string,
   letters: readonly Letter[],
 ): (letter: Letter) => number | undefined {
-  // Cached outside the poll, so that a timeout on a slow connection loses no progress.
+  // Keep the failure times across polls, so that completed lookups are not repeated after a poll times out.
   const secondsById = useRef(new Map<string, number | null>()).current;
   const previous = useRef<number | null>(null);
   const ids = letters.map(idOf);

@@ -23,7 +23,7 @@ interface GroupDialogProps {
   readonly onClose: () => void;
 }
 
-/** A change that needs only a confirmation. */
+/** An action on a consumer group whose dialog asks only for confirmation, and has no input fields. */
 export interface Control {
   readonly title: string;
   readonly action: string;

@@ -16,7 +16,7 @@ export interface ProducerBatch {
   readonly baseSequence: number;
   readonly recordCount: number;
   readonly baseOffset: number;
-  /** Index, term and timestamp of its entry. */
+  /** The index, term and append time of the log entry that contains the batch. */
   readonly index: number;
   readonly term: number;
   readonly appendedAt: number;
@@ -39,11 +39,11 @@ export interface Producer {
   /** The stored name (`storedName`). Empty for an unnamed producer without an owner. */
   readonly name: string;
   /**
-   * The subject that created it. Empty for clients without a certificate, and in data of older
-   * versions.
+   * The authenticated client that created the producer. Empty if the client had no certificate, or if an older release
+   * created the producer.
    */
   readonly owner: string;
-  /** The index of its last entry; defines the order of expiry. */
+  /** The index of the producer's latest log entry. Producers with a lower `lastIndex` expire first. */
   readonly lastIndex: number;
   /** The last batches of the current epoch, oldest first. */
   readonly batches: readonly ProducerBatch[];
@@ -179,7 +179,7 @@ export function encodeProducers(producers: ReadonlyMap<number, Producer>): Uint8
   return writer.finish();
 }
 
-/** Writes a batch at `at` and returns its end. */
+/** Encodes the batch's metadata at byte position `at`. Returns the position after the last byte written. */
 export function writeBatch(into: Uint8Array, at: number, batch: ProducerBatch): number {
   putU32(into, at, batch.baseSequence);
   putU32(into, at + 4, batch.recordCount);
@@ -201,9 +201,7 @@ export function readBatch(bytes: Uint8Array, at: number): ProducerBatch {
   };
 }
 
-/**
- * Returns the producers in the same order. Throws `UNSUPPORTED_FORMAT` if the bytes are invalid.
- */
+/** Decodes the output of `encodeProducers`, keeping the order. Throws `UNSUPPORTED_FORMAT` for invalid bytes. */
 export function decodeProducers(bytes: Uint8Array): Producer[] {
   if (bytes.length === 0) return [];
   if (bytes.length < TABLE_HEAD_BYTES || getU32(bytes, 0) !== VERSION) {
@@ -268,8 +266,9 @@ function getU16(bytes: Uint8Array, at: number): number {
 }
 
 /**
- * Subjects of clients without a certificate. They count as one subject, which owns nothing. A
- * client whose certificate has such a name gets a different subject (`AuthorizedCaller.subject`).
+ * The subject names that stand for a client without a certificate. These clients are all treated as one client, and
+ * their producers have no owner. If a certificate contains one of these names, its client is assigned a different
+ * subject name (`AuthorizedCaller.subject`).
  */
 const WITHOUT_CERTIFICATE: ReadonlySet<string | undefined> = new Set([undefined, "", "anonymous"]);
 
@@ -288,8 +287,8 @@ export function ownerOf(subject: string | undefined): string {
  *     with an owner        NUL · index · NUL · owner · NUL · name
  *
  * `index` is the index of the creating entry for an unnamed producer, and empty for a named one. It
- * makes the text unique, because the table forgets the earlier producer with an equal, non-empty
- * text. An owner contains no NUL.
+ * keeps an owner's unnamed producers distinct: otherwise they would have the same stored name, and
+ * each new producer would replace the previous one. An owner contains no NUL.
  *
  * The owner is stored here because released servers must be able to read this data, during an
  * upgrade and after a downgrade. They check the length of all other fields, but treat this one as
@@ -301,7 +300,10 @@ export function storedName(name: string, owner: string, index: number): string {
   return OWNED.test(name) ? `\0\0\0${name}` : name;
 }
 
-/** The stored name of an unnamed producer, unique even without an owner. No client can choose it. */
+/**
+ * Builds a stored name for an unnamed producer. Unlike `storedName`, the result is unique even if `owner` is empty. It
+ * cannot collide with a name that a client chooses.
+ */
 export function uniqueName(owner: string, index: number): string {
   return `\0${index}\0${owner}\0`;
 }
@@ -316,10 +318,7 @@ export function storedOwner(stored: string): string {
   return OWNED.exec(stored)?.[1] ?? "";
 }
 
-/**
- * The stored name of a producer with the same name but no owner; undefined if this one is unnamed
- * or has no owner.
- */
+/** Strips the owner from a stored name. Returns undefined if the producer is unnamed or has no owner. */
 export function nameWithoutOwner(stored: string): string | undefined {
   const [head = "", owner = ""] = OWNED.exec(stored) ?? [];
   return owner === "" || stored.length === head.length

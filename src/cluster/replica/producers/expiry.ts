@@ -33,11 +33,11 @@ export class ProducerExpiry {
   readonly #deps: ProducerExpiryDeps;
   readonly #loop: BackgroundLoop;
   /**
-   * The commit index at each of the last `IDLE_STEPS` runs of `#step`, oldest first. A producer with no entry since the
-   * oldest of these has been idle ever since. The list is cleared if `#step` runs while no leader is known.
+   * Samples of the commit index from the last `IDLE_STEPS` runs of `#step`, oldest first. If a producer has no entry
+   * after the oldest sample, it has been idle throughout those runs. `#step` clears the list if no leader is known.
    */
   #stepIndexes: number[] = [];
-  /** The wall time at which `committed` last checked for a crowded table. */
+  /** The wall-clock time when `committed()` last checked whether transient producers are running out of space. */
   #checkedAtMs = -Infinity;
 
   constructor(deps: ProducerExpiryDeps) {
@@ -49,7 +49,10 @@ export class ProducerExpiry {
     });
   }
 
-  /** Call this after each commit. */
+  /**
+   * Call this after each commit. If there are transient producers, it starts the background expiry loop. If they are
+   * running out of table space, it also triggers an immediate expiry.
+   */
   committed(): void {
     const { producers, clock } = this.#deps;
     if (producers.transientSize === 0) return;
@@ -60,9 +63,11 @@ export class ProducerExpiry {
     this.#checkedAtMs = nowMs;
     const { usedRatio } = producers.transientUsage;
     if (usedRatio < limits.transientCrowdedRatio) return;
-    // Space is running out, so expire now instead of waiting for the background loop: new clients would otherwise have
-    // to append without idempotence. Unless the table is full, measure idle time only up to the previous check, because
-    // the time since then may be a clock jump or an outage.
+    // Table space is running out, so expire idle producers now instead of waiting for the background loop. Otherwise
+    // new clients would have to append without idempotence.
+    //
+    // A clock jump or an outage since the previous check would make active producers look idle. So measure idle time
+    // only up to that check, unless the table is full.
     const asOfMs = usedRatio < limits.transientFullRatio ? Math.min(earlierMs, nowMs) : nowMs;
     void this.#loop.run(() => this.#expire(Infinity, 0, asOfMs));
   }
@@ -77,8 +82,8 @@ export class ProducerExpiry {
     const earlier = this.#stepIndexes;
     this.#stepIndexes =
       consensus.leader === 0 ? [] : [...earlier, consensus.commitIndex].slice(-IDLE_STEPS);
-    // After a clock jump or an outage, every producer looks idle. So expire only producers whose last entry was already
-    // committed at the previous step. This gives pending retries one interval to arrive.
+    // After a clock jump or an outage, every producer looks idle. So expire a producer only if its last entry was
+    // already committed when this method last ran. That gives pending retries one loop interval to arrive.
     await this.#expire(earlier.at(-1) ?? 0, earlier.at(-IDLE_STEPS) ?? 0, clock.now());
     return limits.transientExpiryIntervalMs;
   }
@@ -99,14 +104,15 @@ export class ProducerExpiry {
       if (lastIndex > indexMax) break;
       if (lastIndex <= idleIndex || usedAtMs <= idleSinceMs) throughIndex = lastIndex;
     }
-    // Even if no producer is idle, an expiry entry is needed to remove the rows that replaced producers left behind.
-    // New clients can take over ids so quickly that no producer ever stays idle long enough to expire.
+    // When a new producer takes over an id, the old producer's rows can remain in `ProducerPartitions`. Append an
+    // expiry entry to remove those rows even if no producer is idle: ids can be taken over so quickly that no producer
+    // ever stays idle long enough to expire.
     if (throughIndex === 0 && !producers.mayHaveOrphans) return;
     try {
       if (needsLevel && !(await levels.raise(PRODUCER_EXPIRY_LEVEL))) return;
       await appends.propose({ kind: "expiry", throughIndex }, {});
     } catch (error) {
-      // The next step tries again, or the next leader does.
+      // Ignore the failure. The expiry loop retries on its next run, either here or on the next leader.
       if (!(error instanceof ProglogError)) throw error;
     }
   }

@@ -26,14 +26,14 @@ const COUNTS_AT = 20;
 /** The arena is compacted once removed rows take more than this size, and more than half of its bytes. */
 const REMOVED_BYTES_MIN = 65_536;
 const ROW_BYTES_MAX = ROW_BYTES + baseLimits.producerBatchesMax * BATCH_BYTES;
-/** The maximum growth of the recent rows in one round of decisions. */
+/** The most bytes that the leader can add to the recent rows (see `RecentBatches`) with one group of appends. */
 const ROUND_BYTES_MAX = limits.roundProposalsMax * ROW_BYTES_MAX;
 
 /** A node in the LRU list of all rows. */
 interface Row extends ArenaChunk {
   readonly key: string;
   readonly owner: string;
-  /** Whether `RecentBatches` counts this row. */
+  /** Whether the row was written so recently that it still counts against its owner's quota in `RecentBatches`. */
   isRecent: boolean;
   readonly isTransient: boolean;
   /** The bytes that `TransientQuota` counts for this row. */
@@ -70,10 +70,10 @@ export class ProducerPartitions {
   readonly #rows = new Map<string, Row>();
   #oldest: Row | undefined;
   #newest: Row | undefined;
-  /** This row and all newer ones are recent. */
+  /** The oldest row whose `isRecent` flag is set. The flag is also set on every newer row. */
   #oldestRecent: Row | undefined;
   #transientCount = 0;
-  /** Counts the rows of transient producers from `#oldestCounted` on. */
+  /** The space quota of transient producers. Rows older than `#oldestCounted` no longer count against it. */
   readonly #transient: TransientQuota;
   #oldestCounted: Row | undefined;
   #arena = new Arena();
@@ -86,9 +86,12 @@ export class ProducerPartitions {
    */
   #isTight = false;
   /**
-   * A cache of evicted rows, so that idle producers keep working after a busy subject has pushed their rows out of the
-   * table. The cache is neither stored nor replicated. That is safe: a cached row is still accurate, and `add` accepts
-   * any sequence for a row that is not in the table, so replicas apply a batch alike with or without the cached row.
+   * A cache of rows evicted from the table. It lets an idle producer continue after a busy client has caused the
+   * eviction of that producer's rows.
+   *
+   * The cache is neither persisted nor replicated, but it cannot make replicas diverge. A cached row is still accurate,
+   * and `add` accepts any sequence number if the row is not in the table. So applying a batch has the same result with
+   * or without the cached row.
    */
   readonly #dropped: SharedMap<ProducerIdentity & { readonly batches: ProducerBatch[] }>;
 
@@ -133,8 +136,9 @@ export class ProducerPartitions {
   }
 
   /**
-   * An upper bound on the entry indexes in rows evicted since the last `removeTransient`; 0 if the table is too empty
-   * to have evicted any. Rows are evicted oldest first, so the bound can be derived from the oldest remaining row.
+   * No row evicted since the last `removeTransient` contained a batch with a log index above this value. Rows are
+   * evicted oldest first, so the value comes from the oldest remaining row. It is 0 if the table is so far from full
+   * that no row can have been evicted.
    */
   get evictedIndexMax(): number {
     if (this.#oldest === undefined || this.filledRatio < limits.onceFullRowsRatioMin) return 0;
@@ -151,7 +155,10 @@ export class ProducerPartitions {
     }
   }
 
-  /** The last batches of this epoch; empty if there are none, or if they were forgotten. */
+  /**
+   * Returns the producer's last batches in this partition and epoch. The result is empty if there are none, or if their
+   * row was evicted from both the table and the `#dropped` cache.
+   */
   batchesOf({ id, epoch }: ProducerIdentity, partition: PartitionId): readonly ProducerBatch[] {
     const key = keyOf(id, epoch, partition);
     const row = this.#rows.get(key);
@@ -179,7 +186,10 @@ export class ProducerPartitions {
     return names.map((name) => found.get(name) ?? []);
   }
 
-  /** Stops counting the rows that are no longer recent. `nowMs` is the time of the next entry. */
+  /**
+   * Prepares for the leader's next group of appends, whose append time is `nowMs`. Rows that have not been written
+   * recently stop counting against the quotas.
+   */
   beginRound(nowMs: number): void {
     for (let row = this.#oldestRecent; row !== undefined; row = row.newer) {
       if (nowMs - this.#lastBatchIn(row).appendedAt < limits.producerPartitionKeptMs) break;
@@ -194,8 +204,8 @@ export class ProducerPartitions {
   }
 
   /**
-   * Whether a transient producer has capacity for one more batch. Unlimited growth would evict the rows of quiet
-   * producers.
+   * Whether a transient producer's quota allows one more batch in this partition. Without the quota, transient
+   * producers could fill the table and evict the rows of producers that append rarely.
    */
   admitsTransient(producer: OwnedProducer, partition: PartitionId): boolean {
     if (this.#transient.admits(producer, producer.owner)) return true;

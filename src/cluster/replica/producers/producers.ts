@@ -49,7 +49,7 @@ import { ProducerShares } from "./shares.ts";
 import { TransientProducers } from "./transient-producers.ts";
 import type { TransientUse } from "./transient-producers.ts";
 
-/** The partition for which a batch is decided. */
+/** The partition that a batch is sent to, and the context needed to check the batch's sequence number. */
 export interface ProducerTarget {
   readonly partition: PartitionId;
   readonly isDeleted: (topicId: number) => boolean;
@@ -81,7 +81,10 @@ export const APPEND: ProducerDecision = { kind: "append" };
 interface MutableProducer extends Producer {
   lastIndex: number;
   readonly batches: ProducerBatch[];
-  /** This producer's stored name without the owner. If the table has a producer with that name, this one is fenced. */
+  /**
+   * This producer's stored name with the owner stripped. If the table contains an ownerless producer with that name,
+   * the ownerless producer is newer and fences this producer.
+   */
   readonly successorName: string | undefined;
 }
 
@@ -112,8 +115,9 @@ export class ProducerTable implements SideState {
     limit: "producers" | "producer_batches",
   ) => void = () => undefined;
   /**
-   * Added to the index that a new producer gets as its id. After the reset of a test server, producers of the previous
-   * log are still running, and their batches must not be mistaken for duplicates of a new producer's.
+   * A new producer's id is the index of its log entry plus this offset. The offset avoids reusing ids after a test
+   * server's log is reset. Producers from before the reset may still be running, and with a reused id, their batches
+   * could be mistaken for duplicates of the new producer's batches.
    */
   idOffset = 0;
   readonly #producersMax: number;
@@ -131,10 +135,11 @@ export class ProducerTable implements SideState {
    */
   readonly #withEvictedRows = new WeakSet<Producer>();
   /**
-   * The _eviction bound_: an upper bound on the entry indexes in rows that were evicted before the last expiry entry.
-   * `restore` uses it to find the transient producers that may have lost a row. Such a bound is normally derived from
-   * the oldest row, but expiry removes rows, so it is stored. It is 0 if no transient producer created before the bound
-   * survived that expiry.
+   * The _eviction bound_: no row that `#partitions` evicted before the last expiry entry contained a batch with a log
+   * index above this value. `restore` uses the bound to find the transient producers that may have had a row evicted.
+   *
+   * The bound must be stored: it is normally derived from the oldest row, but expiry can remove that row. The value is
+   * 0 if the expiry left no transient producer that was created before the bound.
    */
   #evictionBound = 0;
   #mayHaveOrphans = false;
@@ -163,9 +168,11 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * A replica calls this when it starts. The constructor cannot take the replica: the log replays its entries into the
-   * table while it opens, and offline commands have no replica at all. Without a replica, nothing is reported, and
-   * transactional batches are not charged to any subject. The encoded table depends on neither.
+   * Connects the table to its replica, when the replica starts. The constructor cannot do this: the table is needed
+   * earlier, to replay the log, and offline commands have no replica at all.
+   *
+   * Until this is called, evictions are not reported, and transactional batches are not charged to any client's quota.
+   * Reports and quotas do not affect the encoded table.
    */
   register({ log, observer, isLeading }: ProducerTableUser): void {
     this.transactionOwnerOf = (id) => log.topics.transactions.ofProducer(id)?.owner;
@@ -205,7 +212,7 @@ export class ProducerTable implements SideState {
     };
   }
 
-  /** The number of transient producers plus that of their rows. */
+  /** The number of transient producers, plus the number of rows that they have in `ProducerPartitions`. */
   get transientSize(): number {
     return this.#transient.count + this.#partitions.transientCount;
   }
@@ -320,8 +327,8 @@ export class ProducerTable implements SideState {
     if (stamp.sequence === expected) {
       return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
     }
-    // If the list is not full, it still has every batch since the row was created. An earlier sequence that is not in
-    // the list is then reported as a gap rather than as a duplicate.
+    // If `batches` is below its maximum length, no batch has been dropped from it since its row was created. In that
+    // case, report an earlier sequence number that is not in `batches` as a gap rather than as a duplicate.
     const isFirstMissing =
       canForget && to.acceptsAnySequence === true && batches.length < baseLimits.producerBatchesMax;
     return decideOutOfOrder(batches, expected, stamp, recordCount, committedIndex, isFirstMissing);
@@ -344,8 +351,9 @@ export class ProducerTable implements SideState {
     if (expected === stamp.sequence) {
       return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
     }
-    // Without a row, the producer's batches may have been evicted, so the sequence cannot be checked. If there is a row
-    // from an earlier epoch, this epoch has certainly appended nothing, and the sequence is checked below.
+    // If the table has no row for this producer and partition, the row may have been evicted, so accept the sequence
+    // number unchecked. A row from an earlier epoch, by contrast, proves that the current epoch has appended nothing
+    // here, so the sequence number can be checked below.
     if (acceptsAnySequence && batches.length === 0 && !this.#partitions.has(stamp, partition)) {
       return APPEND;
     }
@@ -353,7 +361,7 @@ export class ProducerTable implements SideState {
     return decideOutOfOrder(own, expected, stamp, recordCount, committedIndex, true);
   }
 
-  /** See `ProducerPartitions.lastBatchesIn`. The producers of `default` are included. */
+  /** Like `ProducerPartitions.lastBatchesIn`, but also supports the partition of the `default` topic. */
   lastBatchesIn(partitions: readonly (PartitionId | undefined)[]): (readonly LastBatch[])[] {
     const inTopics = this.#partitions.lastBatchesIn(partitions);
     let inDefault: LastBatch[] | undefined;
@@ -432,9 +440,9 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * The payload of the entry at `index` that creates `subject`'s producer `name`. If the subject
-   * has a producer with this name, or the name has no owner, its id is reused with the next epoch.
-   * Any other name, or an empty one, gets a new id.
+   * Returns the payload for the entry at `index` that creates a producer called `name` for the client `subject`. If a
+   * producer with that name exists, and belongs to this client or has no owner, the new producer reuses its id with the
+   * next epoch. Otherwise, or if `name` is empty, the producer gets a new id.
    */
   nextIdentity(name: string, index: number, subject?: string): ProducerCreated {
     const stored = storedName(name, ownerOf(subject), index);
@@ -444,7 +452,8 @@ export class ProducerTable implements SideState {
     const known =
       name === "" ? undefined : (this.#named(storedName(name, "", index)) ?? this.#named(stored));
     if (known === undefined) {
-      // A producer that came from another cluster may already use this id (see `adopted`). If so, fence it.
+      // A producer from another cluster may already use the new id (see `adopted`). If so, bump the epoch to fence that
+      // producer.
       const id = index + this.idOffset;
       const other = this.#byId.get(id);
       if (other === undefined || other.epoch >= PRODUCER_EPOCH_MAX) {
@@ -470,12 +479,12 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * The payload of an entry that registers a batch's producer, if Kafka would accept it; undefined if the producer is
-   * already known or cannot be accepted. Kafka clients bump their epoch themselves, and keep using an identity that the
-   * log has evicted or that came from another cluster.
+   * Returns the payload of an entry that registers a producer id and epoch first seen in a batch. Kafka clients need
+   * this: they bump their epoch themselves, and keep using an id that this table has evicted or that another cluster
+   * assigned. Returns undefined if the id and epoch are already registered, or cannot be accepted under Kafka's rules.
    *
-   * In `default`, a new producer must start at sequence 0, because released servers otherwise ignore its batches. A
-   * client that is rejected for this bumps its epoch.
+   * In the `default` topic, a new producer must also start at sequence 0, because older releases would otherwise ignore
+   * its batches. A client that is rejected for this reason bumps its epoch.
    */
   adopted(
     { id, epoch, sequence }: ProducerStamp,
@@ -509,9 +518,11 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * Encodes the table. Equal tables have equal bytes. Producers that have written only to `default` are stored as in
-   * released versions. Otherwise: version u32 (2) · length of the encoded producers u32 · the producers · their batches
-   * in topics. Version 3 has the eviction bound u64 after the length.
+   * Encodes the table. Equal tables have equal bytes. The oldest format that can represent the table is used:
+   *
+   * - Version 1, if producers have batches only in the `default` topic: see `encodeProducers`.
+   * - Version 2: version u32 · length of the encoded producers u32 · the producers · their batches in other topics.
+   * - Version 3, if `#evictionBound` is set: like version 2, with that bound as u64 after the length.
    */
   encode(): Uint8Array {
     const producers = encodeProducers(this.#byId);

@@ -6,7 +6,10 @@ import { largestUser, UsageBySubject } from "#base";
  * threshold scheme of Choudhury and Hahne, 1998.
  */
 const GROWS_UP_TO = 7 / 8;
-/** Replaces `GROWS_UP_TO` while no other subject has a producer. It leaves 128 KiB for the next subject. */
+/**
+ * The fraction used instead of `GROWS_UP_TO` while all producers belong to one client. The remaining 128 KiB of the
+ * table stay free, so that a second client can start producing.
+ */
 const GROWS_ALONE_UP_TO = 79 / 80;
 /**
  * A row in constant use stays recent, so limiting growth alone would never free space for other subjects. If the
@@ -22,13 +25,13 @@ interface Usage {
   readonly bytesByProducer: Map<number, number>;
 }
 
-/** A request for the capacity to remember one batch in a partition. */
+/** A request for space in `ProducerPartitions` to store the metadata of one more batch. */
 export interface CapacityRequest {
   readonly owner: string;
   readonly producerId: number;
   /** How many bytes the batch adds to the recent rows. */
   readonly bytes: number;
-  /** True if no other subject has a producer. */
+  /** True if all producers belong to `owner`. */
   readonly isAlone: boolean;
   readonly nowMs: number;
 }
@@ -76,7 +79,7 @@ export class RecentBatches {
     return largestUser(this.#byOwner, ({ bytes }) => bytes);
   }
 
-  /** Counts a row that became recent, or with negative `bytes` one that no longer is. */
+  /** Adds a row's size to the usage of its owner and producer. Pass negative `bytes` once the row is not recent. */
   count(owner: string, producerId: number, bytes: number): void {
     let usage = this.#byOwner.get(owner);
     if (usage === undefined) {

@@ -14,8 +14,8 @@ export class ProducerShares {
   /** The producers of each owner that exceeds its share. There are fewer than (table size / share) such owners. */
   readonly #large = new Set<Map<number, Producer>>();
   /**
-   * Whether each owner's producers are in the order of last use. Keeping this order has a cost per
-   * batch.
+   * Whether each owner's producers are kept in LRU order. Maintaining the order takes work for every batch, so it
+   * starts only when the first producer must be chosen for eviction.
    */
   #isOrdered = false;
 
@@ -69,8 +69,9 @@ export class ProducerShares {
   }
 
   /**
-   * The least recently used producer of the owner with the most producers; among equal owners, the
-   * least recently used. Undefined if no owner exceeds its share.
+   * Returns the producer to evict: the least recently used producer of the owner that has the most producers. If
+   * several owners tie, returns the least recently used of all their producers. Returns undefined if no owner exceeds
+   * its share of the table.
    */
   firstAboveShare(): Producer | undefined {
     if (!this.#isOrdered) this.#order();
@@ -86,13 +87,13 @@ export class ProducerShares {
     return found;
   }
 
-  /** The least recently used other producer of the same owner. */
+  /** Returns the least recently used producer of the same owner, excluding the given producer. */
   firstBeside({ id, owner }: Producer): Producer | undefined {
     const [first, second] = this.#byOwner.get(owner)?.values() ?? [];
     return first?.id === id ? second : first;
   }
 
-  /** Sorts all producers when the table is full for the first time. */
+  /** Sorts each owner's producers into LRU order. Runs when the first producer must be chosen for eviction. */
   #order(): void {
     for (const owned of this.#byOwner.values()) {
       const producers = [...owned.values()].sort((a, b) => a.lastIndex - b.lastIndex);

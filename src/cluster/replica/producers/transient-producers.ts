@@ -30,7 +30,10 @@ export interface TransientUse {
 export class TransientProducers {
   readonly #table: ReadonlyMap<number, Producer>;
   readonly #producersMax: number;
-  /** With a share of 0, the owner with the most producers always loses a producer first. */
+  /**
+   * Chooses the transient producer to replace. Every owner exceeds a share of 0, so the choice is always a producer of
+   * the owner that has the most.
+   */
   readonly #shares = new ProducerShares(0);
   #count = 0;
   /**
@@ -92,9 +95,9 @@ export class TransientProducers {
   }
 
   /**
-   * Returns the payload for the entry at `index` that creates a transient producer. `rowsRatio` is how full
-   * `ProducerPartitions` is. If space is short, the new producer takes over an existing producer's id, and with it that
-   * producer's rows.
+   * Returns the payload for the entry at `index` that creates a transient producer. If table space is low, the new
+   * producer takes over the id of an existing transient producer, and so reuses that producer's rows in
+   * `ProducerPartitions`. `rowsRatio` is the fraction of `ProducerPartitions` that is in use.
    */
   create(
     owner: string,
@@ -118,8 +121,9 @@ export class TransientProducers {
   }
 
   /**
-   * If the table is full, returns the payload of an entry that frees one slot. The entry creates a dummy producer with
-   * the id of one transient producer and the name of another, and so replaces both.
+   * If the producer table is full, returns the payload of an entry that makes room for one producer. The entry creates
+   * a dummy producer with the id of one transient producer and the name of another. A new producer replaces any
+   * producer with the same id or name, so the entry removes two producers and adds one.
    */
   freeCapacity(): ProducerCreated | undefined {
     const countMin = limits.transientProducersRatioMin * this.#producersMax;

@@ -9,7 +9,10 @@ import * as limits from "../limits.ts";
  */
 export class TransientQuota {
   readonly #byOwner: Quota;
-  /** The bytes used per producer id. Only the latest epoch counts, because earlier epochs belonged to other clients. */
+  /**
+   * The bytes used by each producer id in its latest epoch. Transient ids are reassigned by bumping the epoch, so rows
+   * of earlier epochs were written by other clients and are not charged to this producer.
+   */
   readonly #byProducer = new Map<number, { readonly epoch: number; bytes: number }>();
 
   constructor(bytesMax: number) {
@@ -28,7 +31,7 @@ export class TransientQuota {
     return this.#byOwner.of(owner) / this.#byOwner.max;
   }
 
-  /** Whether the rows of a producer may grow. */
+  /** Whether both the producer and its owner are below their limits, so the producer may use more table space. */
   admits({ id, epoch }: ProducerIdentity, owner: string): boolean {
     const { max, total } = this.#byOwner;
     const usage = this.#byProducer.get(id);
@@ -37,7 +40,7 @@ export class TransientQuota {
     return ownRatio < 1 && this.#byOwner.ratioOf(owner) < 1;
   }
 
-  /** Counts a row, or releases it with negative `bytes`. */
+  /** Adds a row's size to the usage of its producer and owner. Pass negative `bytes` to subtract the row again. */
   count({ id, epoch }: ProducerIdentity, owner: string, bytes: number): void {
     this.#byOwner.add(owner, bytes);
     const usage = this.#byProducer.get(id);

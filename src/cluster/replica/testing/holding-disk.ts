@@ -24,7 +24,7 @@ export class HoldingDisk extends FaultDisk implements Disk {
     if (!path.endsWith(".log")) return file;
     return {
       ...callsOf(file),
-      // Without a durable writer, each group of entries is one write and one fsync.
+      // Disable synchronous writes, so that the log issues a separate write and fsync for each group of entries.
       openDurable: () => Promise.resolve(undefined),
       read: (into, position) => this.#pass("read", path).then(() => file.read(into, position)),
       write: (bytes, position) => this.#pass("write", path).then(() => file.write(bytes, position)),
@@ -35,22 +35,22 @@ export class HoldingDisk extends FaultDisk implements Disk {
     };
   }
 
-  /** Resolves when a call is held. */
+  /** Resolves once at least one I/O call is blocked. */
   async held(): Promise<void> {
     if (this.#held.length === 0) await new Promise<void>((resolve) => (this.#onHeld = resolve));
   }
 
-  /** Carries out the held calls. Later ones are held again. */
+  /** Lets the currently blocked I/O calls proceed. Later calls are still blocked. */
   release(): void {
     for (const end of this.#held.splice(0)) end();
   }
 
-  /** Fails the held calls. Later ones are held again. */
+  /** Fails the currently blocked I/O calls with `code`. Later calls are still blocked. */
   fail(code: DiskErrorCode): void {
     for (const end of this.#held.splice(0)) end(code);
   }
 
-  /** Carries out the held calls, and holds no later ones. */
+  /** Lets the currently blocked I/O calls proceed, and stops blocking new ones. */
   resume(): void {
     this.holds = undefined;
     this.release();

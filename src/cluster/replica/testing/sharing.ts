@@ -38,7 +38,7 @@ export class Writer {
     }
   }
 
-  /** Sends `batches` to each of the first partitions. Returns the number that were appended. */
+  /** Sends `batches` batches to each partition from 0 to `partitions - 1`. Returns how many were appended. */
   async spread(partitions: number, batches = 1): Promise<number> {
     let appended = 0;
     for (let round = 0; round < batches; round++) {

@@ -12,17 +12,18 @@ export interface TransactionCapacity {
   readonly openTransactionsBytesMax: number;
 }
 
-/** The eviction that is needed before a row can be stored. */
+/** What must be evicted from the transaction table to make room for a transactional id. */
 export type IdEviction =
-  /** These idle rows are deleted; usually none. */
+  /** Evict the idle transactional ids of these producers. The list is empty if the table already has room. */
   | { readonly kind: "drop"; readonly producerIds: readonly number[] }
   /** Every row of the largest owner has an open transaction, so this row's transaction is aborted first. */
   | { readonly kind: "abort"; readonly row: TransactionRow }
   | { readonly kind: "full" };
 
 /**
- * A full table evicts idle ids of the subject that has the most, in the given order. `replaced` is the id's current
- * row, whose owner changes.
+ * Chooses what to evict so that a transactional id fits into the table. If the table is full, idle ids of the owner
+ * that has the most are evicted, in the sequence given by `order`. If the id already exists and is changing owner,
+ * `replaced` is its current row.
  */
 export function evictionFor(
   table: TransactionTable,
@@ -39,8 +40,9 @@ export function evictionFor(
   if (excessIds <= 0 && excessBytes <= 0) return { kind: "drop", producerIds };
   const [shares, added] = excessBytes > 0 ? [table.idBytes, addedBytes] : [table.ids, 1];
   const { largest = owner } = shares;
-  // Evict from the largest subject only if it uses more than the requester will, or the requester has no ids. Otherwise
-  // the requester loses its own ids, so that it cannot become the largest by evicting those of others.
+  // Evict ids of the owner with the highest usage only if that usage exceeds the requester's including the new id, or
+  // if the requester has no ids. Otherwise evict the requester's own ids, so that a client cannot gain the largest
+  // share of the table by evicting other clients' ids.
   const loser =
     shares.of(largest) > shares.of(owner) + added || shares.of(owner) === 0 ? largest : owner;
   let open: TransactionRow | undefined;
@@ -66,8 +68,9 @@ function sizeOf({ transactionalId, owner }: TransactionRow): number {
 }
 
 /**
- * Limits the state of open transactions. As in `RecentBatches`, a subject can use a fraction of the capacity that other
- * subjects leave free. The quota includes decided batches that are not in the table yet.
+ * Limits the bytes that open transactions occupy in the transaction table. As in `RecentBatches`, each client may use a
+ * fraction of the capacity that other clients leave free. Batches that the leader has accepted but not yet appended
+ * count too.
  */
 export class OpenTransactionQuota {
   readonly #bytesMax: number;

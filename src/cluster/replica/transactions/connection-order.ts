@@ -1,6 +1,9 @@
 import type { TransactionRow } from "#storage/log";
 
-/** Clients send offsets to the group coordinator, possibly on a different connection from their other requests. */
+/**
+ * The two kinds of request whose connections are tracked separately. A client sends offset commits to the group
+ * coordinator, so they may use a different connection from its other transaction requests.
+ */
 export type RequestPath = "transaction" | "offsets";
 
 /**

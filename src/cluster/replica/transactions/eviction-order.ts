@@ -9,22 +9,25 @@ import * as limits from "../limits.ts";
  */
 const PREFIX = /^.*(?=-\d+-\d+$)|^\D*[^a-z\d]|^\D*/is;
 
-/** A planned eviction. Each use of the row replaces its `producer` object, which cancels the eviction. */
+/**
+ * A transactional id that is planned for eviction. Using the id replaces the `producer` object in its table row. So if
+ * the row no longer has this `producer` object, the id was used after planning, and is not evicted.
+ */
 interface Victim {
   readonly transactionalId: string;
   readonly producer: ProducerIdentity;
 }
 
 /**
- * The order in which a subject loses its transactional ids when the table is full. Unauthenticated applications are
- * all one subject, so the order must find the application that generates ids:
+ * Chooses which of an owner's transactional ids to evict when the table is full. All unauthenticated applications count
+ * as one owner, so the rules try to single out an application that keeps generating new ids:
  *
- * 1. Ids without a connected client go before those with one.
- * 2. Of these, single-use ids go before reused ones.
- * 3. Of these, the prefix with the most ids goes first, starting with its least recently used id.
+ * 1. Prefer ids whose client is not connected.
+ * 2. Among those, prefer ids that were used only once.
+ * 3. Among those, prefer ids with the most common prefix, least recently used first.
  *
- * Rules 2 and 3 skip small sets (`transactionalIdsSparedRatio`, `singleUseIdsSparedRatio`). Otherwise, new ids would
- * evict each other immediately in a table that is full of abandoned ones.
+ * Rules 2 and 3 are ignored if they select only a few ids (`transactionalIdsSparedRatio`, `singleUseIdsSparedRatio`).
+ * Otherwise, in a table full of abandoned ids, each new id would evict another new id instead of an abandoned one.
  */
 export class EvictionOrder {
   readonly #isConnected: (transactionalId: string) => boolean;

@@ -19,7 +19,10 @@ import type { TransactionRequest } from "./rules.ts";
 
 type Call = Pick<AppendOptions, "origin" | "signal">;
 
-/** Resolves when the request is committed; with undefined for an abort that found nothing open. */
+/**
+ * Proposes a transaction request. Once the request is committed, resolves with the producer's id and epoch, or with
+ * undefined if an abort found no open transaction.
+ */
 export type ProposeTransaction = (
   asked: TransactionRequest,
   call: Call,

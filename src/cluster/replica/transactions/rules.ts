@@ -54,7 +54,7 @@ export type TransactionRequest =
   | { readonly kind: "end"; readonly request: EndTransaction }
   | { readonly kind: "abort"; readonly request: AbortTransaction };
 
-/** The index, term and append time that the next log entry will have, if the request needs one. */
+/** The index, term and append time to use if a request results in a new log entry. */
 export interface NextEntry {
   readonly index: number;
   readonly term: number;
@@ -75,7 +75,7 @@ export type TransactionStep =
       readonly producer: ProducerIdentity;
       readonly ends: TransactionResult | undefined;
     }
-  /** Aborts a transaction that is in the way. The request is then decided again. */
+  /** An open transaction must be aborted first. The leader appends `payload` to abort it, then calls `decide` again. */
   | { readonly kind: "prepare"; readonly payload: Uint8Array };
 
 /** A transactional batch. */
@@ -84,7 +84,7 @@ export interface TransactionalBatch {
   readonly producer: ProducerIdentity;
   readonly subject: string | undefined;
   readonly partition: TargetPartition;
-  /** A decided batch of this producer and epoch for this partition is not in the table yet. */
+  /** True if the leader has accepted, but not yet appended, a batch with the same producer, epoch and partition. */
   readonly isAhead: boolean;
 }
 
@@ -207,7 +207,8 @@ export class TransactionRules {
     const isOwn = row === undefined || row.owner === ownerOf(subject);
     if (row !== undefined && !isOperator) checkOwner(row, subject);
     const owner = isOwn || !isOperator ? ownerOf(subject) : "";
-    // For an unknown transactional id, ignore the producer id and epoch in the request: they cannot be verified.
+    // If the transactional id is unknown, there is nothing to check the request's producer id and epoch against, so
+    // ignore them.
     const previous = row && request.producer;
     if (row !== undefined && previous !== undefined && !isSame(previous, row.producer)) {
       if (isSame(previous, row.previous)) return { kind: "answer", producer: row.producer };
@@ -289,21 +290,23 @@ export class TransactionRules {
     const known = this.#table.named(request.transactionalId);
     if (known !== undefined) checkOwner(known, subject);
     if (known === undefined || !hasProducer(known, producer)) {
-      // Flink repeats its last commits when it restores a checkpoint. It survives this error, but restarts forever
-      // after `unknown-producer`. Success would be wrong, because the transaction may have been aborted.
+      // Reject with `fenced` for Flink's sake. Flink repeats its last commits when it restores a checkpoint. It
+      // tolerates `fenced`, but `unknown-producer` sends it into an endless restart loop. Reporting success would be
+      // wrong, because the transaction may have been aborted.
       const message = `the transactional id ${nameOf(request)} is not assigned to producer ${producer.id}; the id may have been dropped, so the result of its transaction is unknown`;
       throw rejection("fenced", message);
     }
     if (raisesEpoch && known.open === undefined && isSame(producer, known.previous)) {
       if (known.lastResult !== undefined) return repeatedEnd(known, result);
-      // This abort arrived after a later `init` from the same producer. That `init` has already fenced the batches, so
-      // there is nothing left to do.
+      // A delayed abort was overtaken by the same producer's next `init`. That `init` has already bumped the epoch,
+      // which fences the transaction's batches, so report success without appending an entry.
       if (!commit) return { kind: "answer", producer: known.producer };
     }
     const row = this.#current(request, subject, "transaction");
     if (row.open === undefined && !raisesEpoch) return repeatedEnd(row, result);
-    // Only a commit needs an open transaction. In transaction version 2, a client aborts even if none of its batches
-    // has arrived, in order to fence them.
+    // A commit requires an open transaction, but an abort does not. In Kafka's transaction version 2, a client may
+    // abort before any of its batches has arrived. The abort bumps the epoch, so those batches are rejected if they
+    // arrive.
     if (row.open === undefined && commit) throw notOpen(row);
     const next = raisesEpoch ? successorOf(producer) : producer;
     const { term, appendedAt } = at;

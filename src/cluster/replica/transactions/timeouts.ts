@@ -18,8 +18,9 @@ export class TransactionTimeouts {
   /** Undefined unless this replica leads, or is a sole voter whose disk was full. */
   #deadlines: WeakMap<OpenTransaction, number> | undefined;
   /**
-   * The time that was left when this replica ceased to lead. Without it, each election would give the grace period
-   * again, and a stall that causes an election every few seconds would prevent the abort.
+   * The time that each open transaction had left when this replica lost leadership. If the replica is re-elected, the
+   * transaction gets at most that time instead of a new grace period. Otherwise an election every few seconds would
+   * keep the transaction from ever timing out.
    */
   readonly #leftMs = new WeakMap<OpenTransaction, number>();
   #timer: { readonly atMs: number; readonly cancel: () => void } | undefined;
@@ -29,8 +30,8 @@ export class TransactionTimeouts {
   }
 
   /**
-   * Sets the deadlines of new transactions. Call this after each round of decisions, with the result of
-   * `TransactionRules.takeOpening`.
+   * Sets the deadlines of newly opened transactions. Call this after the leader has processed each group of appends,
+   * with the result of `TransactionRules.takeOpening`.
    */
   watch(opening: readonly TransactionRow[]): void {
     if (this.#deadlines !== undefined && opening.length === 0) return;
@@ -90,9 +91,9 @@ export class TransactionTimeouts {
 }
 
 /**
- * The remaining time of a transaction inherited from an earlier leader. Elections must not extend it indefinitely. It
- * still gets a grace period, because its age is computed from two servers' wall clocks, and its producer has to find
- * the new leader.
+ * Returns the time left for a transaction that was opened under an earlier leader. The transaction's age is subtracted
+ * from its timeout, so that elections cannot keep it open indefinitely. At least a grace period remains, because the
+ * two leaders' clocks may differ, and the producer needs time to find the new leader.
  */
 function restOf(timeoutMs: number, ageMs: number): number {
   return Math.min(timeoutMs, Math.max(timeoutMs - ageMs, limits.transactionGraceMs));

@@ -23,7 +23,10 @@ export interface GuardedRemovalsDeps {
   readonly observer: Observer;
 }
 
-/** A partition with unfinished records, and its slowest group. The name is empty if the topic has no group. */
+/**
+ * A partition with unfinished records, and the progress of its slowest consumer group. `group` is empty if the topic
+ * has no consumer group.
+ */
 export interface Backlog extends GroupProgress {
   readonly partition: Partition;
 }
@@ -107,7 +110,10 @@ export class GuardedRemovals {
     return committed;
   }
 
-  /** The partition of a removal, if its topic keeps unfinished records. Uncommitted settings count too. */
+  /**
+   * Returns the partition that the removal targets if its topic has `retention.unfinished=keep`, even if that setting
+   * is not committed yet. Otherwise returns undefined.
+   */
   #keeping(removal: Removal): Partition | undefined {
     const partition = this.#deps.log.topics.partition(removal);
     return keepsUnfinished(partition?.topic.settings) ? partition : undefined;
@@ -138,7 +144,8 @@ function slowestOf(
 ): GroupProgress {
   let slowest: GroupProgress | undefined;
   for (const each of progressOf(topic, partition)) {
-    // A Kafka client can commit any offset. If the offset is beyond the end, its group may start over.
+    // A Kafka client can commit an offset beyond the end of the partition. Its group may then restart from the
+    // beginning, so treat all records as unfinished.
     if (each.offset > nextOffset && each.offset < Infinity) return { group: each.group, offset: 0 };
     if (slowest === undefined || each.offset < slowest.offset) slowest = each;
   }

@@ -18,10 +18,10 @@ export interface HoldsDeps {
  * and the age stays low for a busy group that keeps up.
  */
 export class Holds {
-  /** For each topic, the hold with the oldest unfinished record. */
+  /** For each topic, the oldest unfinished record that is kept beyond a retention limit, and its consumer group. */
   byTopic: ReadonlyMap<string, RetentionHold> = new Map();
   readonly #deps: HoldsDeps;
-  /** The oldest unfinished record of each partition, when it was last read. */
+  /** Caches each partition's latest lookup result: the offset and append time of its oldest unfinished record. */
   readonly #oldest = new WeakMap<Partition, RetentionHold>();
   /** Where the next pass resumes reading, so that busy partitions cannot use up `holdReadsMax` in every pass. */
   #resumeAt = 0;

@@ -17,7 +17,10 @@ export type Deletion = Pick<Removal, "topicId" | "partition" | "offset">;
 /** Logs when retention deletes records that a group has not finished, even if the group has no members. */
 export class LossLog {
   readonly #deps: LossLogDeps;
-  /** The topic and group pairs already logged in this interval. An abandoned group loses records in every pass. */
+  /**
+   * The (topic, group) pairs already logged in the current interval. Without this set, an abandoned consumer group
+   * would be logged again in every retention pass.
+   */
   readonly #logged = new Set<string>();
   #intervalEndMs = -Infinity;
 

@@ -16,7 +16,7 @@ export class Complaints {
     this.#clock = clock;
   }
 
-  /** Creates these counters with the value 0, so that an alert detects the first increase. */
+  /** Initializes the drop counter for each of these reasons to 0, so that an alert can detect the first increase. */
   expect(what: readonly string[]): void {
     for (const reason of what) this.#observer.count("gossip_dropped_total", 0, REASON(reason));
   }

@@ -14,11 +14,11 @@ import * as limits from "../limits.ts";
 
 const require = createRequire(import.meta.url);
 
-/** A class, an escape, the beginning of a group, a counted repetition, or any other character. */
+/** Matches one token of a regular expression: a character class, an escape, `(?:`, `{n,m}`, or a single character. */
 const TOKEN = /\[(?:\^|(?!\^))(?:\\.|[^\\])(?:\\.|[^\\\]])*\]|\\.|\(\?:|\{(\d+)(?:,(\d*))?\}|./gsu;
 /**
- * RE2 rejects a higher repetition count, and nested counts whose product is higher. No tag or name is that long, so a
- * single higher count can be lowered to this one, with the same matches.
+ * RE2's limit on a repetition count such as `{n}`, and on the product of nested counts. A single count above the limit
+ * can be clamped without changing what matches, because no tag or member name is that long.
  */
 const COUNT_MAX = 1_000;
 

@@ -43,7 +43,8 @@ export function inflateLzw(packed: Uint8Array, bytesMax: number): Uint8Array | u
       previous = -1;
       continue;
     }
-    // A code may refer to the entry that it completes: the previous one plus its first byte.
+    // LZW's special case: a code may refer to the dictionary entry that is about to be added. That entry is the
+    // previous code's string, followed by the first byte of the same string.
     const isNext = code === free && previous >= 0 && free < CODES;
     if (code >= free && !isNext) return undefined;
     const first = firsts[isNext ? previous : code] ?? 0;

@@ -151,13 +151,16 @@ export class MsgpackReader {
   }
 }
 
-/** Converts to a number if it is exact. */
+/** Converts a bigint to a number if it is a safe integer; otherwise returns the bigint. */
 function small(value: bigint | 0): number | bigint {
   const number = Number(value);
   return Number.isSafeInteger(number) ? number : value;
 }
 
-/** Decodes UTF-8; undefined if it is invalid, because a name must be identical on all members. */
+/**
+ * Decodes UTF-8. Returns undefined for invalid bytes instead of substituting replacement characters, because a name
+ * must be identical on all members.
+ */
 export function textOf(bytes: Value): string | undefined {
   if (!(bytes instanceof Uint8Array)) return undefined;
   const { buffer, byteOffset, byteLength } = bytes;
@@ -171,9 +174,7 @@ export function decodeValue(bytes: Uint8Array, at = 0): Value | undefined {
   return reader.state === "ok" && reader.at === bytes.length ? value : undefined;
 }
 
-/**
- * Typed access to the fields of a struct. `isValid()` returns false after a field had another type.
- */
+/** Typed access to the fields of a struct. Reading a field that has the wrong type makes `isValid()` return false. */
 export class StructFields {
   readonly #map: ValueMap;
   #isValid: boolean;
@@ -245,13 +246,13 @@ export class StructFields {
     return this.list(name).map((value) => textOf(value) ?? this.#wrong(""));
   }
 
-  /** A map of strings. A value of another type becomes the empty string. */
+  /** Reads a field as a map of strings. Map values that are not strings are replaced by the empty string. */
   tags(name: string): Record<string, string> {
     // `fromEntries` keeps a tag named `__proto__`, which an assignment would lose.
     return Object.fromEntries([...this.map(name)].map(([tag, text]) => [tag, textOf(text) ?? ""]));
   }
 
-  /** An address of 4 or 16 bytes, unchanged. */
+  /** Reads an IP address and a port, without normalizing the IP. Returns undefined unless it has 4 or 16 bytes. */
   address(ipName: string, portName: string): Address | undefined {
     const ip = this.ownBytes(ipName);
     const port = this.uint(portName, 0xffff);

@@ -25,14 +25,14 @@ export type DropReason =
 
 export interface DecodedPacket {
   readonly messages: readonly PacketMessage[];
-  /** The reasons for dropped parts. */
+  /** The reason for each part of the packet that was dropped. */
   readonly rejected: readonly DropReason[];
 }
 
 const CRC_BYTES = 5;
 /** The protocol version (`pmax`) from which peers support checksums. */
 const CRC_SINCE = 5;
-/** The maximum depth of nested compressions and compounds. Peers do not send more. */
+/** How deeply compressed and compound messages may be nested in a packet. Valid packets never nest deeper. */
 const NESTING_MAX = 3;
 const COMPOUND_PARTS_MAX = 255;
 

@@ -36,8 +36,8 @@ const KIND = labelsBy("kind");
 const FREE_PORT_ATTEMPTS = 20;
 
 /**
- * The gossip port: packets over UDP, complete states over TCP. Encodes, encrypts and counts
- * messages.
+ * The gossip port. It uses UDP for gossip packets, and TCP to exchange the full membership state. It encodes and
+ * encrypts messages, and counts them in metrics.
  */
 export class GossipSocket implements AsyncDisposable {
   readonly keyring: Keyring;
@@ -166,8 +166,8 @@ export class GossipSocket implements AsyncDisposable {
   }
 
   /**
-   * The address in the format that this socket needs; undefined if its address family cannot reach
-   * it.
+   * Formats a destination IP for this socket's address family. Returns undefined if the socket is IPv4 and the
+   * destination is IPv6.
    */
   #hostOf(ip: Uint8Array): string | undefined {
     const isFour = ip.length === 4 || isMapped(ip);

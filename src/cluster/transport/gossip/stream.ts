@@ -14,7 +14,7 @@ import type { Value } from "./msgpack.ts";
 import { inflateMessage } from "./packet.ts";
 import { decodeSerf, decodeSerfState, encodeSerfState } from "./serf.ts";
 
-/** In the order of their numbers on the wire. */
+/** The member states. A state's index in this array is its code on the wire. */
 const STATES: readonly MemberState[] = ["alive", "suspect", "dead", "left"];
 /** The header of an encrypted stream: a type byte and the length of the encrypted data. */
 const SEALED_HEAD_BYTES = 5;
@@ -151,7 +151,10 @@ export class StreamReader {
   }
 }
 
-/** Limits how many bytes of incomplete values are parsed again, in case a peer sends one byte at a time. */
+/**
+ * Limits the total bytes that a stream parses repeatedly. An incomplete value is parsed from its start whenever more
+ * data arrives, so a peer that sends one byte at a time could otherwise cause quadratic work.
+ */
 class ReparseBudget {
   #readBytes = 0;
 
@@ -179,7 +182,10 @@ function userMessage(bytes: Uint8Array, at: number, fields: StructFields): Strea
   return message === undefined ? rejected("invalid message") : { kind: "user", message };
 }
 
-/** Reads a push/pull row by row. Complete rows are not parsed again when more bytes arrive. */
+/**
+ * Incrementally parses a push/pull message (memberlist's full state exchange), which has one row per member. Complete
+ * rows are not parsed again when more bytes arrive.
+ */
 class PartialPushPull {
   #at = 1;
   #head: { readonly rows: number; readonly stateBytes: number; readonly join: boolean } | undefined;

@@ -81,8 +81,8 @@ export class GossipServer {
       if (isWhole) continue;
       const from = socket.remoteAddress ?? "";
       this.#deps.complaints.add("gossip.stream-dropped", "stream_limit", from);
-      // Release the memory now. The close event comes later, and other streams would be closed
-      // meanwhile.
+      // Release the stream's memory now instead of in the later close event. Otherwise it would still count against the
+      // memory limit, and could cause other streams to be closed needlessly.
       release();
       this.#served.delete(stream);
       socket.destroy();
@@ -151,7 +151,8 @@ export class GossipServer {
   #end(socket: Socket, message: StreamMessage | undefined): void {
     if (message === undefined) socket.end();
     else socket.end(encodeStream(message, this.#deps.keyring));
-    // Read and discard further data. Otherwise a reset could destroy the reply.
+    // Read and discard further input. Closing a socket with unread data sends a TCP reset, which could make the peer
+    // lose the reply.
     socket.resume();
   }
 }

@@ -29,7 +29,7 @@ export const PEER_METHODS = {
   bootstrapGrant: 2,
   /** The server that proposed to bootstrap the cluster announces whether its proposal succeeded. */
   bootstrapDecide: 3,
-  /** Asks the proposer for the outcome. */
+  /** Asks the server that proposed to bootstrap the cluster whether its proposal succeeded. */
   bootstrapOutcome: 4,
   /** Appends forwarded by a follower. */
   forwardAppends: 16,
@@ -39,11 +39,11 @@ export const PEER_METHODS = {
   work: 18,
   workPiece: 19,
   /**
-   * The leader asks a server to search its disk for records to erase among those that are already deleted or compacted.
-   * Such records remain on disk for a while, so the erasure must include their offsets.
+   * The leader asks a server for records that match an erasure request but were already deleted or compacted away. Such
+   * records remain on that server's disk for a while, so the erasure must include their offsets.
    */
   findRemoved: 20,
-  /** The caller is about to close its connections. The receiver replies once its own calls to the caller have ended. */
+  /** Announces that the sender is shutting down. The peer replies once it has no pending calls to the sender. */
   stopping: 21,
   /** A `Schedule` request (for delayed records), forwarded by a follower. */
   schedule: 22,
@@ -231,14 +231,16 @@ export class PeerCalls {
   }
 
   /**
-   * Called when a server accepts a new connection. A stopping server has closed its port, so this implies a restart.
+   * Allows calls to a peer again when that peer accepts a new connection. A peer that announced its shutdown has closed
+   * its port, so a new connection means that it has restarted.
    */
   connected(replicaId: ReplicaId): void {
     this.#stopping.delete(replicaId);
   }
 
   /**
-   * Rejects the calls on a lost connection. They may have arrived, and their replies may be lost.
+   * Fails all pending calls to a replica whose connection was lost. Their outcome is unknown, because the replica may
+   * have handled a call whose reply was then lost.
    */
   lost(replicaId: ReplicaId): void {
     for (const [call, { to }] of [...this.#pending]) {
@@ -254,8 +256,8 @@ export class PeerCalls {
       this.#replied(message, hello);
       return;
     }
-    // Connects back for the reply. The caller may not be a member here, or may have been
-    // unreachable until now.
+    // The reply needs an outgoing link to the caller. Create the link if the caller is not in this server's Raft
+    // configuration, and reconnect it immediately if it is down.
     this.#options.links.learn(hello.from);
     this.#options.links.heard(hello.from.replicaId);
     this.#serve(message, hello);

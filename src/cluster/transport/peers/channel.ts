@@ -33,9 +33,9 @@ export interface ChannelDeps {
 export class PeerChannel {
   readonly #deps: ChannelDeps;
   #isClosed = false;
-  /** Aborts the current connection attempt, or the pause after it. */
+  /** Aborts the current connection attempt or reconnection backoff. */
   #interrupt = new AbortController();
-  /** Shortens the current pause to at most this time. */
+  /** Shortens the current reconnection backoff to at most `ms`. */
   #hasten: ((ms: number) => void) | undefined;
   /** The time of the last attempt that was started early because the peer sent a message. */
   #wokenAt = -Infinity;
@@ -49,7 +49,7 @@ export class PeerChannel {
   #failures = 0;
   #openedAt: number | undefined;
   #wasRejected = false;
-  /** The current connection attempt was aborted because the peer has a new address. */
+  /** True if the current connection attempt was aborted because the peer's address changed. */
   #isOutdated = false;
 
   constructor(deps: ChannelDeps) {
@@ -86,9 +86,11 @@ export class PeerChannel {
   }
 
   /**
-   * Connects immediately, because the peer has just sent a message; messages sent meanwhile are queued.
-   * The rate is limited: if connections in both directions are accepted but closed immediately,
-   * each hello would otherwise trigger the next attempt.
+   * Cuts the reconnection backoff short, because a message from the peer shows that it is up. Outgoing messages are
+   * queued until the connection opens.
+   *
+   * Early attempts are rate-limited. Otherwise, two servers whose connections close right after the handshake would
+   * keep triggering each other's next attempt in a tight loop.
    */
   wake(): void {
     if (this.#state !== "away" || this.#wasRejected || this.#hasten === undefined) return;
@@ -118,8 +120,9 @@ export class PeerChannel {
   }
 
   /**
-   * Drops the oldest messages beyond the limits. Bytes in the socket's buffer count too. Replies are dropped last: they
-   * are never resent, so the caller would wait for the deadline. The newest message stays.
+   * Drops the oldest queued messages until the queue is within its limits, but never the newest message. Bytes in the
+   * socket's buffer count toward the size limit. RPC replies are dropped last: they are never resent, so dropping one
+   * makes its caller wait for a timeout.
    */
   #trimQueue(): void {
     const dropped: Frame[] = [];

@@ -10,7 +10,7 @@ export class PeerComplaints {
     this.#observer = observer;
   }
 
-  /** A connection was opened, so later failures are logged again. */
+  /** Call this when a connection opens, so that the next failure is logged even if it repeats an earlier one. */
   opened(): void {
     this.#isLossTold = false;
     this.#failure = "";

@@ -33,7 +33,8 @@ export function firstReached(
       if (hasEnded) socket.on("error", () => undefined).destroy();
       else resolve({ host, socket });
       hasEnded = true;
-      // Lets the other attempts finish: they may reach the same server, which would warn of an aborted TLS handshake.
+      // Give the other attempts time to finish instead of aborting them. They may be connecting to the same server,
+      // which would log a warning about an aborted TLS handshake.
       if (running.size > 0) cancelTimer = clock.after(baseLimits.handshakeTimeoutMs, end);
     };
     const failed = (host: string, error: Error): void => {

@@ -20,13 +20,13 @@ export interface Frame {
   readonly bytes: number;
   /** Called if the frame was dropped before any of its bytes were sent. */
   readonly onLost?: (() => void) | undefined;
-  /** A full queue drops replies only after all other frames. */
+  /** True if the frame is an RPC reply. When the send queue overflows, other frames are dropped before replies. */
   readonly isReply?: boolean;
 }
 
 /**
- * Creates a frame from the parts of its body. The first part must have `FRAME_HEAD_BYTES` free at
- * the start. Later parts whose CRC-32 is `known` are not read.
+ * Creates a frame from the parts of its body. The first part must begin with `FRAME_HEAD_BYTES` unused bytes, for the
+ * length and checksum. `known` may supply the CRC-32 of any later part, which saves computing it again.
  */
 export function sealFrame(
   parts: readonly [Uint8Array, ...Uint8Array[]],

@@ -2,7 +2,7 @@ import type { ConfigurationMember } from "#base";
 import { PEER_PROTOCOL } from "./hello.ts";
 import type { Hello, PeerIdentity, Rejection } from "./hello.ts";
 
-/** A server's name must be a DNS label, because it is resolved by DNS to connect back. */
+/** A peer's name must be a valid DNS label, because this server resolves the name to connect back to that peer. */
 const LABEL = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/i;
 
 /** The identity of the other side, according to its certificate. */
@@ -10,8 +10,8 @@ export type PeerRole =
   /** The server with this name. */
   | { readonly kind: "peer"; readonly name: string }
   /**
-   * Any server: all share one certificate, or there are none. The name in its hello is not
-   * verified.
+   * The peer cannot be identified, because all servers share one certificate or use no certificates. The name that it
+   * claims in the handshake is not verified.
    */
   | { readonly kind: "anyPeer" }
   | { readonly kind: "refused"; readonly reason: string };
@@ -26,7 +26,7 @@ export interface Rejected {
 export interface Greeter extends PeerIdentity {
   /** The name of its log. */
   readonly log: string;
-  /** The members of its configuration, in any role. */
+  /** The voters and learners in the responding server's Raft configuration. */
   readonly members: readonly ConfigurationMember[];
 }
 
@@ -91,7 +91,10 @@ export function chosenProtocol(hello: Hello): number {
   return Math.min(hello.protocolMax, PEER_PROTOCOL.max);
 }
 
-/** A server that belongs to no cluster has no log, so it may not send messages about one. */
+/**
+ * Whether the peer is restricted to RPC calls and replies. A server that has not joined a cluster has no log, so it
+ * must not send replication messages.
+ */
 export function mayOnlyCall(hello: Hello): boolean {
   return hello.from.clusterId === "";
 }

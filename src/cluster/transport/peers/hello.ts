@@ -25,9 +25,9 @@ export interface PeerIdentity {
   readonly featureLevelMax: number;
   /** The server's version information. Releases up to 0.4.0 do not send it. */
   readonly program?: PeerProgram;
-  /** The server may have lost acknowledged data. */
+  /** True if the server may have lost data that it had acknowledged. */
   readonly damaged: boolean;
-  /** The last entry that it knows to be committed. Every leader has this entry. */
+  /** The highest index that the server knows to be committed. Raft guarantees that every leader has that entry. */
   readonly committedIndex: number;
 }
 
@@ -172,7 +172,7 @@ function withProgram(identity: PeerIdentity, reader: FieldReader): PeerIdentity 
   return withFields(identity, { program: { heldLevel: reader.u32(), version: readText(reader) } });
 }
 
-/** A short text, truncated at the limit. */
+/** Writes a length-prefixed UTF-8 string, truncated to `peerNameBytesMax` bytes. */
 function writeText(writer: FieldWriter, text: string): void {
   const bytes = new TextEncoder().encode(text).subarray(0, baseLimits.peerNameBytesMax);
   writer.u16(bytes.length);

@@ -22,7 +22,7 @@ export interface IncomingDeps {
    * log name that apply to all later messages on this connection.
    */
   readonly greet: (hello: Hello) => { readonly response: HelloResponse; readonly ends: Ends };
-  /** The next message is read only after the promise has resolved. It must not reject. */
+  /** Handles a message. The next message is read only after the returned promise resolves; it must never reject. */
   readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
   /** Called once, when the connection has closed. */
   readonly onEnd: (reason: string | undefined, error?: ProglogError) => void;
@@ -153,8 +153,8 @@ export class IncomingConnection {
     const { response, ends } = greet(hello);
     if (response.kind === "refused") {
       this.#reason = `rejected (${response.rejection})`;
-      // The peer closes the connection after it has read the reason. Otherwise the timeout closes
-      // it.
+      // Send the rejection and only half-close the socket. The peer closes the connection once it has read the reason.
+      // If the peer does not, the handshake timeout closes the connection.
       this.#write(encodeHelloResponse(response));
       socket.end();
       socket.resume();
@@ -191,7 +191,7 @@ export class IncomingConnection {
     this.#pong();
   }
 
-  /** Sends no pong if the peer does not read the earlier ones. */
+  /** Sends a pong, unless the socket's write buffer is full because the peer is not reading. */
   #pong(): void {
     const { socket } = this.#deps;
     if (!socket.writableNeedDrain) this.#write(pingFrame("pong"));

@@ -23,7 +23,7 @@ export interface PeerAddress {
 }
 
 /**
- * Opens a connection to the server `name`. With certificates, verifies that it is this server.
+ * Opens a connection to the server `name`. With TLS, verifies that the peer's certificate is valid for that server.
  * Rejects if `signal` is aborted.
  */
 export type PeerDial = (
@@ -39,9 +39,9 @@ export interface PeerLinkOptions {
   readonly wire: LogWire;
   /** The current address of a server; called for each connection. */
   readonly resolve: (member: ConfigurationMember) => Promise<PeerAddress> | PeerAddress;
-  /** Default: connections without TLS. */
+  /** Opens a connection to a peer. The default uses plain TCP, without TLS. */
   readonly dial?: PeerDial | undefined;
-  /** Called when a message to this replica was dropped, possibly during `send`. */
+  /** Called when a message to `member` is dropped. The call may happen synchronously inside `send`. */
   readonly onUnreachable?: ((member: ConfigurationMember) => void) | undefined;
   /** Called when an open data connection has ended. Messages in flight may be lost. */
   readonly onEnded?: ((member: ConfigurationMember) => void) | undefined;
@@ -67,7 +67,7 @@ export class PeerLink implements AsyncDisposable {
   readonly #codec: RaftCodec;
   readonly #channels: Readonly<Record<Channel, PeerChannel>>;
 
-  /** A replica id of 0 accepts any replica with this name. */
+  /** If `member.replicaId` is 0, the link connects to the server `member.name` regardless of its replica id. */
   constructor(member: ConfigurationMember, options: PeerLinkOptions) {
     this.member = member;
     this.#codec = new RaftCodec(options.wire);
@@ -83,7 +83,10 @@ export class PeerLink implements AsyncDisposable {
     const { clock = systemClock, random = systemRandom, observer = silentObserver } = options;
     const complaints = new PeerComplaints(observer);
     const channelTo = (channel: Channel): PeerChannel => {
-      /** A host that accepted a connection but sent no welcome. It is tried last: another program may be there. */
+      /**
+       * A host that accepted the last connection but did not complete the handshake. Another program may be listening
+       * there, so the next attempt tries this host last.
+       */
       let suspectHost: string | undefined;
       const reach = async (signal: AbortSignal): Promise<Duplex> => {
         const { host, port, otherHost } = await resolve(member);

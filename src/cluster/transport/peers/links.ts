@@ -49,8 +49,9 @@ export class PeerLinks implements AsyncDisposable {
   }
 
   /**
-   * Opens a link to a replica that is not a member here, to respond to it. A replica that is being added
-   * does not have its leader's configuration yet, and a removed one must learn of its removal.
+   * Opens a link to a replica outside this server's Raft configuration, so that this server can respond to it. A
+   * joining server needs this to respond to a leader that is not in its configuration yet. Members need it to inform a
+   * removed replica of its removal.
    */
   learn(member: ConfigurationMember): void {
     const { replicaId } = member;

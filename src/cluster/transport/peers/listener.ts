@@ -43,7 +43,7 @@ export interface PeerListenerOptions {
 
 /** Accepts the connections of other replicas from the shared port, and passes on their messages. */
 export class PeerListener implements AsyncDisposable {
-  /** The protocol for the shared port. */
+  /** The protocol handler through which the shared port (`Mux`) passes replica connections to this listener. */
   readonly protocol: Protocol;
   readonly #options: PeerListenerOptions;
   readonly #codec: RaftCodec;
@@ -165,7 +165,8 @@ export class PeerListener implements AsyncDisposable {
       this.#reportRejection({ peer: hello.from.name, from, reason });
       return { response: { kind: "refused", ...rejected }, ends };
     }
-    // The peer's earlier connection may still look open although the peer has closed it.
+    // Close this peer's previous connection on the same channel. It may still look open here although the peer has
+    // closed it.
     const isEarlier = (other: Hello): boolean =>
       other.from.replicaId === hello.from.replicaId && other.channel === hello.channel;
     this.cut(isEarlier, "the peer has connected again");

@@ -21,9 +21,8 @@ export interface OutgoingDeps {
 }
 
 /**
- * A connection opened by this server. It sends a hello, receives the response, and then sends
- * messages. It receives only pongs; without them, a dead connection would look open for up to 15
- * minutes.
+ * A connection that this server opened to send messages to a peer. After the handshake, the peer sends back only pongs.
+ * The pongs are needed to detect a dead connection, which would otherwise look open for up to 15 minutes.
  */
 export class OutgoingConnection {
   readonly #deps: OutgoingDeps;

@@ -38,8 +38,8 @@ const SMALL_MAX = 0xffff;
 /** The space for entries in a frame, after reserving some for the header and the numeric fields. */
 const ENTRIES_BYTES_MAX = baseLimits.peerEntriesBytesMax - 1024;
 /**
- * Limits the number of entries decoded from one frame. A valid frame has less than half as many, even if it is filled
- * with empty entries.
+ * Limits the number of entries decoded from one frame. Even a maximum-size frame of empty entries stays below half of
+ * this limit, so valid frames are never rejected.
  */
 const ENTRIES: ElementLimit = {
   max: baseLimits.requestElementsMax,
@@ -70,8 +70,8 @@ export class RaftCodec {
   }
 
   /**
-   * Large payloads become parts of the frame without a copy, so they must not change until it is
-   * written.
+   * Encodes a message as a frame. The frame references large payloads instead of copying them, so the caller must not
+   * modify a payload until the frame has been written.
    */
   encode(message: PeerMessage): Frame {
     switch (message.kind) {
@@ -160,7 +160,7 @@ export class RaftCodec {
     if (layout.tail === "snapshot") fields["snapshot"] = this.#snapshot(reader);
     else if (layout.tail === "entries") fields["entries"] = this.#entries(reader);
     else reader.end();
-    // The layout lists exactly the fields of this kind. The tests verify this for every kind.
+    // The cast is safe because `layout` lists exactly the fields of this message kind. Tests check every kind.
     const message = fields as unknown as Message;
     return { kind: "raft", log, from, to, message, freeBytes: reader.freeBytes };
   }
@@ -198,9 +198,9 @@ export class RaftCodec {
   }
 
   /**
-   * The entries that fit into a frame, at least one. The core counts only payloads, so many small
-   * entries can exceed the limit. A message with fewer entries is valid, and the leader sends the
-   * rest later.
+   * Returns the longest prefix of `entries` that fits into a frame, but at least one entry. The Raft core ignores entry
+   * headers when it sizes a message, so many small entries can exceed the frame limit. Sending only a prefix is safe,
+   * because the leader sends the remaining entries later.
    */
   #fitting(entries: readonly Entry[]): readonly Entry[] {
     let bytesLeft = ENTRIES_BYTES_MAX;

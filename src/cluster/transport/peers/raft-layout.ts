@@ -2,7 +2,7 @@ import type { MessageKind } from "#cluster/raft";
 
 /** The format of a message kind, in addition to the common fields. */
 export interface Layout {
-  /** Its number on the wire; never reused. */
+  /** The number that identifies this message kind on the wire. Never reuse a number for another kind. */
   readonly code: number;
   /** The names of its u64 fields, in order. */
   readonly numbers: readonly string[];

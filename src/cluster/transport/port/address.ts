@@ -79,8 +79,8 @@ export async function resolveHost(host: string): Promise<readonly Uint8Array[]> 
 }
 
 /**
- * The error if an address cannot be listened on. `purpose` names the listener if the address has
- * several uses.
+ * Creates the error for a failure to listen on an address. `purpose` is added to the message, to show which listener
+ * failed if several use the address.
  */
 export function bindError(
   host: string,

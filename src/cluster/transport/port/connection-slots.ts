@@ -44,7 +44,7 @@ export class ConnectionSlots {
 
 let shared: ConnectionSlots | undefined;
 
-/** The slots of this process. */
+/** Returns the connection counter that all ports of this process share. */
 export function processSlots(): ConnectionSlots {
   return (shared ??= new ConnectionSlots(descriptorsMax()));
 }

@@ -46,9 +46,9 @@ export interface OpenPort {
 export type PortOpener = (options: ListenOptions, open: typeof openPort) => Promise<OpenPort>;
 
 /**
- * Listens on `host`, and on the same port of the other address of `localhost`. If only the latter
- * fails, the port opens with a warning. Throws `ADDRESS_IN_USE`, or `CONFIGURATION` if `host` is not
- * available.
+ * Listens on `host`. If that covers only one of the two `localhost` addresses (127.0.0.1 and ::1), also listens on the
+ * other, with the same port. A failure on the second address causes at most a warning. A failure on `host` throws
+ * `ADDRESS_IN_USE`, or `CONFIGURATION` if the address is not available.
  */
 export async function openPort(options: ListenOptions): Promise<OpenPort> {
   const { host, port, purpose, observer } = options;

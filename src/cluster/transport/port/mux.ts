@@ -20,9 +20,12 @@ import type { Rejection } from "./tls-rejection.ts";
 export interface Protocol {
   /** The ALPN name. */
   readonly name: string;
-  /** Whether connections with this protocol are accepted even if clients have taken all connection slots. */
+  /** Whether connections that use this protocol are accepted even after the client connection limit is reached. */
   readonly isEssential?: boolean | undefined;
-  /** Whether its port sends RST instead of FIN when it is full or closing, so that clients retry. */
+  /**
+   * If true, a port that serves this protocol rejects connections with RST instead of FIN, so that clients retry. This
+   * applies when the port is at its connection limit or is shutting down.
+   */
   readonly rejectsWithReset?: boolean | undefined;
   /** Closes connections that have no request in progress, to make room for new ones. */
   readonly closeIdle?: (() => void) | undefined;
@@ -37,7 +40,9 @@ export function http2Protocol(accept: (socket: Socket) => void, closeIdle?: () =
   return { name: "h2", sniff: sniffHttp2, accept, closeIdle };
 }
 
-/** HTTP/1.1, for a server that does not listen itself. */
+/**
+ * Creates a protocol handler that passes HTTP/1.1 connections to `server`, which has no listening socket of its own.
+ */
 export function http1Protocol(server: HttpServer): Protocol {
   // Starts the timeout checks of the server, which otherwise begin when it listens.
   server.emit("listening");
@@ -50,14 +55,14 @@ export function http1Protocol(server: HttpServer): Protocol {
 }
 
 export interface MuxOptions {
-  /** Either address of `localhost` makes the port listen on both; see `openPort`. */
+  /** The address to listen on. If it is 127.0.0.1 or ::1, the port listens on both of these; see `openPort`. */
   readonly host: string;
   /** 0 for any free port. */
   readonly port: number;
   /** Checked in this order. */
   readonly protocols: readonly Protocol[];
   readonly connectionsMax?: number;
-  /** Counts the connections of all ports. Default: the slots of the process. */
+  /** Enforces a connection limit across all ports. Default: the process-wide `processSlots()`. */
   readonly slots?: ConnectionSlots;
   /** The maximum number of connections whose protocol is not known yet. */
   readonly handshakesMax?: number;
@@ -143,7 +148,7 @@ export class Mux implements AsyncDisposable {
     this.#port?.stop();
   }
 
-  /** Throws like `listen` if the address is no longer free. The port then stays paused. */
+  /** Listens again after `pause`. If the address is no longer free, throws like `listen`, and the port stays paused. */
   async resume(): Promise<void> {
     if (this.#state !== "paused") return;
     this.#state = "resuming";
@@ -222,15 +227,18 @@ export class Mux implements AsyncDisposable {
     for (const { closeIdle } of this.#protocols) closeIdle?.();
   }
 
-  /** The connection that has been silent for longest is the least likely to be used. */
+  /**
+   * Closes the oldest connection whose protocol is still unknown. It has been silent the longest, so it is the least
+   * likely to be used.
+   */
   #closeOldestUndecided(): void {
     const [oldest] = this.#undecided.values();
     if (oldest !== undefined) this.#reject(oldest);
   }
 
   /**
-   * Assigns a connection after its TLS handshake. If the client selected no protocol, the first
-   * bytes determine it.
+   * Passes a connection to its protocol handler after the TLS handshake. If the client selected no protocol through
+   * ALPN, the protocol is detected from the first decrypted bytes.
    */
   #route(socket: TLSSocket): void {
     socket.on("error", () => undefined);
@@ -295,7 +303,7 @@ const NO_TLS_HERE =
 
 interface Outcome {
   readonly onDecided: (protocol: Protocol) => void;
-  /** `peer` is the client's address, if the operator can fix the problem. */
+  /** Called on a rejection. `peer` is the client's address, and is passed only for problems an operator can fix. */
   readonly onRejected: (reason: string, peer?: string) => void;
 }
 
@@ -370,7 +378,7 @@ class Sniffing {
   }
 }
 
-/** Identifies a connection by its addresses, with or without TLS around it. */
+/** Returns a key that identifies a connection. A TCP socket and the TLS socket that wraps it have the same key. */
 function endOf({ remoteAddress, remotePort, localAddress }: Socket): string {
   return `${remoteAddress ?? ""} ${remotePort ?? 0} ${localAddress ?? ""}`;
 }

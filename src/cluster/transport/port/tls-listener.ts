@@ -40,7 +40,7 @@ const FIXED: SecureContextOptions = {
 export class TlsListener {
   readonly #server: Server;
   readonly #peerContext: (() => SecureContextOptions) | undefined;
-  /** The cached context with its options. */
+  /** The cached TLS context for connections from other servers. `of` holds the options that it was built from. */
   #peer: { readonly of: SecureContextOptions; readonly context: SecureContext } | undefined;
 
   constructor(options: TlsListenerOptions, events: TlsEvents) {
@@ -59,7 +59,8 @@ export class TlsListener {
       events.onRejected(tlsRejection(error, socket));
     };
     this.#server.on("secureConnection", (socket) => {
-      // Node verifies an optional certificate, and leaves the decision to the server.
+      // If client certificates are optional, Node verifies a certificate but does not reject an invalid one, so reject
+      // it here.
       const isWrong = !socket.authorized && socket.getPeerX509Certificate() !== undefined;
       if (options.asksForCertificate && isWrong) reject(socket.authorizationError, socket);
       else events.onSecure(socket);

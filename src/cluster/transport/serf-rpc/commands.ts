@@ -50,7 +50,7 @@ export const COMMANDS: Readonly<Record<string, IpcCommand>> = {
   tags: tell((session, seq, body) => {
     const { membership } = session;
     const tags = new Map(Object.entries(membership.tags));
-    // As in Serf's agent, a tag that is both deleted and set is set.
+    // If a request both deletes and sets a tag, the tag gets the new value, as in Serf's agent.
     for (const name of body.texts("DeleteTags")) tags.delete(name);
     for (const [name, value] of Object.entries(body.tags("Tags"))) tags.set(name, value);
     membership.setTags(Object.fromEntries(tags));
@@ -89,7 +89,7 @@ function filterOf(body: StructFields): (member: Member) => boolean {
     tags.every(([tag, matches]) => matches(tagOf(member, tag)));
 }
 
-/** The value of a tag; empty if it is missing. Names such as `constructor` are handled too. */
+/** Returns a tag's value, or "" if it is missing. Inherited object properties such as `constructor` are ignored. */
 function tagOf({ tags }: Member, tag: string): string {
   return Object.hasOwn(tags, tag) ? (tags[tag] ?? "") : "";
 }

@@ -108,7 +108,7 @@ export class IpcConnection {
     return true;
   }
 
-  /** Returns the error; empty for none. */
+  /** Handles the client's handshake. Returns an error message, or the empty string on success. */
   #greet(body: StructFields): string {
     if (body.uint("Version") > VERSION_MAX) return "Unsupported IPC version";
     if (this.#isGreeted) return "Handshake already performed";
@@ -116,7 +116,7 @@ export class IpcConnection {
     return "";
   }
 
-  /** Returns the error; empty for none. */
+  /** Checks the client's token. Returns an error message, or the empty string on success. */
   #authenticate(body: StructFields): string {
     const { authKey, log } = this.#deps;
     if (authKey === "" || isSame(body.text("AuthKey"), authKey)) {

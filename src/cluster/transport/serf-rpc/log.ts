@@ -44,7 +44,7 @@ export class IpcLog implements Observer {
     for (const listener of this.#listeners) listener({ level, text });
   };
 
-  /** Reports lines with at least this level, starting with the stored ones. */
+  /** Passes log lines at `level` or above to `listener`: first the buffered lines, then new ones as they are logged. */
   follow(level: LogLevel, listener: (text: string) => void): () => void {
     const least = LEVELS.indexOf(level);
     const show = (line: Line): void => {

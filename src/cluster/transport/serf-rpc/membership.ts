@@ -10,7 +10,7 @@ import type {
   Tags,
 } from "#cluster/gossip";
 
-/** The membership functions that tools use. */
+/** The gossip membership operations that RPC clients, such as the `serf` CLI, can invoke. */
 export interface IpcMembership {
   readonly name: string;
   readonly tags: Tags;

@@ -58,7 +58,10 @@ export class IpcSession {
     else this.send(seq, record);
   }
 
-  /** `stop` is called when the stream is stopped or the connection is closed. Throws if there are too many. */
+  /**
+   * Registers a stream. `stop` is called when the stream is stopped or the connection closes. Throws if the connection
+   * already has the maximum number of streams.
+   */
   addStream(seq: number, stop: () => void): void {
     if (this.#streams.has(seq)) throw invalid("Stream with given sequence exists");
     if (this.#streams.size >= limits.ipcStreamsMax) {
@@ -77,8 +80,8 @@ export interface IpcCommand {
   /** Whether a body follows the header of the request. */
   readonly hasBody: boolean;
   /**
-   * Whether a body follows the response header, even if it is an error, because clients wait
-   * for it.
+   * Whether a body follows the response header. If true, error responses need a body too, because clients always wait
+   * for one.
    */
   readonly hasResponseBody: boolean;
   /** Runs the command and sends its response. A thrown error becomes the response. */

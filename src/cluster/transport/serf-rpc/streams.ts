@@ -11,7 +11,7 @@ export function follow(session: IpcSession, seq: number, body: StructFields): vo
   const wants = wanted(body.text("Type"));
   let unsubscribe: () => void = () => undefined;
   session.addStream(seq, () => unsubscribe());
-  // The confirmation must precede the first record.
+  // Respond to the request before subscribing, because the client must receive the response before the first event.
   session.send(seq);
   unsubscribe = session.membership.subscribe((event) => {
     const record = recordOf(session, event);
@@ -19,7 +19,7 @@ export function follow(session: IpcSession, seq: number, body: StructFields): vo
   });
 }
 
-/** Streams the lines of this server's log. */
+/** Streams this server's diagnostic log lines to a `serf monitor` client. */
 export function monitor(session: IpcSession, seq: number, body: StructFields): void {
   const level = levelOf(body.text("LogLevel") || "DEBUG");
   if (level === undefined) throw new ProglogError("INVALID_ARGUMENT", "Unknown log level");

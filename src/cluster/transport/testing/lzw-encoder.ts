@@ -31,7 +31,7 @@ export function deflateLzw(bytes: Uint8Array): Uint8Array {
   let width = 9;
   let last = END;
   let overflow = 512;
-  // The code of the next entry. At the largest code, the table is cleared.
+  // Allocates the code for the next dictionary entry. Clears the dictionary when the largest code is reached.
   const step = (): boolean => {
     last += 1;
     if (last === overflow) {

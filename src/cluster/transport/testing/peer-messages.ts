@@ -13,8 +13,8 @@ const flag = fc.boolean();
 const u16 = fc.nat(0xffff);
 
 /**
- * Entries of most types, with small payloads, which are copied, and large ones. Feature level entries have their own
- * test.
+ * Generates entries of most types. Payloads are both small and large, because the codec copies only small ones into the
+ * frame. Feature level entries have their own test.
  */
 export const entry: fc.Arbitrary<Entry> = fc
   .record({
@@ -59,7 +59,10 @@ const marker = fc.record({
   state: fc.uint8Array(),
 });
 
-/** The fields of each kind. They deliberately duplicate the table in the codec. */
+/**
+ * Generators for the fields of each Raft message kind. They deliberately repeat the codec's table instead of being
+ * derived from it.
+ */
 const FIELDS: Readonly<Record<MessageKind, Readonly<Record<string, fc.Arbitrary<unknown>>>>> = {
   requestVote: { lastIndex: number, lastTerm: number, transfer: flag },
   requestVoteResponse: { rejected: flag },

@@ -50,7 +50,8 @@ export function fuzzFrames(frames: readonly Frame[], count: number, random: Rand
   for (let i = 0; i < count; i++) {
     const frame = frames[below(random, frames.length)];
     if (frame === undefined) break;
-    // Modifications inside the checksum and the encryption reach deeper layers.
+    // Strip the checksum header half of the time. Otherwise the checksum would reject the mutated frame before it
+    // reached the inner decoders.
     const isInside = chance(random, 0.5) && frame.layers[0] === "crc";
     const bytes = mutate(isInside ? frame.bytes.subarray(5) : frame.bytes, frames, random);
     const isRead =
