@@ -5,7 +5,10 @@ import type { CallOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
 import type { RetrySettings } from "./retry.ts";
 
-/** To make whole topics the default, add `partition: "all"`: see {@link WholeTopicConnectOptions}. */
+/**
+ * Options for `connect`. To make `topic(name)` select all partitions by default, add `partition: "all"`. See
+ * {@link WholeTopicConnectOptions}.
+ */
 export interface ConnectOptions extends PasswordOptions {
   /**
    * The timeout of a call with a single response, including retries. It also applies to each batch of a
@@ -21,7 +24,8 @@ export interface ConnectOptions extends PasswordOptions {
   /** `@grpc/grpc-js` channel credentials. Cannot be combined with `tls` or a password. */
   readonly credentials?: ChannelCredentials | undefined;
   /**
-   * The topic of the client's own record methods, which use its partition 0.
+   * The topic for methods that are called directly on the client, such as `client.produce()`. These methods use
+   * partition 0.
    * @defaultValue `"default"`
    */
   readonly topic?: string | undefined;
@@ -45,7 +49,10 @@ export interface ConnectOptions extends PasswordOptions {
   readonly recordBytesMax?: number | undefined;
 }
 
-/** `partition: "all"` cannot be combined with `topic` or `log`. */
+/**
+ * Options for a client whose `topic(name)` selects all partitions. Such a client does not accept the `topic` or `log`
+ * option.
+ */
 export interface WholeTopicConnectOptions
   extends Omit<ConnectOptions, "topic" | "log">, WholeTopicsDefault {}
 

@@ -21,7 +21,7 @@ export const DEFAULT_RETRY: RetryPolicy = {
   delayMsMax: baseLimits.retryDelayMsMax,
 };
 
-/** Enough attempts to continue after a restart of the servers. */
+/** The retry policy for reads with `follow`. It allows enough attempts to outlast a restart of the servers. */
 export const FOLLOW_RETRY: RetryPolicy = {
   ...DEFAULT_RETRY,
   attemptsMax: baseLimits.followRetryAttemptsMax,
@@ -30,7 +30,10 @@ export const FOLLOW_RETRY: RetryPolicy = {
 /** The `retry` option. A missing field keeps its default. */
 export type RetrySettings = { readonly [Name in keyof RetryPolicy]?: number | undefined };
 
-/** Throws `INVALID_ARGUMENT` for a field that would make the pauses NaN or the attempts endless. */
+/**
+ * Merges the `retry` option with the defaults. Throws `INVALID_ARGUMENT` for a non-numeric field, which would otherwise
+ * cause NaN delays or endless retries.
+ */
 export function retryPolicyOf(
   given: RetrySettings | undefined,
   defaults: RetryPolicy,
@@ -142,7 +145,8 @@ export async function beforeRetry(
   const pauseMs = Math.max(backoff.pauseMs(error), budget.take(performance.now()));
   if (performance.now() + pauseMs + limits.attemptTimeMsMin > deadlineMs) throw error;
   await waitFor(pauseMs, error, signal);
-  // The timer of a busy process fires late. An attempt just before the deadline would time out and hide the real error.
+  // Check the deadline again, because the timer can fire late in a busy process. A retry with too little time left
+  // would time out, and the caller would get that timeout instead of `error`.
   if (performance.now() + limits.attemptTimeMsMin > deadlineMs) throw error;
 }
 
@@ -159,7 +163,10 @@ export function maySucceedLater({ retryable, code }: ProglogError): boolean {
   return retryable || code === "STORAGE_FAILED";
 }
 
-/** The error for a call that was aborted between two attempts. It keeps the last attempt's outcome. */
+/**
+ * Builds the error for a call that was aborted while waiting to retry. `notAppended` is copied from the last attempt's
+ * error, so that the caller can tell whether the records may have been stored.
+ */
 export function endedAfter(last: ProglogError, aborted: ProglogError): ProglogError {
   const { code, message } = aborted;
   return new ProglogError(code, `${message}; the last attempt failed: ${last.message}`, {

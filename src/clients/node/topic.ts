@@ -103,8 +103,8 @@ export class Topic {
   }
 
   /**
-   * Appends a record after a delay, on a cron schedule, or unless it is a duplicate. Resolves once the
-   * request is durable.
+   * Appends a record after a delay or on a cron schedule. With `dedupeId`, a duplicate is not appended.
+   * Resolves once the request is durable.
    *
    * @throws `INVALID_ARGUMENT` for an invalid time, cron expression or option, and for the topic
    * `default`.
@@ -206,8 +206,8 @@ export class Topic {
   }
 
   /**
-   * Changes when a delayed record is due; `delayMs: 0` releases it now. Resolves with whether it was
-   * pending.
+   * Changes when a delayed record is due. `delayMs: 0` makes it due now. Resolves to true if the record
+   * was still pending.
    *
    * @throws `UNKNOWN_LOG` if the topic does not exist.
    * @example

@@ -10,7 +10,10 @@ export function processWarnings(): Warnings {
 }
 
 export const warnings: Warnings = processWarnings();
-/** Separate from `warnings`, so that records with many distinct field names do not exhaust its limit. */
+/**
+ * Each `Warnings` instance emits a limited number of warnings. Warnings about fields use their own instance, so that
+ * records with many distinct field names cannot suppress other warnings.
+ */
 const fieldWarnings = processWarnings();
 
 export function warnOfIgnoredFields(record: unknown): void {

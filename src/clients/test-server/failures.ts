@@ -33,7 +33,7 @@ export class Failures {
   /** The workers and Kafka groups whose failures have been thrown to the test since the last `clear` or `reset`. */
   readonly #reported = new Set<string>();
   #hasTimedOut = false;
-  /** The failure that `peek` has thrown. */
+  /** The failure that `peek` last threw, kept so that later calls throw it again until it is consumed. */
   #peeked: Error | undefined;
 
   constructor(replicas: Replicas, link: ServerLink, options: FailuresOptions) {
@@ -42,7 +42,10 @@ export class Failures {
     this.#options = options;
   }
 
-  /** Reports a failure once. A handler's error is thrown as it is, so that the test runner shows its diff and its line. */
+  /**
+   * In strict mode, throws the next failure and consumes it. A handler's error is thrown unwrapped, so that the test
+   * runner shows the assertion's diff and source line.
+   */
   check(): void {
     if (!this.#options.strict) return;
     const failure = this.#next();
@@ -100,7 +103,8 @@ export class Failures {
       yield failOnError ? departure : { untilMs: Infinity };
     }
     if (!failOnError) return;
-    // Wait for results in flight, because only the response tells a worker whether the server rejected its outputs.
+    // Wait for workers that are still sending their handlers' results. The server may reject the records that a handler
+    // produced, and the worker only learns of that failure from the response.
     for (const worker of this.#link.workers) {
       if (worker.hasResults?.() !== true) continue;
       const text = `a worker of the group "${worker.group}" is sending its results`;

@@ -36,7 +36,8 @@ export class HeldPorts {
   }
 
   /**
-   * Gives the port with this name to an agent. The port closes when that agent stops, unless `cut` was called first.
+   * Routes the named port's connections to an agent, and opens the port on first use. The port closes when the agent
+   * stops, unless `cut` has detached the agent first.
    */
   async open<Options extends Listening>(
     name: string,
@@ -59,7 +60,10 @@ export class HeldPorts {
     return { address: port.address, stop };
   }
 
-  /** Takes the ports from their agent, and breaks its connections. */
+  /**
+   * Detaches the agent from all ports, and closes the existing connections. The ports keep listening, and `newcomers`
+   * determines what happens to new connections.
+   */
   cut(newcomers: Newcomers): void {
     this.#newcomers = newcomers;
     for (const { held } of this.#ports.values()) held.accept = undefined;

@@ -20,9 +20,9 @@
  * - In the package, fake timers of a test runner do not affect the server (`real-timers.ts`).
  * - Any number of servers can run concurrently, each with its own time.
  * - `advance` moves only the wall clock (`test-clock.ts`), so leases, sessions and elections are unaffected.
- * - `reset` starts new agents behind the same ports (`held-ports.ts`), so no state can survive it.
- * - `clear` keeps the agents, and only moves offsets forward (`clear.ts`), so clients need not notice it.
- * - What Kafka consumers have left to do is inferred from their requests (`kafka/`), and so are their crashes.
+ * - `reset` starts new agents behind the same ports (`held-ports.ts`), so no server state survives a reset.
+ * - `clear` keeps the agents, and only moves offsets forward (`clear.ts`), so clients' offsets stay usable.
+ * - The unfinished work and the crashes of Kafka consumers are inferred from their requests (`kafka/`).
  * - Only `failOnError` turns crashes and handler errors into rejections (`failures.ts`).
  *
  * Data is not fsynced unless `settings` say so. To simulate a restart, close the server and start another one with the

@@ -1,15 +1,18 @@
 /** How long `idle` waits for workers by default. In `advance`, the timeout restarts at each step of the clock. */
 export const idleTimeoutMs = 10_000;
 /**
- * How long `advance` waits for handlers that were already running. The wait is limited because the test may let them
- * finish only afterwards.
+ * How long `advance` waits for handlers that were running before it was called. An unlimited wait could deadlock,
+ * because the test may unblock these handlers only after `advance` returns.
  */
 export const earlierHandlersWaitMs = 2_000;
 /** The polling interval of waits, for changes that no event reports. */
 export const lookIntervalMs = 10;
 /** The timeout for an election, or for a replica to join its cluster. */
 export const clusterTimeoutMs = 60_000;
-/** The maximum number of retention passes at one point in time. Each deletes at least a tenth of what is due. */
+/**
+ * The maximum number of retention passes that run without moving the clock. Each pass deletes at least a tenth of the
+ * data that is due for deletion.
+ */
 export const retentionPassesMax = 100;
 /** The maximum number of items, such as handlers or groups, that an error message lists. */
 export const namedInErrorMax = 10;
@@ -22,7 +25,10 @@ export const heldConnectionsMax = 1_024;
 export const producerIdsPerReset: number = 2 ** 32;
 /** The largest argument of `advance`: a thousand years, so that times stay within the range of `Date`. */
 export const advanceMsMax: number = 1_000 * 365 * 24 * 3_600_000;
-/** Without `strict`, and in `clear`, the wait for a Kafka consumer or a table ends after this long without progress. */
+/**
+ * How long to wait for a Kafka consumer or a table that makes no progress. `clear` always gives up after this time.
+ * `idle` and `advance` give up only if `strict` is off.
+ */
 export const stalledMs = 2_000;
 /** `clear` waits this long for the handlers that it has aborted, because they may still append. */
 export const abortedHandlersWaitMs = 1_000;
@@ -48,15 +54,18 @@ export const trackedMax = 100_000;
 /** The pause after a table has failed to catch up. */
 export const tableRetryMs = 250;
 /**
- * During `advance`, the server's clock should gain on real time. While its lead changes by no more than this,
- * `SelfScheduling` considers it stuck at real-time speed.
+ * Used to detect that `advance` moves the server's clock no faster than real time. That is assumed while the difference
+ * between the two clocks changes by no more than this amount.
  */
 export const creepToleranceMs = 1_000;
-/** How many steps of `advance` must schedule a record with `at` before a job counts as scheduling itself. */
+/**
+ * A job is suspected of rescheduling itself only after records were scheduled with the `at` option in this many clock
+ * steps of one `advance` call.
+ */
 export const creepStepsMin = 5;
 /** The maximum number of bytes of a key or a value that an error shows. */
 export const shownBytesMax = 100;
-/** A connection that has only bootstrapped is expected to send its next request within this time. */
+/** How long to wait for the next request on a connection that has sent only bootstrap requests, such as ApiVersions. */
 export const newConnectionWaitMs = 150;
 /**
  * How long to wait before classifying a member's departure. By then its connections should have closed, and the other
@@ -64,8 +73,8 @@ export const newConnectionWaitMs = 150;
  */
 export const departureWaitMs = 500;
 /**
- * A consumer that refetches one record this many times counts as failing. kafkajs's default backoff gets there in about
- * 2 s.
+ * A consumer counts as failing once it has refetched the same record this many times. With kafkajs's default backoff,
+ * that takes about 2 s.
  */
 export const refetchesMax = 3;
 /**

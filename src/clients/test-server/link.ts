@@ -18,7 +18,10 @@ export class ServerLink implements LinkedServer {
   fakeNow: (() => number) | undefined;
   /** The first failed assertion in a handler that no wait has reported yet. */
   #failedAssertion: Error | undefined;
-  /** Each worker's first error that was neither passed to `onError` nor thrown by a wait. */
+  /**
+   * The first error of each worker that has not yet reached the test, either through `onError` or as a rejection of a
+   * call such as `idle`.
+   */
   readonly unhandled: Map<string, Error> = new Map();
 
   readonly nextTurn = (callback: () => void): void => void setImmediate(callback);
@@ -52,7 +55,8 @@ export class ServerLink implements LinkedServer {
 }
 
 /**
- * Wraps an error with `message`. The application's own errors stay as they are, because their stacks show the handler.
+ * Wraps `cause` in an error with `message`. An application's own `Error` is returned unwrapped, because its stack trace
+ * points to the failing handler.
  */
 function withContext(cause: unknown, message: string): Error {
   if (cause instanceof ProglogError) {

@@ -11,13 +11,13 @@ export interface Unfinished {
   /** Changes whenever the work advances. */
   readonly progress: string | number;
   readonly text: string;
-  /** The consumer is dead, its crash has been reported, and no other member can take over. */
+  /** True if the work cannot finish: its consumer was reported as crashed, and no other group member can take over. */
   readonly isAbandoned?: boolean;
 }
 
 /**
- * An event that may lead to work, such as an in-flight request. It delays a wait until the monotonic time `untilMs` at
- * most, and never causes a warning or an error.
+ * An event that may lead to work, such as an in-flight request. `idle`, `advance` and `clear` wait for the event until
+ * `untilMs` (monotonic time) at the latest. Reaching that time causes no warning or error.
  */
 export interface Expected {
   readonly untilMs: number;
@@ -34,7 +34,10 @@ export class Patience {
   readonly #isStrict: boolean;
   readonly #givenUp = new Set<string>();
   #seen = new Map<string, Pick<Unfinished, "progress"> & { readonly sinceMs: number }>();
-  /** When the wait with the deadline `endMs` began, or last saw unfinished work. */
+  /**
+   * `atMs` is when unfinished work was last seen, or when the current wait began if none was seen. `endMs` is that
+   * wait's deadline, which is used to detect the start of a new wait.
+   */
   #lastWork = { endMs: NaN, atMs: 0 };
   /**
    * Set when the call has waited too long for nothing but `Expected` items, which it ignores from then on. Otherwise a
@@ -47,7 +50,10 @@ export class Patience {
     this.#isStrict = isStrict;
   }
 
-  /** Returns the items that the call must still wait for. After `endMs`, only a strict call has any. */
+  /**
+   * Returns the items that the call must still wait for. After the deadline `endMs`, the result is empty unless the
+   * call is strict.
+   */
   awaited(pending: readonly Pending[], endMs: number): Pending[] {
     const nowMs = foregroundClock.monotonic();
     const before = this.#seen;

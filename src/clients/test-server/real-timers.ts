@@ -12,11 +12,15 @@ import { runInNewContext, runInThisContext } from "node:vm";
 
 type Callback = (...args: unknown[]) => void;
 
-/** Jest runs tests in a context with copies of the globals, and replaces only the copies. */
+/**
+ * The global object outside Jest's sandbox. Jest's fake timers replace only the sandbox's copies of the globals, so
+ * this object still has the originals.
+ */
 const outside = runInThisContext("globalThis") as typeof globalThis;
 
 /**
- * Returns a bound method from the object's prototype, where a spy does not replace it. In Bun, it is an own property.
+ * Returns the original method, bound to `object`. The method is read from the prototype, because test spies are
+ * installed on the object itself. Falls back to the object's own property, which is where Bun defines the method.
  */
 function methodOf<T extends object, Name extends keyof T>(object: T, name: Name): T[Name] {
   const method = (Object.getPrototypeOf(object) as Partial<T>)[name] ?? object[name];

@@ -1,4 +1,4 @@
-/** The agents of a test server: how they start, crash and start again. */
+/** Starts, crashes and restarts the in-process servers (agents) that make up a test server. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -58,7 +58,10 @@ export class Replicas {
   clock: TestClock;
   /** Listeners that are called when the leader's consumers may have become idle. */
   readonly onRest: Set<() => void> = new Set();
-  /** Shared by all replicas, because group members outlast a leader. */
+  /**
+   * Tracks Kafka clients. All replicas share one instance, because consumers stay in their groups across a leader
+   * change.
+   */
   kafka: KafkaTraffic = new KafkaTraffic(() => this.wake());
   onScheduledAt: Seam["onScheduledAt"] | undefined;
   readonly #options: ReplicasOptions;
@@ -151,7 +154,7 @@ export class Replicas {
     return this.#until("no replica has become the leader", () => this.leader);
   }
 
-  /** Resolves when every replica can serve all that is committed now. */
+  /** Resolves once all records committed before this call can be read from every running replica. */
   async caughtUp(): Promise<void> {
     await Promise.all(this.up.map(({ replica }) => replica.readBarrier()));
   }
@@ -159,7 +162,8 @@ export class Replicas {
   async close(): Promise<void> {
     this.kafka.forgetConnections();
     try {
-      // A graceful shutdown would wait to transfer leadership to replicas that are stopping too.
+      // Stop a cluster by crashing its replicas. In a graceful shutdown, the leader would wait to transfer leadership
+      // to replicas that are also stopping.
       if (this.#replicas.length === 1) await this.up[0]?.agent.close();
       else await Promise.all(this.#replicas.map((replica) => this.#crash(replica, "are closed")));
     } finally {
@@ -183,7 +187,7 @@ export class Replicas {
           clock: this.clock,
           portOpener: (name) => (options, open) => replica.ports.open(name, options, open),
           producerIdOffset: (this.#starts - 1) * limits.producerIdsPerReset,
-          // The other replicas get the term from the first one.
+          // Only the first replica needs the Raft term from before the reset. The others learn the term when they join.
           previousTerm: this.up.length === 0 ? this.#previousTerm : 0,
           interceptKafka: this.#options.interceptsKafka ? this.kafka.intercept : undefined,
           onScheduledAt: (topic, atMs) => this.onScheduledAt?.(topic, atMs),

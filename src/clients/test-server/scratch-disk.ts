@@ -25,7 +25,7 @@ export const scratchDisk: Disk = withPosixRules({
 
 function fileOf(descriptor: number): DiskFile {
   let closed: Promise<void> | undefined;
-  /** Repeats short reads and writes, until the end of the file. */
+  /** Repeats a partial read or write until all bytes are transferred or the end of the file is reached. */
   const transfer = (
     call: (file: number, bytes: Uint8Array, at: number, length: number, position: number) => number,
     bytes: Uint8Array,

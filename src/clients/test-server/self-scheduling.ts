@@ -3,8 +3,9 @@ import * as limits from "./limits.ts";
 import type { TestClock } from "./test-clock.ts";
 
 /**
- * Detects a job that schedules its next run relative to the real `Date.now()`. Once the server is ahead by the job's
- * interval, each run is due just after the previous one, so `advance` moves no faster than the real time.
+ * Detects a job that schedules its next run at the real `Date.now()` plus an interval. Such a run is never due more
+ * than one interval ahead of real time. Because `advance` stops at each run, it would then move the server's clock no
+ * faster than real time.
  */
 export class SelfScheduling {
   readonly #clock: TestClock;

@@ -38,7 +38,10 @@ export function* starvedConsumers(
   }
 }
 
-/** Auto-created topics with unread records, whose names resemble that of an explicitly created topic. */
+/**
+ * Yields an error for each topic that a producer probably wrote to because of a typo. Such a topic was auto-created,
+ * has records but no consumer, and has a name similar to that of an explicitly created topic.
+ */
 export function* misdirectedRecords(
   { topics }: Controls,
   workers: readonly LinkedWorker[],
@@ -107,9 +110,11 @@ export function describeTopics(topics: Topics, wanted: string): string {
 }
 
 /**
- * Returns the topic that a subscription probably meant. kafkajs creates the topics that it subscribes to, even misspelt
- * ones. Healthy applications have unused topics too, so a name is suspect only if it resembles that of an explicitly
- * created topic whose records the group does not read.
+ * If the subscribed `topic` looks like a typo, returns the topic that was probably intended.
+ *
+ * kafkajs auto-creates the topics that it subscribes to, so a typo results in an empty topic. Correct applications can
+ * have empty topics too. A typo is therefore assumed only if an explicitly created topic has a similar name, contains
+ * records, and is not read by the group.
  */
 function intendedTopic(
   topics: Topics,

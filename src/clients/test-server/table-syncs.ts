@@ -55,7 +55,8 @@ export class TableSyncs {
       await table.sync();
       state.version = version;
     } catch {
-      // The table reports its own errors, and leaves the set if it cannot continue.
+      // Ignore the error, which the table reports itself. A table that has failed permanently is removed from
+      // `#tables`. For any other table, pause before the next sync.
       if (this.#tables.has(table)) await sleep(foregroundClock, limits.tableRetryMs);
     }
     state.isSyncing = false;

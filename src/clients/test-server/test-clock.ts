@@ -2,8 +2,8 @@ import { type Clock, systemClock } from "#base";
 import { unfakedNow } from "./fake-date.ts";
 
 /**
- * The real time plus what a test has skipped. Only `now` moves: leases, sessions and elections follow the monotonic
- * time and the timers, and so are unaffected.
+ * A clock that a test can move forward. Only the wall-clock time (`now`) jumps. Leases, sessions and elections use
+ * monotonic time and timers, so they are unaffected.
  */
 export class TestClock implements Clock {
   readonly #startOffsetMs: number;
@@ -30,7 +30,10 @@ export class TestClock implements Clock {
     return this.#heldAtMs === undefined ? this.#skippedMs : this.#heldAtMs - this.#unskippedMs();
   }
 
-  /** Freezes `now` at this time or a later one, so that what becomes due does not depend on the speed of handlers. */
+  /**
+   * Freezes `now` at `atMs`, or at the current time if that is later. While the clock is frozen, the speed of handlers
+   * cannot affect which records become due.
+   */
   holdAt(atMs: number): void {
     this.#heldAtMs = Math.max(atMs, this.now());
   }

@@ -60,14 +60,14 @@ export interface TestServerOptions {
    */
   readonly dataDir?: string | undefined;
   /**
-   * 3 runs a cluster in this process, for `failover`. Ports in the options, and all addresses except
-   * `address`, are then the first replica's.
+   * The number of servers. Use 3 to run a cluster in this process, which `failover` requires. Configured ports then
+   * apply to the first replica. `server.address` lists all replicas, and the other addresses point to the first one.
    * @defaultValue 1
    */
   readonly replicas?: 1 | 3 | undefined;
   /**
-   * `idle` and `advance` reject if a Kafka consumer or a table is stuck, or if an assertion fails in a
-   * worker's handler, and `advance` never overtakes a handler.
+   * Makes `idle` and `advance` reject if a Kafka consumer or a table is stuck, or if an assertion fails in a worker's
+   * handler. `advance` also waits for all running handlers before it moves the clock.
    * @defaultValue `false`
    */
   readonly strict?: boolean | undefined;

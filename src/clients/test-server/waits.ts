@@ -47,7 +47,7 @@ export class Waits {
   readonly #tables: TableSyncs;
   readonly #options: WaitsOptions;
   readonly #closing: AbortSignal;
-  /** The handlers that have outlasted an `advance`. The next one does not wait for them again. */
+  /** The ids of handlers that an earlier `advance` gave up waiting for. Later calls do not wait for them again. */
   #outlasting = NONE;
 
   constructor(
@@ -122,8 +122,8 @@ export class Waits {
   async workersStarted(): Promise<void> {
     const endMs = foregroundClock.monotonic() + limits.idleTimeoutMs;
     while (foregroundClock.monotonic() < endMs) {
-      // Skip workers without a free slot: a `for await` loop cannot call the server while its body runs, and the body
-      // may be waiting for the test.
+      // Do not wait for workers that are at their concurrency limit, which could deadlock. A `for await` worker cannot
+      // contact the server while its loop body runs, and that body may be waiting for the test.
       const ready = [...this.#workers].filter((worker) => worker.hasFreeSlot());
       const activity = this.#replicas.leader?.consumers.activity(ready);
       if (activity?.starting.length === 0) return;
@@ -131,7 +131,10 @@ export class Waits {
     }
   }
 
-  /** For `clear`: resolves when Kafka consumers have their positions, and no handler can append any more. */
+  /**
+   * Used by `clear`. Waits until Kafka consumers have started fetching and running handlers have ended, so that no
+   * handler appends to a topic after it has been cleared.
+   */
   async handlersEnded(haveReturned: () => boolean): Promise<void> {
     const untilMs = foregroundClock.monotonic() + limits.abortedHandlersWaitMs;
     await this.#begin();
@@ -147,7 +150,10 @@ export class Waits {
     return this.#drain(({ topics }) => this.#tables.pending(topics));
   }
 
-  /** Call it after `clear` or `reset`, because lease ids then start over. */
+  /**
+   * Empties the set of handlers that `advance` ignores. Call this after `clear` or `reset`: handlers are identified by
+   * lease id, and new handlers will reuse the old ids.
+   */
   forgetHandlers(): void {
     this.#outlasting = NONE;
   }
@@ -268,7 +274,10 @@ export class Waits {
     ];
   }
 
-  /** Yields a function that describes each unfinished item, because only an error needs the text. */
+  /**
+   * Yields one function per piece of unfinished work. The function builds a description, which is deferred because only
+   * error messages need it.
+   */
   *#unfinished(activity: Activity | undefined, wait: Wait): Generator<() => string, void> {
     if (activity === undefined) {
       yield () => "no leader has loaded the consumer state yet";
@@ -315,8 +324,9 @@ export class Waits {
   }
 
   /**
-   * Whether a worker of the group can take another record. Workers in this process are asked directly. A pending poll
-   * on the server (`hasPolls`) is only the fallback, because even a free worker has none between two requests.
+   * Whether a worker of the group can take another record. Workers in this process are checked directly. The fallback
+   * is `hasPolls`: whether the server has a pending poll from the group. That is less reliable, because even an idle
+   * worker has no pending poll between two requests.
    */
   #hasFreeSlot({
     topic,
@@ -356,8 +366,8 @@ function nextAtMsOf({ releaseAtMs, groups }: Activity): number {
 }
 
 /**
- * Repeats retention until nothing changes. One pass deletes only part of what is due, so that an operator can notice a
- * wrong setting.
+ * Runs retention passes until nothing more is deleted. One pass is not enough, because the server deletes gradually to
+ * give an operator time to notice a wrong retention setting.
  */
 async function applyRetention({ replica }: Running): Promise<void> {
   for (let pass = 0; pass < limits.retentionPassesMax; pass++) {

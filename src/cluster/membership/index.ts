@@ -1,9 +1,9 @@
 /**
  * # cluster/membership: a list of the members, kept current by gossip
  *
- * Drives the core in `gossip/`: gives it time, packets and streams, and reports its decisions as events. Joins other
- * members, stores their addresses for the next start, and changes the gossip keys when the cluster asks for it. The
- * core alone decides which members are alive.
+ * Runs the gossip state machine in `gossip/` (the *core*): passes it clock ticks and network input, and emits its
+ * events. This module also joins the cluster, saves member addresses for the next start, and applies gossip key
+ * changes. Only the core decides which members are alive.
  *
  * ```ts
  * await using membership = await Membership.start({ name, address, tags, wire, keys, codec });
@@ -19,7 +19,7 @@
  *   Otherwise other members would be suspected for messages that this process did not read.
  * - The snapshot is optional. Without it, a restart needs a seed address, but nothing else is lost.
  *
- * `reconcile.ts` decides for the leader of the replicated log which members join its configuration.
+ * `reconcile.ts` decides which gossip members the Raft leader adds to the Raft configuration.
  *
  * Encoding and sockets belong to `transport/`. Reactions to events belong to their subscribers.
  */

@@ -11,7 +11,7 @@ export interface JoinerDeps {
   readonly addresses: Addresses;
   /** This member's own address. It is skipped, because a seed's DNS name can resolve to all members. */
   readonly own: Address;
-  /** Exchanges the state with the member at an address. Rejects with the reason. */
+  /** Exchanges gossip state with the member at `to`. Rejects if the exchange fails. */
   readonly exchange: (to: Address, ignoreOld: boolean) => Promise<void>;
 }
 
@@ -24,8 +24,8 @@ export class Joiner {
   }
 
   /**
-   * Tries each address once, and resolves to the number of joined members. Rejects with `UNAVAILABLE` if there is none, and
-   * `INVALID_ARGUMENT` for an invalid address.
+   * Tries each address once, and resolves to the number of members that responded. Rejects with `UNAVAILABLE` if all
+   * attempts failed, and with `INVALID_ARGUMENT` for an invalid address.
    */
   async once(addresses: readonly string[], ignoreOld: boolean): Promise<number> {
     return countOf(await this.#attempt(addresses, { ignoreOld }));
@@ -141,7 +141,7 @@ interface Outcome {
   readonly failures: string[];
 }
 
-/** The number of joined members. Throws if all seeds have failed. */
+/** Returns the number of members that responded to the join. Throws if all seeds have failed. */
 function countOf({ joined, failures }: Outcome): number {
   if (joined > 0 || failures.length === 0) return joined;
   throw new ProglogError("UNAVAILABLE", failures.join("; "));
@@ -167,7 +167,7 @@ export function isSeed(text: string): boolean {
   }
 }
 
-/** Parses `host:port`, with an IPv6 host in brackets. The default is Serf's port. */
+/** Parses `host:port`. An IPv6 host must be in brackets. If the port is omitted, Serf's default port is used. */
 export function parseSeed(text: string): Seed {
   const match = /^(?:\[([0-9A-Fa-f:.]+)\]|([^\s:[\]/]+))(?::(\d{1,5}))?$/.exec(text);
   const host = match?.[1] ?? match?.[2];

@@ -8,7 +8,10 @@ export const joinRetryMsMax = 30_000;
 /** How many seeds are contacted concurrently, and how many random members from the snapshot are tried as well. */
 export const joinsAtOnceMax = 16;
 export const rememberedTriedMax = 16;
-/** The maximum burst of log lines about members. After that, one line is logged per `gossipComplaintIntervalMs`. */
+/**
+ * How many log lines about membership changes may be written in a burst. Further lines are limited to one per
+ * `gossipComplaintIntervalMs`.
+ */
 export const memberLinesMax = 256;
 /** The interval at which a member checks whether it has lost all others. */
 export const rejoinCheckMs = 30_000;
@@ -22,7 +25,7 @@ export const snapshotMembersMax = 1_024;
  */
 export const membershipRoundsMax = 1_000;
 
-/** The tick of the gossip core. */
+/** The duration of one tick, the unit of time in the gossip state machine. */
 export const gossipTickMs = 10;
 /** Minimum time between two updates of the gauges. */
 export const gossipGaugesIntervalMsMin = 1_000;

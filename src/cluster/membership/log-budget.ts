@@ -3,8 +3,9 @@ import * as gossipLimits from "../gossip/limits.ts";
 import * as limits from "./limits.ts";
 
 /**
- * Limits log lines about members. A normal cluster never reaches the limit. In a flood, one line a second is logged,
- * because every holder of the gossip key can report thousands of failures a second. The metrics count all of them.
+ * Rate-limits log lines about members, because any process with the gossip key can report thousands of member failures
+ * per second. After an initial burst, one line per second is logged. A normal cluster never reaches this limit, and the
+ * metrics still count every event.
  */
 export class LogBudget {
   readonly #observer: Observer;

@@ -191,10 +191,13 @@ export class Membership implements AsyncDisposable {
   }
 
   /**
-   * Joins through these addresses or those of the last run, and joins again when no other member is left, for example
-   * after a long partition. Seeds that are not among the known members are joined too, because servers that start at the
-   * same time can form two groups. Resolves when the membership is closed. Throws `INVALID_ARGUMENT` for an invalid
-   * address.
+   * Joins the cluster through the seeds in `addresses`, or through the members saved before the last restart. Rejoins
+   * whenever no other member is left, for example after a long network partition.
+   *
+   * Also periodically contacts the seeds that are not known members, because servers that start at the same time can
+   * form two separate gossip clusters.
+   *
+   * Resolves when this instance is closed. Throws `INVALID_ARGUMENT` for an invalid address.
    */
   keepJoined(addresses: readonly string[]): Promise<void> {
     addresses.forEach(parseSeed);
@@ -290,7 +293,10 @@ export class Membership implements AsyncDisposable {
     if (this.#closing === undefined) this.#drive(() => this.#gossip.step(input));
   }
 
-  /** Rejects if the membership is closed, which can happen while the name of a seed is resolved. */
+  /**
+   * Exchanges gossip state with the member at `to`. Rejects if this instance is closed, which may have happened during
+   * the DNS lookup of the seed.
+   */
   async #exchange(to: Address, ignoreOld: boolean): Promise<void> {
     this.#checkOpen();
     const end = new Deferred<void>();
@@ -330,7 +336,10 @@ export class Membership implements AsyncDisposable {
     observer.gauge("gossip_broadcasts_waiting", waiting);
   }
 
-  /** Gives an input to the core, and executes its output. Inputs that arise meanwhile are processed in the same call. */
+  /**
+   * Calls `give`, which passes an input to the gossip state machine, and then sends the resulting messages and events.
+   * If a listener calls this method re-entrantly, the outer call handles the additional output.
+   */
   #drive<T>(give: () => T): T {
     if (this.#isDriving) return give();
     this.#isDriving = true;
@@ -345,7 +354,10 @@ export class Membership implements AsyncDisposable {
     }
   }
 
-  /** Executes the output of the core until there is none, because a listener can cause more. */
+  /**
+   * Sends the gossip state machine's pending messages, and emits its events. Repeats until nothing is pending, because
+   * an event listener can cause more output.
+   */
   #executeOutput(): void {
     for (let rounds = 0; ; rounds++) {
       const { packets, streams, replies, events, counts } = this.#gossip.ready();

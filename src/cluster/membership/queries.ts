@@ -17,7 +17,7 @@ type QueryEvent = Extract<GossipEvent, { kind: "query-ack" | "query-response" | 
 /** Unread responses. The queue is bounded, because each member sends at most an ack and a response per query. */
 type Replies = Inbox<QueryReply>;
 
-/** The running queries of this member, by their numbers in the core. */
+/** Tracks the unfinished queries that this member has sent, by the id that the gossip state machine assigned. */
 export class RunningQueries {
   readonly #running = new Map<number, Replies>();
   /** Responses that arrived during `begin`, before the number of the query was known. */
@@ -73,7 +73,10 @@ export class RunningQueries {
 
 export type RunQuery = (query: QueryOptions, signal?: AbortSignal) => AsyncIterable<QueryReply>;
 
-/** Changes the keys of all members with queries, which each member executes on its own keys. */
+/**
+ * Manages the gossip encryption keys of the cluster. Each operation is broadcast as a gossip query, and every member
+ * applies it to its own keyring.
+ */
 export class KeyQueries {
   readonly #codec: Codec;
   readonly #query: RunQuery;
@@ -83,7 +86,10 @@ export class KeyQueries {
     this.#query = query;
   }
 
-  /** Resolves when all members have responded or the query ends. `list` needs no key. */
+  /**
+   * Sends a key operation to all members. Resolves when all have responded or the query ends. `key` may be undefined
+   * for the `list` operation.
+   */
   async run(
     operation: KeyOperation,
     key: Uint8Array | undefined,
@@ -117,7 +123,7 @@ export class KeyQueries {
   }
 }
 
-/** Executes a key operation of the cluster on the keys of this member. */
+/** Applies a key operation from a gossip query to this member's keyring, and returns the response. */
 export function changeKeys(
   keys: GossipKeys,
   operation: KeyOperation,

@@ -21,13 +21,13 @@ export interface ReconcileStep {
 }
 
 /**
- * The next step from the current configuration to one with all members. A new server is added as a learner, and a
- * learner that has caught up becomes a voter. A known name with a new replica id is a server that has lost its disk. It
- * is added in the same way, and its promotion removes the old replica.
+ * Returns the next Raft configuration change towards making all gossip-discovered servers voters. A new server is added
+ * as a learner, and is promoted once it has caught up. A server that has lost its disk reappears with the same name and
+ * a new replica id. It is added like a new server, and its promotion removes the old replica.
  *
- * This never removes other servers. A failed voter stays, because it can return with its log and its votes. A server
- * that leaves gossip also stays in the configuration. A server that was removed has a cluster id, so it is not new and
- * is not added again.
+ * No other server is ever removed here, even if it fails or leaves gossip. A failed voter can return with its log and
+ * its votes. A server that was removed from the cluster is not added again, because it still has a cluster id and so
+ * fails the `isNew` check.
  */
 export function nextStep(facts: ReconcileFacts): ReconcileStep | undefined {
   const { configuration, seen, isNew, isCaughtUp } = facts;
@@ -51,7 +51,10 @@ export function candidates(
     .toSorted((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** The replica of a gossip member, from its tags. Undefined if the member is not a server of this kind. */
+/**
+ * Returns a gossip member's Raft identity, read from its tags. Returns undefined if the tags lack the expected role or
+ * a valid replica id.
+ */
 export function replicaOf(
   { name, tags }: Pick<Member, "name" | "tags">,
   named: { readonly role: string; readonly isRole: string; readonly replicaId: string },

@@ -25,7 +25,7 @@ export class Ticker {
   readonly #clock: Clock;
   readonly #tickMs: number;
   readonly #ticking: Ticking;
-  /** The clock time up to which ticks were reported. */
+  /** The monotonic time to which the state machine has been advanced. */
   #passedAt: number;
   #wakeAt = Infinity;
   #cancel: () => void = () => undefined;

@@ -28,7 +28,10 @@ export interface PartitionQueueHost {
   onIdle(key: string): void;
 }
 
-/** A producer is retired long before its sequence wraps to 0, which the servers would accept as a first batch. */
+/**
+ * The client switches to a new producer once a sequence number exceeds this value. Sequence numbers must never wrap to
+ * 0, because a server would accept a batch with sequence 0 as the producer's first batch.
+ */
 const SEQUENCE_MAX = 2 ** 30;
 
 const PRODUCER_ERRORS: ReadonlySet<ErrorCode> = new Set([
@@ -66,7 +69,7 @@ export class PartitionQueue {
   #pause: NodeJS.Timeout | undefined;
   /** When the most recent backoff pause ends or ended. */
   #resumeAtMs = 0;
-  /** How often the servers have rejected the producer since the last stored batch. */
+  /** How many times the servers have rejected the producer's identity or sequence since a batch was last stored. */
   #renewals = 0;
 
   constructor(host: PartitionQueueHost, key: string) {
@@ -79,7 +82,8 @@ export class PartitionQueue {
   }
 
   add(call: PlainCall): void {
-    // Drop finished calls. They hold no slot, so they could pile up without limit behind a waiting call.
+    // Remove finished calls from a long queue. They no longer count towards the client's concurrency limit, so any
+    // number of them could pile up behind one waiting call.
     if (this.#queue.length >= 2 * limits.clientCallsMax) this.#requeue([]);
     this.#queue.push(call);
     if (call.given.signal !== undefined) call.watch(call.given.signal, this.#schedule);
@@ -173,7 +177,8 @@ export class PartitionQueue {
       registration.request(target.log, deadlineMs - nowMs, this.#registered);
       return false;
     }
-    // A request carries only one trace, so a traced call gets its own batch unless that would make calls wait.
+    // A request can carry only one trace context, so send a traced call in a batch of its own. Do this only if the
+    // in-flight limit leaves room for one batch per queued call. Otherwise tracing would delay the other calls.
     if (first.given.trace !== undefined && this.#queue.length <= capacity) {
       first.batchRecordsMax = 1;
     }
@@ -189,7 +194,10 @@ export class PartitionQueue {
     return true;
   }
 
-  /** Resends the due batches, even those whose calls have ended, because later batches need their sequences. */
+  /**
+   * Resends the batches that need a retry. A batch is resent even if all its calls have ended, because omitting it
+   * would leave a gap in the sequence numbers, and the server would reject the later batches.
+   */
   #resend(oldest: StampedBatch, nowMs: number): void {
     const deadlineMs = lastDeadlineOf(this.#batches.flatMap(({ calls }) => calls));
     // Once a server has expired the producer's state for this partition, it accepts sequence 0 as new, so a late retry
@@ -269,7 +277,10 @@ export class PartitionQueue {
 
   // --- failures ------------------------------------------------------------------------------------
 
-  /** Handles the failure of the oldest batch. Afterwards, every remaining batch is either due or stored. */
+  /**
+   * Handles the failure of the oldest batch. Afterwards, each remaining batch is either marked for resending or known
+   * to be stored.
+   */
   #recover(oldest: StampedBatch, nowMs: number): void {
     const { rejection, wasAborted, wasPipelined, first } = oldest;
     const error = oldest.error as ProglogError;
@@ -325,7 +336,11 @@ export class PartitionQueue {
     }
   }
 
-  /** Removes the batches at and after `position`, and requeues their calls. See invariants 4 and 5. */
+  /**
+   * Removes the batches at and after `position`, and requeues their calls. The batches' sequence numbers are reused,
+   * unless an attempt had an unknown outcome. That request could still reach a server, so the client then switches to a
+   * new producer (invariants 4 and 5 of this class).
+   */
   #dissolveFrom(position: number): void {
     const batches = this.#batches.splice(position);
     const { producer, stamp } = batches[0] as StampedBatch;
@@ -343,7 +358,10 @@ export class PartitionQueue {
     }
   }
 
-  /** Retires the producer, and fails the calls of all batches with an unknown outcome. */
+  /**
+   * Stops retrying, although the outstanding batches may have been stored. Fails all calls in these batches, and makes
+   * later batches use a new producer.
+   */
   #giveUp(error: ProglogError): void {
     const isCausedByRetry = PRODUCER_ERRORS.has(error.code) || error.message === NO_RECORD_MESSAGE;
     const message = `the response to the append was lost, and the server cannot tell whether the append succeeded: ${error.message}`;
@@ -360,7 +378,8 @@ export class PartitionQueue {
   #retryLater(error: ProglogError, nowMs: number): void {
     const { retry, budget } = this.#host.calls;
     const earliestMs = nowMs + budget.take(nowMs);
-    // Calls with the same failure count share their jitter. Otherwise each would trigger a retry of all calls.
+    // Use the same random delay for all calls with the same failure count. With different delays, the queue would retry
+    // all calls each time that one call's delay expired.
     const pausesMs: number[] = [];
     let resumeAtMs = Infinity;
     for (const call of this.#openCalls()) {
@@ -385,8 +404,8 @@ export class PartitionQueue {
   }
 
   #endPause(): void {
-    // The timer of a busy process fires late. An attempt just before the deadline would time out and hide the real
-    // error.
+    // In a busy process, the backoff timer can fire late. Fail the calls that now have too little time for a retry, so
+    // that they report their last error instead of a timeout.
     const neededMs = performance.now() + limits.attemptTimeMsMin;
     for (const call of this.#openCalls()) {
       if (call.lastError && call.given.deadlineMs < neededMs) call.fail(call.lastError);

@@ -21,9 +21,11 @@ interface Calls extends PartitionQueueCalls {
 }
 
 /**
- * Runs a client's `produce()` calls. Each call takes a slot and enters its partition queue, which makes it idempotent.
- * The queue hands back the calls that get no producer stamp: conditional appends, and every call while the servers do
- * not support transient producers.
+ * Runs a client's `produce()` calls. Each call acquires a concurrency slot, and is added to the queue for its
+ * partition. The queue adds a producer stamp (id, epoch and sequence), which lets the server deduplicate retries.
+ *
+ * A call is sent without a stamp if it has an `expectedOffset`, or if the servers do not support transient producers.
+ * The queue passes such calls to `sendUnstamped`.
  */
 export class PlainAppends implements PartitionQueueHost {
   readonly calls: Calls;
@@ -31,7 +33,7 @@ export class PlainAppends implements PartitionQueueHost {
   readonly registration: Registration;
   /** The partition queues that have calls or in-flight batches, plus the queue of the latest call. */
   readonly #queues = new Map<string, PartitionQueue>();
-  /** Caches the partition key for consecutive calls with the same target. */
+  /** The previous call's target and its key in `#queues`, cached so that the key is not rebuilt for every call. */
   #last: { readonly target: RequestedTopic; readonly key: string } | undefined;
   /**
    * One timer enforces the deadlines of all calls. Request timeouts are not enough: a call may still be queued, or may

@@ -23,7 +23,10 @@ export interface ProduceCall {
   readonly reject: (error: unknown) => void;
 }
 
-/** The state of a call in its partition queue. It holds a slot of `Calls.appends` until it is over. */
+/**
+ * The state of one `produce()` call in a partition queue. The call counts towards the client's limit on concurrent
+ * appends (`Calls.appends`) until it finishes.
+ */
 export class PlainCall {
   given: ProduceCall;
   isOver = false;
@@ -66,7 +69,10 @@ export class PlainCall {
     this.given.reject(this.isSent ? withUnknownOutcome(error) : notSent(error));
   }
 
-  /** An attempt may have reached a topic that was then deleted, so no later error may say `notAppended`. */
+  /**
+   * Makes any later error of this call report `notAppended: false`. Used when an earlier attempt may have appended the
+   * record to a topic that has since been deleted.
+   */
   keepOutcomeUnknown(): void {
     const { given } = this;
     const reject = (error: unknown): void =>

@@ -53,21 +53,21 @@ interface OpenStream extends OpenCall<DuplexCall> {
 }
 
 /**
- * Sends `Produce` calls on a shared stream. Calls made in the same turn of the event loop are sent together at its end,
- * in their order, so that they share a batch and an fsync. A single call after an idle time is sent as a unary call.
+ * Sends `Produce` calls on a shared stream. Calls made in the same event loop turn are sent together and in order, so
+ * that they share a batch and an fsync. A single call after an idle period is sent as a unary RPC instead.
  *
- * Each call has its own outcome. If the stream breaks, the outcome of the sent calls is unknown, unless the server said
- * that it had responded to everything it received.
+ * Each call succeeds or fails separately. If the stream breaks, the unanswered calls may or may not have been appended,
+ * unless the server reported that it had responded to every request it received.
  *
- * A call that succeeds immediately has no timer and no promise besides that of its caller: they would cost more than
- * the rest of the call.
+ * No timer or extra promise is allocated for a call that succeeds on its first attempt, because these allocations would
+ * cost more than the rest of the call.
  */
 export class ProduceGroups {
   readonly #calls: Calls;
   readonly #queue: Attempt[] = [];
   #stream: OpenStream | undefined;
   #lastId = 0;
-  /** For calls that may share a stream: how many await a response, and when the last response arrived. */
+  /** The number of calls that await a response, and the time of the last response. Both exclude `isUnary` calls. */
   #pendingCount = 0;
   #respondedAtMs = -Infinity;
   /** False for servers before 0.2.0, which do not have `ProduceGroups`. */
@@ -81,11 +81,11 @@ export class ProduceGroups {
   send(call: ProduceAttempt): void {
     const attempt: Attempt = { call, state: "queued", forget: undefined };
     if (!call.isUnary) this.#pendingCount += 1;
-    // Flushes after the other calls that are made in this turn of the event loop.
+    // Defer the flush, so that calls made in the same event loop turn are sent together.
     if (this.#queue.push(attempt) === 1) process.nextTick(this.#flush);
   }
 
-  /** Whether an attempt is still to be sent. Fails it if it is aborted or its deadline has passed. */
+  /** Returns whether the attempt should still be sent. An aborted or timed-out attempt is failed here instead. */
   #isDue(attempt: Attempt, nowMs: number): boolean {
     const { signal, deadlineMs } = attempt.call;
     if (signal?.aborted) this.#settle(attempt, notSent(abortError(signal)));

@@ -24,7 +24,10 @@ export interface TransientProducer extends ProducerIdentity {
  */
 type Listener = (error: ProglogError | undefined) => void;
 
-/** The transient producer that all plain appends of a client share. It is registered on demand. */
+/**
+ * Registers and holds the transient producer: the producer identity that all of a client's `produce()` calls share, so
+ * that servers can deduplicate their retries. Registration happens on first use.
+ */
 export class Registration {
   #current: TransientProducer | undefined;
   readonly #connection: Connection;
@@ -78,7 +81,7 @@ export class Registration {
     this.#suspendedUntilMs = performance.now() + limits.produceUnstampedMs;
   }
 
-  /** New batches get another producer. Batches with the retired producer's stamp can still be retried. */
+  /** Stops using `producer` for new batches. Its existing batches can still be retried. */
   retire(producer: TransientProducer): void {
     if (this.#current === producer) this.#current = undefined;
   }
@@ -114,7 +117,8 @@ export class Registration {
       if (!isTransientProducer(id)) {
         this.suspend();
       }
-      // Discard the response after a freeze: a process snapshot can include it, so clones would share the producer.
+      // Use the response only if the process was not suspended during the request. A suspended process may have been
+      // snapshotted and cloned, and all clones would then use the same producer.
       else if (thawCount === this.#thawCount) {
         this.#current = {
           id,

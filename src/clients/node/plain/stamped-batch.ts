@@ -14,7 +14,7 @@ export class StampedBatch {
   state: "due" | "sent" | "failed" | "stored" = "due";
   /** The error of the last attempt. */
   error: ProglogError | undefined;
-  /** An attempt has had an unknown outcome. */
+  /** True once an attempt has failed in a way that leaves it unknown whether the server stored the batch. */
   mayBeStored = false;
   /** An earlier batch was in flight during the last attempt, so this batch may have overtaken it. */
   wasPipelined = false;
@@ -26,7 +26,7 @@ export class StampedBatch {
    */
   rejection: ProglogError | undefined;
 
-  /** Takes at least one call from the queue. */
+  /** Builds a batch from one or more calls, which are removed from the front of `queue`. */
   constructor(
     queue: Deque<PlainCall>,
     producer: TransientProducer,

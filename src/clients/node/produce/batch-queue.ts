@@ -58,7 +58,7 @@ interface Moving {
   readonly target: SendTarget;
 }
 
-/** A topic in which keys choose the partitions. */
+/** The state for a topic used with `partition: "all"`, where each record's key determines its partition. */
 interface WholeTopic {
   readonly target: SendTarget;
   readonly partitions: readonly Destination[];
@@ -126,7 +126,7 @@ export class BatchQueue {
    * enough, it also increases after every `batchBytesMax` bytes.
    */
   steps = 0;
-  /** Changes when accepted records have moved to other batches. */
+  /** A counter that increases whenever buffered records are moved to other batches, as during repartitioning. */
   moves = 0;
 
   constructor(options: BatchQueueOptions) {
@@ -156,7 +156,10 @@ export class BatchQueue {
     this.#stamping = identity ?? "none";
   }
 
-  /** Called after a test server's reset. The next batches wait for `stampWith`, and restart their sequences at 0. */
+  /**
+   * Discards the producer's identity after a test server has been reset. No batch is sealed until `stampWith` provides
+   * a new identity, and sequence numbers restart at 0.
+   */
   forgetIdentity(): void {
     assert(this.isEmpty, "the stamp is part of a sealed batch");
     this.#stamping = "unknown";
@@ -202,7 +205,10 @@ export class BatchQueue {
     );
   }
 
-  /** The topic's current partition count, if the oldest batch was rejected for stating a different count. */
+  /**
+   * If the server rejected the oldest batch because it was built for an outdated partition count, returns the topic and
+   * the current count from `error`.
+   */
   correction(error: ProglogError): { readonly topic: string; readonly count: number } | undefined {
     const oldest = this.#sealed.peek();
     if (this.#sentCount === 0 || oldest?.placed === undefined) return undefined;
@@ -216,9 +222,9 @@ export class BatchQueue {
    * partition count. Call `rewind` first. Returns false, and changes nothing, if a record could be appended twice.
    *
    * The rejected batch is not in the topic, because the server checks for a duplicate before it checks the count.
-   * Neither are later batches with the same count, because a stream's batches are appended without gaps. But a batch
-   * with a different count may be stored, if its response was lost and the oldest batch went to a topic that has since
-   * been deleted.
+   * Neither are later batches with the same count, because a stream's batches are appended without gaps. A batch with a
+   * different count may be stored, however: the topic may have been deleted and recreated after the oldest batch was
+   * first sent, and the new topic may have accepted the later batch, whose response was then lost.
    */
   placeAgain(topic: string, count: number): boolean {
     assert(this.#sentCount === 0, "no batch is in flight");
@@ -268,8 +274,8 @@ export class BatchQueue {
   }
 
   /**
-   * The next batch must be appended at this offset, and each later one at the offset that follows.
-   * This does not apply to records with a target of their own.
+   * Requires the next batch to be appended at `offset`, and each later batch directly after the previous one. This
+   * applies only to the producer's default partition.
    */
   expectOffset(offset: number): void {
     assert(this.isEmpty, "the expected offset is part of a sealed batch");
@@ -355,7 +361,7 @@ export class BatchQueue {
     return this.#wholeTopics.size === 0 ? undefined : this.#wholeTopics.get(log || DEFAULT_TOPIC);
   }
 
-  /** The record that was just added. */
+  /** Returns a `Sent` handle for the record just added to `destination`. Opens a batch if there is none. */
   #lastIn(destination: Destination): Sent {
     if (destination.open === undefined) {
       destination.open = new PendingBatch(destination, this.#turnover);
@@ -427,8 +433,8 @@ export class BatchQueue {
    */
   #sealDue(): void {
     const areAllSent = this.#sentCount === this.#sealed.length;
-    // Return early if no open batch has aged since the last call, because finding the first element of a large `Set` is
-    // slow.
+    // While sealed batches are still unsent, an open batch is sealed only because of its age. Ages change only with
+    // `#turnover`, so skip the loop if that is unchanged. Even starting to iterate over a large `Set` is slow.
     if (!areAllSent && this.#turnover === this.#checkedTurnover) return;
     for (const destination of this.#open) {
       const fraction = this.#fractionOf(this.#sealedBytes, this.#sealedRecords);
@@ -510,7 +516,10 @@ export class BatchQueue {
     return isCertain;
   }
 
-  /** If the error says that nothing was appended, that holds for all in-flight batches. */
+  /**
+   * If a stream's error has `notAppended`, none of the in-flight batches was appended on that stream. In that case,
+   * removes the stream from each batch's count of attempts with an unknown outcome.
+   */
   #closeAttempts({ notAppended }: ProglogError): void {
     if (!notAppended) return;
     for (const batch of this.#sealed.slice(0, this.#sentCount)) batch.openAttempts -= 1;
@@ -600,7 +609,8 @@ export class BatchQueue {
   }
 
   #allocate(bytes: number): Buffer {
-    // Thousands of small batches for many topics would need too much memory in full-size buffers.
+    // If the producer writes to several partitions, give a small batch an exact-size buffer. There can be thousands of
+    // such batches, and a full-size pooled buffer for each would use too much memory.
     const isSmall = this.#othersCount > 0 && 4 * bytes < this.#spareBytes;
     if (bytes > this.#spareBytes || isSmall) return Buffer.allocUnsafeSlow(bytes);
     const spare = this.#spare.pop() ?? Buffer.allocUnsafeSlow(this.#spareBytes);

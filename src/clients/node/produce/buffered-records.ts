@@ -4,8 +4,9 @@ import * as limits from "../limits.ts";
 import { warn } from "../warnings.ts";
 
 /**
- * Closes the producers that have records, when their client closes. If records are lost, the warning is emitted before
- * this resolves, because a shutdown hook may end the process next.
+ * Flushes and closes the producers that still have buffered records when their client closes. Warns if records may have
+ * been lost. The warning is emitted before the promise resolves, because the caller may be a shutdown hook that exits
+ * the process immediately afterwards.
  */
 export async function storeBuffered(
   producers: Iterable<{ close(): Promise<void> }>,

@@ -25,7 +25,7 @@ export interface DeliveryOptions {
   /** The producer's own topic. Registering the producer requires permission for this topic. */
   readonly target: SendTarget;
   readonly lingerMs: number;
-  /** The time limit for a call, and for the response to a batch. */
+  /** The timeout for a unary RPC, and for the acknowledgement of a batch. */
   readonly timeoutMs: number;
   /** The delivery fails after this time without any response, over all attempts. */
   readonly deliveryTimeoutMs: number;
@@ -44,7 +44,10 @@ export interface DeliveryEvents {
   corrected(topic: string, count: number): void;
   /** Batches failed; the producer continues. */
   lost(error: ProglogError): void;
-  /** The delivery ended, and all batches have failed. The error has their common outcome. */
+  /**
+   * Called when sending has stopped permanently and all pending batches have failed. `error.notAppended` is true only
+   * if it is certain that none of these batches was appended.
+   */
   failed(error: ProglogError, hadRecords: boolean): void;
 }
 
@@ -104,7 +107,7 @@ export class Delivery {
     return this.#identity.promise;
   }
 
-  /** Called with the first record of a batch, which becomes due after the linger time. */
+  /** Starts the linger timer. Called when a batch receives its first record. */
   opened(): void {
     this.#cancelDue?.();
     this.#isDue = false;
@@ -117,13 +120,13 @@ export class Delivery {
       const timer = setTimeout(due, lingerMs);
       this.#cancelDue = (): void => clearTimeout(timer);
     } else {
-      // The batch also takes the records that are sent later in this turn of the event loop.
+      // Wait until the end of this event loop turn, so that further `send` calls can add to the batch.
       const immediate = setImmediate(due);
       this.#cancelDue = (): void => clearImmediate(immediate);
     }
   }
 
-  /** Makes the open batch due now. */
+  /** Starts sending the open batches without waiting for the linger timer. */
   sendAll(): void {
     this.#isDue = true;
     this.pump();
@@ -227,7 +230,7 @@ export class Delivery {
     }
   }
 
-  /** There is nothing to send, and no call waits for the identity. */
+  /** True if there is nothing to send, and no caller is waiting for the server to assign a producer id. */
   #isIdle(): boolean {
     return this.#queue.isEmpty && !this.#isAwaited;
   }
@@ -325,7 +328,7 @@ export class Delivery {
     this.#backoff.reset();
   }
 
-  /** Restarts the response timeout, because no batch is in flight. */
+  /** Restarts the response timeout. Called while no batch is in flight, so that idle time does not count as waiting. */
   #restartResponseTimer(): void {
     this.#waitingSinceMs = performance.now();
     if (this.#backoff.failures === 0) this.#silentSinceMs = this.#waitingSinceMs;
@@ -347,9 +350,9 @@ export class Delivery {
   }
 
   /**
-   * The response timeout. Idempotent producers begin with a short timeout: if the leader hangs, another is elected, and
-   * only a new stream reaches it. The timeout doubles with each failure, so that a server with a slow disk is not sent
-   * the same batches forever.
+   * Returns how long to wait for a response before abandoning the stream. An idempotent producer starts with a short
+   * timeout, because a hung leader gets replaced, and reaching the new leader requires a new stream. The timeout
+   * doubles with each failure. Otherwise a server with a slow disk would be sent the same batches forever.
    */
   #patienceMs(): number {
     const { timeoutMs, idempotent } = this.#options;

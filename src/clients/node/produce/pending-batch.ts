@@ -17,11 +17,11 @@ export interface TopicAck extends Ack {
   readonly partition: number;
 }
 
-/** The records of a producer for one partition. */
+/** A producer's state for one partition, including the open batch and the next sequence number. */
 export class Destination {
   readonly topic: string;
   target: RequestedTarget;
-  /** The batch that takes records. */
+  /** The batch to which new records are added. */
   open: PendingBatch | undefined;
   /** The records of `open`; undefined while there is no open batch. */
   builder: BatchBuilder | undefined;
@@ -47,8 +47,9 @@ type BatchResult = BatchResponse | Sent[];
 type Outcome = { readonly result: BatchResult } | { readonly error: ProglogError };
 
 /**
- * A batch of a producer: first open, then sealed into a message, then settled once. The promise is
- * created only on request, so that failures of other batches do not become unhandled rejections.
+ * One batch of a producer. It is *open* while records are added, *sealed* once it is encoded as a request, and
+ * *settled* once its outcome is known. The result promise is created lazily, so that a failed batch that no caller
+ * awaits causes no unhandled rejection.
  */
 export class PendingBatch {
   readonly destination: Destination;
@@ -58,12 +59,16 @@ export class PendingBatch {
   bufferBytes = 0;
   recordCount = 0;
   /**
-   * The queue's `#turnover` (total sealed data, in multiples of the buffer size) when the batch got its first record.
+   * When the batch received its first record, on the logical clock `BatchQueue.#turnover`. The queue uses this value to
+   * seal batches that have been open for too long.
    */
   readonly openedAt: number;
   /** Whether the batch has a record for which the caller named no partition. */
   hasUnnamed = false;
-  /** Only in a whole topic: the partition count that the batch states, and its bytes without compression. */
+  /**
+   * Set only with `partition: "all"`. `count` is the partition count for which the batch was built. `plain` is the
+   * uncompressed batch, kept so that its records can be repartitioned if that count turns out to be outdated.
+   */
   placed: { readonly count: number; readonly plain: Uint8Array } | undefined;
   /** Only in a whole topic: a serial number for each record, in the order of the `send` calls. */
   serials: number[] | undefined;
@@ -105,7 +110,7 @@ export class PendingBatch {
   }
 }
 
-/** The same error with the outcome of the records: certainly not appended, or unknown. */
+/** Copies `error` with the given `notAppended` flag, and explains that flag at the start of the message. */
 export function withOutcome(error: ProglogError, notAppended: boolean): ProglogError {
   const { code, details } = error;
   const outcome = notAppended
@@ -146,7 +151,8 @@ export class Sent<A extends Ack = Ack> {
     try {
       throwToCaller(error);
     } finally {
-      // Mark the rejection as handled only now, because a second handler hides the caller from the stack trace.
+      // Mark the rejection as handled only after the stack trace has been captured. If the promise already had a second
+      // handler, the async stack trace would omit the caller that awaits it.
       this.#ack?.catch(ignore);
     }
   }
@@ -164,5 +170,5 @@ export class Sent<A extends Ack = Ack> {
 }
 
 function ignore(): void {
-  // `flush` and `close` report a failure that the caller does not handle.
+  // It is safe to ignore the rejection, because `flush` and `close` report the same failure.
 }

@@ -34,7 +34,8 @@ import { withTrace } from "./trace-headers.ts";
 export interface TopicAppend {
   readonly topic: string;
   /**
-   * With `"all"`, keys determine the partitions, and records without a key share one.
+   * The partition to append to. With `"all"`, each record's key determines its partition, and all records without a key
+   * go to the same partition.
    * @defaultValue `"all"` if set in `connect`; otherwise 0
    */
   readonly partition?: number | typeof ALL_PARTITIONS | undefined;
@@ -60,7 +61,7 @@ const FIELDS: Readonly<Record<keyof TopicAppend, true>> = {
   create: true,
 };
 
-/** An upper bound for the batch header plus the header of its part in the entry. */
+/** An upper bound on the header bytes that each batch adds to the Raft entry, including the batch's own header. */
 const PART_OVERHEAD_BYTES = 128;
 
 /** Builder options for records that have already passed the size check in another batch. */

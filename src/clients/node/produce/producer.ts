@@ -321,7 +321,10 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     if (this.#queue.moves !== moves) await this.#settled(signal);
   }
 
-  /** Never uses a cached count, because servers up to 0.3.0 do not check the count that a batch states. */
+  /**
+   * Fetches a topic's partition count, and subscribes to changes. Bypasses the cache, because servers up to 0.3.0 would
+   * not reject a batch that was partitioned with an outdated count.
+   */
   async #partitionsCount(target: SendTarget, signal: AbortSignal): Promise<number> {
     const { counts } = this.#calls;
     const count = await counts.forAppend(target, signal);

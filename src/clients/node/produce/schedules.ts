@@ -36,7 +36,10 @@ import * as limits from "../limits.ts";
 import { warnings } from "../warnings.ts";
 import { withTrace } from "./trace-headers.ts";
 
-/** Each id is random, because clones of a snapshotted process would share a prefix and a counter. */
+/**
+ * The number of random bytes in a generated id. Ids are not built from a prefix and a counter, because processes cloned
+ * from one snapshot would then generate the same ids.
+ */
 const ID_BYTES = 12;
 
 type Target = Omit<ScheduleRequest, "changes">;
@@ -60,12 +63,15 @@ interface Waiting {
    * changes to the same id.
    */
   readonly isIdempotent: boolean;
-  /** An attempt has had an unknown outcome. */
+  /** Set once an attempt has failed in a way that leaves it unknown whether the server applied the change. */
   mayBeApplied?: true;
   readonly result: Deferred<ScheduleResult>;
 }
 
-/** Each topic has one `Schedule` call in flight, so changes keep their order. Waiting changes share the next call. */
+/**
+ * Sends changes to delayed records and schedules. To keep the changes in order, only one `Schedule` RPC per topic is in
+ * flight. Changes that arrive in the meantime are batched into the next RPC.
+ */
 export class Schedules {
   readonly #calls: Calls;
   readonly #queues = new Map<string, Deque<Waiting>>();
@@ -113,8 +119,8 @@ export class Schedules {
   }
 
   /**
-   * Whether the record stays pending until after the call's deadline. A retry replaces the record with the same id, but
-   * only while that record is pending.
+   * Whether the delayed record becomes due only after the call's deadline. If so, a retry is safe, because it replaces
+   * the pending record with the same id. A retry after the record was appended would create a duplicate.
    */
   #outlastsCall({ delayMs, atMs = 0 }: ScheduleChange): boolean {
     return (delayMs ?? atMs - Date.now()) > this.#calls.timeoutMs + limits.scheduleRepeatMarginMs;

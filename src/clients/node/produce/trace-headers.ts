@@ -5,7 +5,10 @@ import { limits, recordBytes, type RecordHeader, type RecordInput } from "#base"
 const PARENT = "traceparent";
 const STATE = "tracestate";
 
-/** Returns undefined without an active span. Bypasses the program's propagator, which would also store its baggage. */
+/**
+ * Returns the trace headers for the active span, or undefined if there is none. The application's OpenTelemetry
+ * propagator is not used, because it would also write baggage into the stored records.
+ */
 export function activeTraceHeaders(): RecordHeader[] | undefined {
   const active = context.active();
   const span = active === ROOT_CONTEXT ? undefined : trace.getSpanContext(active);
@@ -19,7 +22,10 @@ export function activeTraceHeaders(): RecordHeader[] | undefined {
   return headers;
 }
 
-/** The record with these headers, unless it has a trace of its own or they would exceed its limits. */
+/**
+ * Returns the record with the trace headers added. Returns it unchanged if it already has a `traceparent` header, or if
+ * the new headers would exceed the record limits.
+ */
 export function withTrace(
   record: RecordInput,
   added: readonly RecordHeader[] | undefined,

@@ -3,7 +3,7 @@ import type { ServerListing } from "#api/codecs";
 import { ProglogError } from "#base";
 import { FakeLogServer } from "./fake-log-server.ts";
 
-/** Servers that list each other, with one leader. Each has a log of its own. */
+/** Fake servers that report themselves as one cluster with one leader. Their logs are not replicated. */
 export class FakeCluster implements AsyncDisposable {
   readonly servers: FakeLogServer[] = [];
   /** The address under which a server is listed, if it differs from its own. */

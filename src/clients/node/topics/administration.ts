@@ -1,4 +1,4 @@
-/** The transport of `Admin` over gRPC, and the descriptions of topics. */
+/** Sends `Admin` requests over gRPC, and implements the calls that list and describe topics. */
 import {
   CONTROL_METHODS,
   defaultRetentionOf,
@@ -77,7 +77,7 @@ async function call<Name extends ControlMethodName>(
   if (!changes && slow !== true) return calls.reading(signal, attempt);
   const timeoutMs = slow === true ? calls.slowTimeoutMs : calls.timeoutMs;
   if (!changes) {
-    // Unlike `reading`, this lets one attempt take the whole time.
+    // Do not use `calls.reading`, which limits the time of each attempt. A slow method may need the entire timeout.
     const isRepeatable = ({ retryable }: ProglogError): boolean => retryable;
     return calls.attempts({ signal, isRepeatable, slots: calls.reads, timeoutMs }, attempt);
   }
@@ -122,7 +122,7 @@ export async function describeTopic(
   return calls.reading(signal, async (timeoutMs) => {
     const topic = await listTopic(calls.connection, name, { signal, timeoutMs });
     if (topic?.partitions.length === count) return topic;
-    // Throws if the topic was deleted meanwhile.
+    // Fetch the count again, in case the topic has just changed. This throws if the topic has been deleted.
     const now = await calls.counts.forRead(name, { signal });
     if (topic?.partitions.length === now) return topic;
     throw new ProglogError(

@@ -91,8 +91,8 @@ export class PartitionCounts {
   }
 
   /**
-   * Drops the cached count if an append has reached a recreated topic. Servers up to 0.3.0 do not check the count that
-   * an append states.
+   * Drops the cached partition count if an append's response has a different topic epoch, which means that the topic
+   * was recreated. This is needed for servers up to 0.3.0, which do not reject appends that use an outdated count.
    */
   sawEpoch(topic: string, topicEpoch: number | undefined): void {
     const known = this.#known.get(topic);
@@ -111,7 +111,8 @@ export class PartitionCounts {
   ): Promise<number> {
     try {
       checkSignal(signal);
-      // Waits behind the appends that found the topic missing, so that it does not overtake them.
+      // If earlier appends are already creating the topic, wait for the same promise as they do. With a separate
+      // request, this append could get its count first and be sent out of order.
       const creating = create === true ? this.#creating.get(log) : undefined;
       try {
         return await unlessAborted(creating ?? this.#askShared(log), signal);
@@ -125,8 +126,9 @@ export class PartitionCounts {
   }
 
   /**
-   * Runs an append with the partition counts of its topics, synchronously if they are cached. The append states these
-   * counts. If the server rejects one as outdated, the append runs again with new counts.
+   * Calls `append` with the partition count of each target topic. The call is synchronous if all counts are cached.
+   * `append` must include the counts in its request. If the server rejects a count as outdated, `append` is called
+   * again with the new counts.
    */
   async appendWith<T>(
     targets: readonly RequestedTarget[],
@@ -168,8 +170,8 @@ export class PartitionCounts {
       if (count !== this.known(log)) this.set(log, count);
       return true;
     }
-    // The error has no count: either the topic is missing, or a server up to 0.3.0 lacks the partition. A retry helps
-    // only if the count came from the cache.
+    // The error contains no partition count. Either the topic does not exist, or the partition does not exist and the
+    // server (0.3.0 or older) omits the count. Retry only if the append used a cached count, which may be outdated.
     if (wasCached) for (const { log } of targets) this.#known.delete(log);
     return wasCached;
   }
@@ -201,7 +203,8 @@ export class PartitionCounts {
    */
   watch(topic: string, listener: (count: number) => void): () => void {
     if (topic === DEFAULT_TOPIC) return () => undefined;
-    // After a failure, the previous count stays. The watchers' own calls report persistent problems.
+    // If a refresh fails, keep the previous count. A lasting problem will also fail the listeners' reads or appends,
+    // and is reported there.
     const refresh = (): void => void this.#askShared(topic).catch(() => undefined);
     const watch = this.#watches.get(topic) ?? {
       listeners: new Set(),
@@ -303,8 +306,8 @@ async function createByAppend(
 }
 
 /**
- * The topic as one server knows it. One result is enough, because a name sorts before all longer names that begin with
- * it.
+ * Looks up a topic on one server, whose data may be stale. A prefix search with a limit of 1 is enough, because an
+ * exact match sorts before all other names with that prefix.
  */
 export async function listTopic(
   connection: Connection,

@@ -65,8 +65,8 @@ export class PlacementOrder {
     const calls = this.#topics.get(topic) as TopicCalls;
     calls.running -= 1;
     if (calls.running > 0) return;
-    // Resume the waiting appends in a microtask. If this append was rejected, its retry can call `enter` before then,
-    // and so is not overtaken by later appends.
+    // Defer resuming the waiting appends to a microtask. If the append that just finished was rejected, its retry can
+    // then join the waiting appends first, and so keeps its place in the order.
     if (calls.isHeld) queueMicrotask(() => this.#resume(topic, calls));
     else this.#topics.delete(topic);
   }

@@ -9,10 +9,10 @@ import { listTopics, type PartitionCounts } from "./partition-counts.ts";
 const warnings = processWarnings();
 
 /**
- * Warns if a program uses a topic with several partitions without naming one, and therefore uses only partition 0.
+ * Warns if an application uses a multi-partition topic without specifying a partition, and so uses only partition 0.
  *
- * Topics are looked up in the background, one request at a time and many topics in each. No call waits for a lookup or
- * fails with it, and pauses do not keep the process alive.
+ * Partition counts are looked up in the background. Only one request runs at a time, and it can cover many topics. A
+ * lookup never delays or fails an application's call, and the timer between lookups does not keep the process alive.
  */
 export class UnnamedPartitions {
   readonly #connection: Connection;
@@ -33,7 +33,10 @@ export class UnnamedPartitions {
     this.#counts = counts;
   }
 
-  /** Called for each record, so it must be fast for a topic that it has seen. */
+  /**
+   * Checks whether this use of a topic needs a warning. Runs for every record, so it must be fast for topics that were
+   * already checked.
+   */
   used({ log, partition }: RequestedTopic): void {
     if (partition !== undefined || log === "" || log === DEFAULT_TOPIC) return;
     if (this.#seen.has(log) || this.#isClosed) return;
@@ -105,7 +108,10 @@ export class UnnamedPartitions {
     return this.#lookupsCount < limits.unnamedLookupsBurstMax;
   }
 
-  /** Fetches one page of topics, which resolves at least the first waiting topic. */
+  /**
+   * Fetches one page of the topic list, and checks the waiting topics that the page covers. Always removes at least one
+   * topic from `#waiting`.
+   */
   async #lookUp(): Promise<void> {
     const names = [...this.#waiting].sort();
     const options = { timeoutMs: limits.unnamedLookupTimeoutMs, isBackground: true };

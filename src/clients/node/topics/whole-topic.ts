@@ -83,7 +83,7 @@ export class WholeTopic {
     return this.#target.log;
   }
 
-  /** Appends a record after a delay, on a cron schedule, or unless it is a duplicate. */
+  /** Appends a record after a delay or on a cron schedule. With `dedupeId`, a duplicate is not appended. */
   produce(input: ProducerRecord, options: ScheduleOptions): Promise<ScheduleAnswer>;
   /** Like {@link Topic.produce}. Records without a key go to the partitions round robin. */
   produce(input: ProducerRecord, options?: CallOptions): Promise<TopicProduceAnswer>;
@@ -111,7 +111,7 @@ export class WholeTopic {
     return withScheduleFields(options, result).catch(throwToCaller);
   }
 
-  /** Cancels the delayed record or schedule with this id, unless it is already released. */
+  /** Cancels the delayed record or schedule with this id. A record that was already appended stays in the topic. */
   async cancel(id: string, options: CallOptions = {}): Promise<void> {
     warnings.ofOptions("cancel()", options, CALL_OPTIONS);
     await this.#calls.schedules.change(this.#target, { id, cancel: true }, options.signal);
@@ -122,7 +122,10 @@ export class WholeTopic {
     return this.#pending().get(id, options);
   }
 
-  /** Changes when a delayed record is due; `delayMs: 0` releases it now. Resolves with whether it was pending. */
+  /**
+   * Changes when a delayed record is due. `delayMs: 0` makes it due now. Resolves to true if the record was still
+   * pending.
+   */
   reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
     return this.#pending().reschedule(id, options);
   }

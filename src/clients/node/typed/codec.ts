@@ -83,7 +83,10 @@ interface ZodSchema {
   readonly def?: { readonly type: string; readonly in?: ZodSchema };
 }
 
-/** Whether a zod schema can be a real codec, such as `z.codec(z.instanceof(Uint8Array), …)`. */
+/**
+ * Whether a zod schema may accept bytes as input, and so may work as a `Codec` without `json()`. An example is
+ * `z.codec(z.instanceof(Uint8Array), …)`.
+ */
 function takesBytes({ def }: ZodSchema): boolean {
   if (def?.in !== undefined) return takesBytes(def.in);
   return ["custom", "any", "unknown", "transform"].includes(def?.type ?? "");

@@ -25,8 +25,8 @@ export async function versionFor(
   const path = versionsPath(subject);
   const call = async (method: string, path: string, schema?: string): Promise<Version> => {
     const { encodeRequest, decodeResponse } = CONTROL_METHODS.CallSchemaRegistry;
-    // Use `LENIENT`, because these libraries generate open objects, to which the strict policy forbids adding a
-    // property.
+    // Use `LENIENT`, because schema libraries generate object schemas that allow additional properties. The strict
+    // policy treats adding a property to such a schema as an incompatible change.
     const fields = { schemaType: "JSON", schema, compatibilityPolicy: "LENIENT" };
     const request = encodeRequest({ method, path, body: schema ? JSON.stringify(fields) : "" });
     // Registering a schema is idempotent, so it can use the same retries as a read.

@@ -1,4 +1,4 @@
-/** Compares and changes values by the paths of their parts. */
+/** Diffs and patches nested values. A path of keys and array indexes identifies each field. */
 import { isDeepStrictEqual } from "node:util";
 import { invalid } from "#base";
 
@@ -13,7 +13,10 @@ export interface Difference {
 
 type Container = Record<string | number, unknown>;
 
-/** Deeper values are rare or have a cycle, for which `JSON.stringify` throws a suitable error. */
+/**
+ * The recursion limit of `isPlain`. A deeper value may be cyclic, so it is left to `JSON.stringify`, which reports
+ * cycles with a clear error.
+ */
 const PLAIN_DEPTH_MAX = 64;
 
 export function jsonText(value: unknown): string {
@@ -123,7 +126,7 @@ export function valueAt(value: unknown, path: Path): unknown {
   return part;
 }
 
-/** A copy with `after` at each path. It shares all other parts with the value, which stays as it is. */
+/** Returns a copy of `value` with the changes applied. Unchanged subtrees are shared, and `value` is not modified. */
 export function patched(value: unknown, changes: readonly Omit<Difference, "before">[]): unknown {
   let root = value;
   const copies = new Set<unknown>();

@@ -16,7 +16,8 @@ export async function registerSchema<Schema extends StandardJsonSchema>(
 ): Promise<RegisteredSchema<InputOf<Schema>, OutputOf<Schema>>> {
   checkTopicName(topic);
   const texts = [...jsonSchemasOf(schema), ...textsOfZodVersions(schema)] as const;
-  // Validates the options first, so that an invalid option registers nothing.
+  // The `StoredForm` constructor validates the options. Call it first, so that no schema is registered if an option is
+  // invalid.
   const form = new StoredForm(schema, options);
   const version = await versionFor(calls, `${topic}-value`, texts, options.signal);
   return registeredCodec(calls, topic, form, version, texts[0]);

@@ -22,7 +22,7 @@ import { asJson, differences, jsonText } from "./json-value.ts";
 import { after } from "./standard-schema.ts";
 import type { Stored, StoredForm } from "./stored-form.ts";
 
-/** A codec whose records name a version of the subject `<topic>-value`. */
+/** A codec that tags each record with a schema version registered under the registry subject `<topic>-value`. */
 export interface RegisteredSchema<Input, Output = Input> extends Codec<Input, Output> {
   readonly id: number;
   readonly version: number;
@@ -32,7 +32,10 @@ const SCHEMA_HEADER = "__value_schema_id";
 /** The prefix of Confluent's wire format: a zero byte, which never begins JSON, and the schema id. */
 const PREFIX_BYTES = 5;
 
-/** JavaScript can count a surrogate pair as two characters, and JSON Schema counts it as one. */
+/**
+ * Detects text for which a schema library and the server may disagree about string length: JavaScript's `length` counts
+ * a surrogate pair as two characters, whereas JSON Schema counts it as one.
+ */
 const SURROGATES = /[\ud800-\udfff]/;
 
 const headerValues = new WeakMap<object, Uint8Array>();
@@ -87,7 +90,10 @@ export function registeredCodec(
   return codec;
 }
 
-/** Adds the codec's schema header. It replaces one copied from another record, which may name another schema. */
+/**
+ * Adds the header that identifies the codec's registered schema, if it has one. An existing schema header is replaced,
+ * because it may have been copied from a record with a different schema.
+ */
 export function headersOf(
   codec: object,
   given: ProducerRecord["headers"],

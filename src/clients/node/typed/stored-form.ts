@@ -57,13 +57,16 @@ export interface Stored {
   readonly value: unknown;
   /** Whether the schema returns `value` as it is. */
   readonly isOutput?: boolean;
-  /** Why `value` fails the check. */
+  /** Set if `value` fails the caller's additional `Check`. Describes the violation. */
   readonly problem?: string;
   /** If `problem` is set, an alternative value that passes the check and reads back the same, if one exists. */
   readonly fitting?: unknown;
 }
 
-/** A generator that yields each validation, so that it can run synchronously if the schema is synchronous. */
+/**
+ * A computation that yields each validation result instead of awaiting it. The same code can thus run synchronously for
+ * a synchronous schema, and asynchronously otherwise.
+ */
 type Steps<T> = Generator<ReturnType<typeof validateJson>, T, Validation<unknown>>;
 
 /** The state of encoding one value. */
@@ -76,7 +79,10 @@ interface Encoding {
   readonly changes: Difference[];
 }
 
-/** A candidate to store (`passed` with some of the changes applied), and the result of reading it back. */
+/**
+ * A candidate for the stored value, and the result of validating it as a reader would. The candidate is the JSON input
+ * with some of the schema's changes applied, such as defaults.
+ */
 interface Trial {
   readonly applied: readonly Difference[];
   readonly value: unknown;
@@ -87,17 +93,29 @@ interface Trial {
 
 interface Known {
   traits?: Traits;
-  /** Set once the schema has returned a promise. Probes then use this version of it (see `withoutSynchronousTry`). */
+  /**
+   * A wrapper from `withoutSynchronousTry`, which probes use instead of the schema. Set once the schema has turned out
+   * to be asynchronous.
+   */
   asynchronous?: StandardSchema;
-  /** Cached probe results, keyed by `fieldOf`: true if the change is a default or the removal of a stripped field. */
+  /**
+   * Caches what probing found out about each change that the schema makes to a field, keyed by `fieldOf`. The value is
+   * true if the schema fills in a default or strips the field.
+   */
   readonly decisions: Map<string, boolean>;
 }
 
 /** A value that no typed schema accepts. If a field accepts it, the schema does not validate that field. */
 const PROBE = Symbol("probe");
-/** Cached per schema rather than per codec, because a program may create a codec for each call. */
+/**
+ * Caches each schema's traits and probe results. The key is the schema rather than the codec, because an application
+ * may create a new codec for each call.
+ */
 const known = new WeakMap<StandardSchema, Known>();
-/** Separate from other warnings, so that values with many distinct field names do not exhaust their limit. */
+/**
+ * Each `Warnings` instance emits a limited number of warnings. Warnings about fields use their own instance, so that
+ * values with many distinct field names cannot suppress other warnings.
+ */
 const fieldWarnings = processWarnings();
 
 export class StoredForm {
@@ -234,7 +252,7 @@ export class StoredForm {
     return chosen;
   }
 
-  /** Whether the schema neither checks the field nor passes it on. */
+  /** Whether the schema strips the field: it neither validates the field nor copies its value into the output. */
   *#isStripped({ passed, output }: Encoding, { path }: Difference): Steps<boolean> {
     if (typeof path.at(-1) !== "string") return false;
     const read = yield* this.#probe(patched(passed, [{ path, after: PROBE }]));
@@ -243,14 +261,16 @@ export class StoredForm {
   }
 
   /**
-   * Whether the change is a default that must be stored. It is if a second validation (`readAgain`) gives a different
-   * value. Equal values prove nothing, because a default such as the current time can repeat. So every default that the
-   * schema also accepts as input is stored too.
+   * Whether the change is a default value that must be stored with the record.
+   *
+   * If a second validation (`readAgain`) gives a different value, a reader could not reproduce the default, so it must
+   * be stored. Two equal values do not prove that a default is constant: two calls of `Date.now()` can be equal too. So
+   * such a default is also stored, provided that the schema accepts it as input.
    */
   *#isDefault(encoding: Encoding, change: Difference, readAgain: unknown): Steps<boolean> {
     const { path, before } = change;
     if (differences(change.after, valueAt(readAgain, path)).length > 0) return true;
-    // Valibot has defaults for null too.
+    // With Valibot, treat null as missing, because Valibot can also replace null with a default.
     const isMissing =
       (this.schema["~standard"].vendor === "valibot" ? (before ?? undefined) : before) ===
       undefined;
@@ -293,21 +313,21 @@ export class StoredForm {
     return { applied, value, read, wrong };
   }
 
-  /** Reverts the changes that alter what is read. */
+  /** Reverts the applied changes that would make a reader get a validation error or a different output. */
   *#withoutHarm(encoding: Encoding, first: Trial): Steps<Trial> {
     let trial = first;
     for (let round = 0; round < limits.storedFormRoundsMax && trial.wrong.length > 0; round++) {
       const isWrong = touching(trial.wrong);
-      // Revert the changes at the failing paths, except for field removals. Otherwise a validation issue on a whole
-      // object would restore all fields that were dropped from it.
+      // Revert the changes at the failing paths, but keep field removals for now. If a failing path is a whole object,
+      // reverting removals would bring back every field that was stripped from that object.
       const rest = trial.applied.filter((each) => each.after === undefined || !isWrong(each.path));
       if (rest.length === trial.applied.length) break;
       trial = yield* this.#try(encoding, rest);
     }
     const drops = trial.applied.filter((each) => each.after === undefined);
     if (trial.wrong.length === 0 || drops.length === 0) return trial;
-    // A transformation may use an unvalidated field and put the result anywhere. So undo all removals, and then reapply
-    // them one field at a time.
+    // A removed field may be the cause, because a transformation can read an unvalidated field and write the result to
+    // any other path. To find that field, undo all removals, and then reapply them one field at a time.
     let best = yield* this.#try(
       encoding,
       trial.applied.filter((each) => each.after !== undefined),

@@ -12,14 +12,17 @@ import {
 } from "#clients/core";
 import type { Codec } from "./codec.ts";
 
-/** A `Delivery` with a valid value. For a typed output, use `toRecord` of its topic. */
+/**
+ * A `Delivery` whose value has been decoded and validated. To produce a typed record from a handler, encode it with the
+ * destination topic's `toRecord`.
+ */
 export interface TypedDelivery<T> extends Omit<Delivery, "value" | "text" | "json"> {
   readonly value: T;
 }
 
 /**
- * A consumer of values. An invalid record becomes a dead letter, and is reported like a failure. A temporary failure of
- * the codec uses an attempt, like a handler failure.
+ * A consumer that decodes each record before calling the handler. An invalid record is moved to the dead-letter topic,
+ * and reported like a handler error. A temporary codec error counts as one failed attempt to process the record.
  */
 export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
   readonly #consumer: Consumer;

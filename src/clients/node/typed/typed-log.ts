@@ -121,7 +121,7 @@ export class TypedLog<Input, Output = Input> {
     return this.#log.name;
   }
 
-  /** Appends a value after a delay, on a cron schedule, or unless it is a duplicate. */
+  /** Appends a value after a delay or on a cron schedule. With `dedupeId`, a duplicate is not appended. */
   produce(value: Input, options: Meta & ScheduleOptions): Promise<ScheduleAnswer>;
   /**
    * Validates and appends a value, like {@link Topic.produce}. The options also take `key`, `headers` and
@@ -144,7 +144,7 @@ export class TypedLog<Input, Output = Input> {
     return this.#log.produce(inBytes(record), rest);
   }
 
-  /** Cancels the delayed record or schedule with this id, unless it is already released. */
+  /** Cancels the delayed record or schedule with this id. A record that was already appended stays in the topic. */
   cancel(id: string, options: CallOptions = {}): Promise<void> {
     return this.#log.cancel(id, options);
   }
@@ -292,7 +292,8 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
         { signal },
       );
     if (!(bytes instanceof Promise)) return this.#inOrder(() => send(bytes));
-    // `sent` reports the error. Without this handler, an early rejection would be unhandled.
+    // Encoding may fail while this call is still queued, so prevent an unhandled rejection. The caller gets the error
+    // through the returned promise.
     bytes.catch(() => undefined);
     return this.#inOrder(() => bytes.then(send));
   }
@@ -305,7 +306,7 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
   #inOrder(send: () => Promise<Sent<A>>): Promise<Sent<A>> {
     let sent: Promise<Sent<A>>;
     try {
-      // Bypass an empty queue: its promises cost as much as validating a small value.
+      // If no earlier call is pending, send directly. Chaining a promise costs as much as validating a small value.
       sent = this.#unsettled === 0 ? send() : this.#tail.then(send);
     } catch (error) {
       return Promise.reject(ProglogError.from(error));
@@ -391,7 +392,7 @@ export type TypedTopicStream<T> = ClosableStream<T> & Pick<TopicStream, "positio
 // The methods of `TypedLog` pass on the responses of a whole topic, which name the partition.
 // oxlint-disable-next-line typescript/no-unsafe-declaration-merging, no-unused-vars -- it narrows inherited methods, and needs the parameters of the class
 export interface TypedTopic<Input, Output> {
-  /** Appends a value after a delay, on a cron schedule, or unless it is a duplicate. */
+  /** Appends a value after a delay or on a cron schedule. With `dedupeId`, a duplicate is not appended. */
   produce(value: Input, options: Meta & ScheduleOptions): Promise<ScheduleAnswer>;
   /** Like {@link TypedLog.produce}. The result includes the partition. */
   produce(value: Input, options?: Meta & CallOptions): Promise<TopicProduceAnswer>;
@@ -414,7 +415,10 @@ export class TypedTopic<Input, Output = Input> extends TypedLog<Input, Output> {
     this.#policies = policies;
   }
 
-  /** Not callable. This overload lets a subclass take a list of offsets instead of one. */
+  /**
+   * Do not call this overload. It exists only so that TypeScript accepts the override, whose `from` option takes a list
+   * of offsets where the base class takes a single offset.
+   */
   override records(options: never): never;
   /** Like {@link WholeTopic.records}. Invalid records are returned, not thrown. */
   override records(options?: TopicRecordsOptions): TypedTopicStream<TypedRecord<Output>>;
@@ -424,7 +428,10 @@ export class TypedTopic<Input, Output = Input> extends TypedLog<Input, Output> {
     return withPosition(reader.stream(records), () => reader.positionOf(records.position));
   }
 
-  /** Not callable, as for `records`. */
+  /**
+   * Do not call this overload. It exists only so that TypeScript accepts the override, whose `from` option takes a list
+   * of offsets where the base class takes a single offset.
+   */
   override values(options: never): never;
   /** Like `records`, but yields only valid records, and passes the others to `onInvalid`. */
   override values(options: TopicRecordsOptions & OnlyValid): TypedTopicStream<ValidRecord<Output>>;

@@ -25,7 +25,8 @@ export interface ValidRecord<T> extends Omit<LogRecord, "value">, TopicPartition
 }
 
 /**
- * A record whose bytes are not a valid value. It is returned in its place, and reading continues.
+ * A record whose value failed decoding or validation. Reads return it in offset order like any other record, instead of
+ * throwing.
  */
 export interface InvalidRecord extends Omit<LogRecord, "value">, TopicPartition {
   readonly isValid: false;
@@ -39,7 +40,10 @@ export type TypedRecord<T> = ValidRecord<T> | InvalidRecord;
 export type RetryPolicies = Pick<Calls, "retry" | "followRetry">;
 type Options = Pick<RecordsOptions, "follow" | "signal" | "closeSignal">;
 
-/** Decodes the records of one read. It retries a temporary failure of the codec like a server failure. */
+/**
+ * Decodes the records of one read call or stream. Temporary codec errors are retried with the same policy as server
+ * errors.
+ */
 export class TypedReader<Output> {
   readonly #codec: Codec<never, Output>;
   readonly #policies: RetryPolicies;

@@ -1,6 +1,7 @@
 /**
- * Inspects a zod schema to find the checks that can be skipped. A second validation, or the check of its JSON Schema,
- * costs as much as the rest of a `send`, and most schemas cannot fail them. Other libraries get all checks.
+ * Inspects a zod schema to decide whether encoding can skip two checks: validating the stored value a second time, and
+ * validating it against the JSON Schema. Each check costs as much as the rest of a `send`, and cannot fail for most
+ * schemas. For schemas from other libraries, neither check is skipped on this basis.
  */
 import * as limits from "../limits.ts";
 import { isContainer, type Path } from "./json-value.ts";

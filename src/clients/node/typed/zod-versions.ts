@@ -6,9 +6,11 @@
 import type { StandardJsonSchema } from "./standard-schema.ts";
 
 interface Habits {
-  /** `.int()` resets the inclusive bounds that precede it. */
+  /**
+   * Whether this zod version omits inclusive bounds that precede `.int()`, as in `.min(1).int()`, from the JSON Schema.
+   */
   readonly resetsBounds: boolean;
-  /** A property with `preprocess` is never required. */
+  /** Whether this zod version leaves every property that uses `preprocess` out of the JSON Schema's `required` list. */
   readonly mayOmitPreprocessed: boolean;
 }
 
@@ -82,7 +84,7 @@ function setRequired({ zodSchema, jsonSchema }: Described, { mayOmitPreprocessed
   else delete jsonSchema.required;
 }
 
-/** The schema that checks the result of `preprocess`, if the property starts with a `preprocess` step. */
+/** If a property's schema starts with `z.preprocess(fn, inner)`, returns `inner`. */
 function preprocessedBy({ _zod: { def } }: ZodNode): ZodNode | undefined {
   if (def.in?._zod.def.type === "transform") return def.out;
   const first = def.type === "nullable" || def.type === "readonly" ? def.innerType : def.in;

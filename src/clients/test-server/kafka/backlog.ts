@@ -1,8 +1,9 @@
 /**
  * Infers the unfinished work of Kafka consumer groups.
  *
- * A fetch names no group, and clients send it on a connection of its own. So the members that own a partition are
- * compared with the connections that fetch it under the same client id: three owners need three fetch positions.
+ * A Fetch request contains no group id, and clients send it on a separate connection, so it cannot be attributed to a
+ * group member. Instead, members and fetching connections are counted for each partition and client id. For example, if
+ * three members with one client id are assigned a partition, three connections must have fetched to its end.
  */
 import { decodeAssignment } from "#protocols/kafka";
 import type { PartitionReader, Topics } from "#server/service";
@@ -16,7 +17,10 @@ import type { Member } from "./members.ts";
 import type { Broker, Session } from "./sessions.ts";
 import type { KafkaTraffic } from "./traffic.ts";
 
-/** The records that count: all that consumers can fetch, or only those that they have fetched. */
+/**
+ * Which records consumers must finish: all records that they can fetch (`available`), or only those that they have
+ * already received (`delivered`).
+ */
 type Scope = "available" | "delivered";
 type Coordinator = NonNullable<Controls["coordinator"]>;
 type Group = NonNullable<ReturnType<Coordinator["describe"]>>;
@@ -64,8 +68,9 @@ export function* kafkaBacklog(
     const hasSurvivors = hasConnectedMember(group, traffic);
     for (const { memberId, clientId, log } of assignmentsOf(coordinator, topics, group)) {
       const session = traffic.sessions.of(memberId);
-      // Leave a disconnected member out of `owners`. Each owner needs a fetch position, and this member has none, so
-      // the other groups that read the partition with the same client id would appear to have unfinished work.
+      // Leave a disconnected member out of `owners`. A partition counts as finished when each owner has a connection
+      // that has fetched to the end. This member has no connection, so including it would make other groups with the
+      // same client id appear unfinished too.
       if (session?.disconnectedAtMs !== undefined) {
         if (hasSurvivors || scope === "available") {
           yield* deadMemberBacklog({ coordinator, topics }, session, log, hasSurvivors);
@@ -146,7 +151,10 @@ class PartitionBacklog {
   readonly #traffic: KafkaTraffic;
   readonly #scope: Scope;
   readonly #assignedAtMs: number;
-  /** Excludes positions from before the latest assignment, which may belong to a previous owner. */
+  /**
+   * The fetch positions in this partition since it was last assigned. Older positions are excluded, because they may
+   * belong to a consumer that no longer owns the partition.
+   */
   readonly #positions: readonly Position[];
   /** Whether a connection has received records, and has not fetched since. */
   readonly #isHeld: boolean;
@@ -172,8 +180,8 @@ class PartitionBacklog {
     const { owners } = this.#readers;
     const behind = this.#positions.filter((position) => !this.#isAtEnd(position));
     const lagging = owners.filter(({ committed }) => committed < 0 || this.#lagFrom(committed) > 0);
-    // Counting the caught-up fetch positions is not enough. A consumer that has left its group can leave a stale
-    // position behind, which would be counted in place of a member whose handler is still running.
+    // A handler may still be running even if there are as many caught-up fetch positions as owners, because one of
+    // those positions may belong to a consumer that has left its group. So check for a running handler separately.
     const isRunning =
       this.#isHeld && (this.#scope === "delivered" || (behind.length > 0 && lagging.length > 0));
     if (!isRunning && this.#positions.length - behind.length >= owners.length) {
@@ -209,8 +217,9 @@ class PartitionBacklog {
   }
 
   /**
-   * Returns the prefetching members that have yet to commit. A member that started at the end is exempt, because it has
-   * received nothing to commit.
+   * Returns the members that have fetched records but not committed them. This applies only to clients that prefetch,
+   * whose fetch offset does not show what they have processed. A member that started at the end of the partition and
+   * has received no records is excluded.
    */
   #uncommitted(): Unfinished[] {
     const { clientId, log, owners } = this.#readers;

@@ -20,11 +20,11 @@ import type { Broker, DepartureKind, Session, Sessions } from "./sessions.ts";
 /** A fetch position that may belong to the departed member. */
 interface Candidate {
   readonly position: Position;
-  /** The first record that the connection had received and not finished at the departure, if any. */
+  /** The offset of the first record that this connection had received but not finished when the member departed. */
   readonly offset: number | undefined;
 }
 
-/** The departure of a member from one partition. */
+/** Describes a member that has left, disconnected or timed out. There is one object per affected partition. */
 interface Departure {
   readonly session: Session;
   readonly kind: DepartureKind;
@@ -32,8 +32,8 @@ interface Departure {
   readonly log: PartitionReader;
   readonly candidates: readonly Candidate[];
   /**
-   * Whether the departed member is assumed to have fetched from this partition. It is if there are more candidate
-   * positions than remaining members that they could belong to.
+   * Whether one of `candidates` is assumed to belong to the departed member. True if the candidates outnumber the
+   * connected members with the same client id and partition.
    */
   readonly hasFetched: boolean;
 }
@@ -129,7 +129,7 @@ export class Crashes {
     }
   }
 
-  /** Describes the failures since the previous call. */
+  /** Returns the consumer failures that have been detected since the previous call. */
   take(broker: Broker): Crash[] {
     this.#sessions.expire(broker);
     const settledMs = systemClock.monotonic() - limits.departureWaitMs;
@@ -151,7 +151,7 @@ export class Crashes {
     return found;
   }
 
-  /** The crashed groups that have new records, and still no consumer. */
+  /** Yields a failure for each crashed group that still has no consumer, although new records have arrived. */
   *notRestarted(broker: Broker): Generator<Crash, void> {
     for (const [group, ends] of this.#endsAtCrash) {
       if (this.#sessions.connected.some((session) => session.group === group)) continue;
@@ -187,7 +187,10 @@ export class Crashes {
     return silent.every(({ offset }) => offset !== undefined) ? silent[0] : undefined;
   }
 
-  /** Reports records that are stuck because a dead member keeps its partitions until its session expires. */
+  /**
+   * Reports the uncommitted records in a disconnected member's partitions, if its group has no connected member. These
+   * records are stuck, because the partitions are not reassigned until the member's session expires.
+   */
   #reportAbandoned(session: Session, broker: Broker): void {
     if (this.#sessions.connected.some(({ group }) => group === session.group)) return;
     for (const log of logsOf(session, broker)) {
@@ -243,7 +246,10 @@ export class Crashes {
   }
 }
 
-/** The first offset of the range that the group has not committed; undefined if no record is left there. */
+/**
+ * Returns the first offset in `range` that the group has not committed, or undefined if `range` contains no uncommitted
+ * records.
+ */
 export function firstUncommitted(
   { coordinator, topics }: Broker,
   group: string,

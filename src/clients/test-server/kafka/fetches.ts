@@ -1,4 +1,7 @@
-/** Tracks where each connection fetches, ends empty fetches early, and skips cleared records. All times are monotonic. */
+/**
+ * Intercepts Kafka Fetch requests. Tracks each connection's fetch offsets, responds early to fetches that find no
+ * records, and moves fetch offsets past the records that `clear` has deleted. All times are monotonic.
+ */
 import { batchEndOffset, onAbort, sleep, splitBatches, systemClock } from "#base";
 import { withoutSession } from "#protocols/kafka";
 import type { FetchRequest, FetchResponse, KafkaCall } from "#protocols/kafka";
@@ -8,7 +11,10 @@ import { keyOf } from "../partitions.ts";
 import type { Expected } from "../patience.ts";
 import { remember } from "./recent.ts";
 
-/** The latest fetch of a connection in one partition. It remains while the client has paused that partition. */
+/**
+ * Describes a connection's latest fetch from one partition. The position is kept even if later Fetch requests omit the
+ * partition, as they do while the client has paused it.
+ */
 export interface Position {
   offset: number;
   atMs: number;
@@ -20,7 +26,10 @@ export interface Position {
   heldTo: number;
   /** When this connection last received records from the partition. */
   deliveredAtMs?: number;
-  /** From the first offset that this connection has received to the end of its latest delivery. */
+  /**
+   * The offset range that this connection has received, from its first fetched record to the end of the latest
+   * response.
+   */
   delivered?: { readonly from: number; readonly to: number };
   /** The start offset of the latest delivery, and the number of consecutive times that it was redelivered. */
   refetches?: { readonly offset: number; readonly count: number } | undefined;
@@ -53,7 +62,7 @@ export class Fetches {
   readonly #deliveredAtMs = new Map<string, number>();
   readonly #clearedTo = new Map<string, number>();
   #renewedAtMs = 0;
-  /** Aborted when the suspension ends. */
+  /** Set while `suspend` prevents fetches from returning records. The signal is aborted when fetching resumes. */
   #suspension: AbortSignal | undefined;
 
   constructor(onChange: () => void, onRefetches: RefetchListener) {
@@ -71,7 +80,10 @@ export class Fetches {
     return this.#closedPositions.get(`${keyOf(log)} ${clientId}`) ?? [];
   }
 
-  /** Resets the refetch counts, because fetching a record again after finished work or a rebalance is not a retry. */
+  /**
+   * Resets the refetch counts. Called after a rebalance, and once consumers have become idle. If a consumer then
+   * fetches a record again, that does not indicate a failing handler.
+   */
   forgetRefetches(): void {
     for (const { positions } of this.#byConnection.values()) {
       for (const position of positions.values()) position.refetches = undefined;
@@ -87,7 +99,10 @@ export class Fetches {
     return this.#deliveredAtMs.get(`${keyOf(log)} ${clientId}`) ?? -Infinity;
   }
 
-  /** Ends the waiting fetches, because only the next ones show whether a client has called `seek` or `resume`. */
+  /**
+   * Responds immediately to all long-polling fetches, so that clients send new ones. Only a new Fetch request shows
+   * whether a client has called `seek` or `resume`.
+   */
   renew(): void {
     this.#renewedAtMs = systemClock.monotonic();
     for (const { running } of this.#byConnection.values()) running?.memory.giveWay?.();

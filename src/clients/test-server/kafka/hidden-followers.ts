@@ -7,11 +7,11 @@
 import type { KafkaCall, MetadataRequest, MetadataResponse } from "#protocols/kafka";
 import { BOOTSTRAP_APIS } from "./new-connections.ts";
 
-/** kafkajs sends this version of Metadata, and no software name. */
+/** Used to recognize kafkajs, which sends this Metadata API version and does not report a client software name. */
 const KAFKAJS_VERSION = 6;
 
 export class HiddenFollowers {
-  /** Whether some client knows only the leader. */
+  /** True once the followers have been removed from at least one Metadata response. */
   isUsed = false;
   /**
    * Whether each connection belongs to a consumer. The first Metadata request on a new connection is treated as a
@@ -28,8 +28,8 @@ export class HiddenFollowers {
   }
 
   /**
-   * Removes the followers from a Metadata response. `isAssigning` means that a member with this client id is between
-   * JoinGroup and SyncGroup, and may ask on any connection.
+   * Removes the followers from a Metadata response to a kafkajs consumer. `isAssigning` is true while a member with
+   * this client id is between JoinGroup and SyncGroup. Such a member may request metadata on any of its connections.
    */
   filter(
     { topics }: MetadataRequest,
@@ -40,7 +40,8 @@ export class HiddenFollowers {
     const isKafkajs = version === KAFKAJS_VERSION && !connection.software;
     const isConsumer = this.#isConsumer.get(connection);
     this.#isConsumer.set(connection, isConsumer ?? false);
-    // Admin clients get the full list, because they may call each broker. Their `describeCluster()` names no topics.
+    // Admin clients need the full broker list, because they may contact every broker. A request without topics, which
+    // is what `describeCluster()` sends, is therefore not filtered.
     if (!isKafkajs || !topics?.length || (isConsumer === false && !isAssigning)) return response;
     const leaderId = response.topics.flatMap(({ partitions }) => partitions)[0]?.leaderId;
     const brokers = response.brokers.filter(({ nodeId }) => nodeId === leaderId);

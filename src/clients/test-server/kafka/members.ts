@@ -52,7 +52,10 @@ const STANDARD_ASSIGNORS = new Set(["range", "roundrobin", "sticky", "cooperativ
 
 export class Members {
   readonly #byId = new Map<string, Member>();
-  /** The expected joins, by group. Some clients join in the background, after the application's start has resolved. */
+  /**
+   * For each group, the client that has looked up the coordinator and is expected to join. These are tracked because
+   * some clients join in the background, after the application has finished starting.
+   */
   readonly #joining = new Map<string, Expected & Requester>();
   readonly #committedAtMs = new Map<string, number>();
   /** The connections on which members talk to their coordinator. */
@@ -98,8 +101,9 @@ export class Members {
   }
 
   /**
-   * Expects a join after a coordinator lookup. Admin clients look up coordinators too, so only the next request about
-   * the group shows what the client wanted.
+   * After a FindCoordinator request, records that the client is expected to join the group. The client may also be an
+   * admin client that never joins, so any other request for that group clears the expectation, unless the response is
+   * MEMBER_ID_REQUIRED.
    */
   #noteNewcomer(
     { api, clientId, connection }: KafkaCall,

@@ -1,4 +1,7 @@
-/** Tracks connections that have not shown their purpose yet, because each may be a consumer that is starting. */
+/**
+ * Tracks connections that have sent only bootstrap requests, such as ApiVersions. Each may belong to a consumer that is
+ * still starting.
+ */
 import type { Socket } from "node:net";
 import { systemClock } from "#base";
 import type { KafkaCall } from "#protocols/kafka";
@@ -14,7 +17,7 @@ export const BOOTSTRAP_APIS: ReadonlySet<string> = new Set([
 ]);
 
 export class NewConnections {
-  /** By the client's `address:port`. The times are monotonic. */
+  /** When each new connection was opened and last active (monotonic time), keyed by the client's `address:port`. */
   readonly #byName = new Map<string, { readonly openedAtMs: number; activeAtMs: number }>();
 
   add(socket: Socket): void {

@@ -21,7 +21,7 @@ export interface Session {
   partitions: readonly TopicPartition[];
   /** The monotonic time at which the client closed its last connection without leaving the group. */
   disconnectedAtMs: number | undefined;
-  /** Whether that disconnect has been reported as a failure. */
+  /** Whether the member's disconnect has been reported to the test as a failure. */
   isReported: boolean;
 }
 
@@ -100,7 +100,8 @@ export class Sessions {
       idsByGroup.set(group, ids);
       if (ids.has(session.memberId)) continue;
       this.#byMemberId.delete(session.memberId);
-      // Report the expiry only if the group is empty, because another member may be the same client with a new id.
+      // Report the expired session only if the group is now empty. If a member remains, it may be the same consumer,
+      // which has rejoined with a new member id.
       if (ids.size === 0 && session.disconnectedAtMs === undefined) {
         this.#onDeparture(session, "expired", broker);
       }

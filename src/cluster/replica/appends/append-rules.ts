@@ -9,13 +9,16 @@ import type { Content, Proposal } from "./proposals.ts";
 export interface DecisionRound {
   readonly term: number;
   readonly committedIndex: number;
-  /** Milliseconds since 1970; at least the previous entry's timestamp. */
+  /** The timestamp for the new entries, in milliseconds since 1970. Never earlier than that of the previous entry. */
   readonly appendedAt: number;
   /** The reason to reject new data: a voter's disk is nearly full. Undefined if there is none. */
   readonly admission: ProglogError | undefined;
-  /** Whether consumer groups may store their progress even if `admission` is set. See `isExempt`. */
+  /** Whether consumer groups may store their progress even while a nearly full disk blocks new data. See `isExempt`. */
   readonly admitsProgress?: boolean;
-  /** Another replica may already lead, so a rejection is sent only after a quorum has confirmed this leader. */
+  /**
+   * Whether a rejection must wait until a quorum has confirmed that this replica is still the leader. A deposed leader
+   * could otherwise reject an append based on an outdated log.
+   */
   readonly confirmsRejections: boolean;
 }
 
@@ -38,9 +41,11 @@ export type Decision =
 const APPEND: Decision = { kind: "append" };
 
 /**
- * Decides one proposal. The producer stamp is checked before disk space and the expected offset, because those are
- * conditions for appending, and a duplicate appends nothing. The original has advanced the next offset, so checking in
- * the opposite order would reject the retry of a successful append.
+ * Decides whether a proposal is appended, acknowledged as a duplicate, or rejected.
+ *
+ * The duplicate check must come before the checks for disk space and the expected offset. A duplicate needs no space,
+ * and its expected offset no longer matches because the first attempt was appended. In the opposite order, the retry of
+ * a successful append would be rejected.
  */
 export function decide(
   proposal: Proposal,
