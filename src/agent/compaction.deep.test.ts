@@ -77,7 +77,7 @@ test("rounds end before a batch that cannot be decoded, until it is erased", asy
   ]);
   const { fields } = await heard.told("compaction.stopped");
   assert.equal(fields["code"], "CORRUPT_BATCH");
-  assert.match(String(fields["reason"]), / at offset 2, /);
+  assert.match(String(fields["reason"]), / at offset 2 until /);
   assert.deepEqual((await copy()).offsets, [1]);
   await agent.replica.eraseRecords(TO, { from: 2, to: 5 });
   await compactedTo(6);

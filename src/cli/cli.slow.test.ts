@@ -62,8 +62,8 @@ describe("the command line", () => {
       [["cluster", "status", "--address", "a:0"], /"a:0" is not a valid host:port/],
       [["mirror", "--from", "a", "--to", "b:x"], /"b:x" is not a valid host:port/],
       [["log", "import", "--address", "a,,b"], /"" is not a valid host:port/],
-      [["servers", "--address", "http://a:8080"], /host:port: remove http:\/\/ .* 8400/],
-      [["servers", "--address", "8500"], /host:port: use localhost:8500/],
+      [["servers", "--address", "http://a:8080"], /host:port address: remove http:\/\/ .* 8400/],
+      [["servers", "--address", "8500"], /host:port address: use localhost:8500/],
     ] as const) {
       const { code, stdout, stderr } = await runCli(args);
       assert.deepEqual({ code, stdout }, { code: 2, stdout: "" }, args.join(" "));

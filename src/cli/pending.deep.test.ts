@@ -54,6 +54,6 @@ test("the commands find, move, release and cancel pending records, and say what 
 
   const left = "520 delayed records \\(1 schedule among them\\)";
   assert.match(await run("log export --topic jobs"), new RegExp(`the export omits ${left}`));
-  assert.match(await run("topic truncate jobs"), new RegExp(`jobs keeps ${left}`));
+  assert.match(await run("topic truncate jobs"), new RegExp(`jobs still has ${left}`));
   assert.match(await run("topic delete jobs"), new RegExp(`deleted with it: ${left}`));
 });

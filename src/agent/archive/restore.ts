@@ -329,8 +329,8 @@ function isBackup({ kind, owner }: Head): boolean {
 function severalVoters(store: ObjectStore, { isOnlyCopy }: Head, count: number): ProglogError {
   const flags = `--data-dir DIRECTORY --take-over${isOnlyCopy ? " --force" : ""}`;
   return misconfigured(
-    `${store.location} is the archive of a cluster with ${count} voters, which may still be running, and --archive-restore is ` +
-      `for a single server: if the cluster is lost, run ${commandText("restore", store, flags)}`,
+    `${store.location} is the archive of a cluster with ${count} voters, which may still be running. --archive-restore supports ` +
+      `only a single server. If the cluster is lost, run ${commandText("restore", store, flags)}`,
   );
 }
 

@@ -336,6 +336,6 @@ function withValidChanges(request: ControlRequest<"ChangeGroup">): ControlReques
   const empty = ranges.find(({ from, to }) => to <= from);
   if (empty === undefined) return request;
   throw invalid(
-    `the range from ${empty.from} to ${empty.to} is empty: "to" is the offset after the last dead letter`,
+    `the range from ${empty.from} to ${empty.to} is empty: "to" is exclusive, so it must be greater than "from"`,
   );
 }

@@ -167,7 +167,7 @@ describe("POST /v1/records", () => {
     ['{"value_base64":null}', /must be a string/],
     ['{"value":7}', /must be a string or null/],
     ['{"value":12.5}', /"value" must be a string or null, not 12\.5$/],
-    ['{"value":{"price":1.5}}', /"value" must be a string or null, not an object; write JSON/],
+    ['{"value":{"price":1.5}}', /"value" must be a string or null, not an object; serialize JSON/],
     [
       '{"records":[{"value":[1.5]}]}',
       /^records\[0\]: "value" must be a string or null, not an array/,

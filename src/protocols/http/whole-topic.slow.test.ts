@@ -335,7 +335,7 @@ describe("whole topics over HTTP", () => {
       });
       const ofDefault = "/v1/topics/change?topic=default";
       await ok(post(ofDefault, body));
-      await refused(post(ofDefault, { settings: { "retention.ms": "00" } }), 400, /above 0/);
+      await refused(post(ofDefault, { settings: { "retention.ms": "00" } }), 400, /greater than 0/);
     });
 
     test("rejects invalid requests", async () => {
@@ -351,7 +351,7 @@ describe("whole topics over HTTP", () => {
         [
           "?topic=bad",
           { retention: { ms: 1 }, settings: { "retention.ms": "2" } },
-          /both the query and the body: remove one/,
+          /both .*retention.* and .*settings.*: remove one/,
         ],
         ["?topic=bad", { settings: { "retention.ms": 2 } }, /must be a string/],
       ] as const) {

@@ -486,7 +486,7 @@ export class Compactor {
     this.#lateNow.add(topicId);
     if (isKnown) return;
     const reason =
-      "the topic has exceeded max.compaction.lag.ms, because compaction is throttled when it copies much more data than clients append: raise that setting, or the servers' compaction-extra-bytes-per-hour";
+      "the topic has exceeded max.compaction.lag.ms. Compaction is throttled because it copies much more data than clients append. Raise either max.compaction.lag.ms or the server setting compaction-extra-bytes-per-hour";
     const fields = fieldsOf(partition, { wait_ms: waitMs, reason });
     this.#deps.observer.log("warn", "compaction.deferred", fields);
   }

@@ -75,7 +75,7 @@ describe("invalid streams", () => {
     typed(6, encodeValue(fields));
 
   test("a label, a missing or unexpected encryption, and another key are refused", () => {
-    assert.equal(refused(Uint8Array.of(244)), "labelled");
+    assert.equal(refused(Uint8Array.of(244)), "labelled streams are not supported");
     assert.equal(
       refused(nack, ring),
       "the stream is not encrypted: only one side has a gossip key",
@@ -90,7 +90,7 @@ describe("invalid streams", () => {
   });
 
   test("excessive sizes are refused", () => {
-    assert.equal(refused(Buffer.from("0affffffff", "hex"), ring), "too long");
+    assert.equal(refused(Buffer.from("0affffffff", "hex"), ring), "message too long");
     assert.match(String(refused(head({ Nodes: 1e9 }))), /head/);
     assert.match(String(refused(head({ Nodes: 1, UserStateLen: 1e9 }))), /head/);
     assert.match(

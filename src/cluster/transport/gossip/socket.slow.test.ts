@@ -95,7 +95,7 @@ describe("a gossip socket", () => {
     assert.deepEqual(await answer(stream), { kind: "ack", sequence: 7, payload: null });
     const noise = dial(socket);
     noise.write(Buffer.from("GET / HTTP/1.1\r\n\r\n"));
-    assert.deepEqual(await answer(noise), { kind: "error", text: "message" });
+    assert.deepEqual(await answer(noise), { kind: "error", text: "invalid message" });
     assert.equal(inputs.length, 1);
   });
 
@@ -183,7 +183,10 @@ describe("a gossip socket", () => {
       for (let mib = 0; mib < 20; mib++) stream.write(chunk);
     }
     const answers = await Promise.race(large.map((stream) => answer(stream)));
-    assert.deepEqual(answers, { kind: "error", text: "try later" });
+    assert.deepEqual(answers, {
+      kind: "error",
+      text: "too much gossip data is buffered; retry later",
+    });
     modest.write(encodeStream(ping, none).subarray(5));
     assert.deepEqual(await answer(modest), ping);
     assert.ok(dropped.every((reason) => reason === "stream_memory") && dropped.length < 4);

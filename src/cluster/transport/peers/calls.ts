@@ -324,7 +324,7 @@ export class PeerCalls {
       reportLimit(this.#observer, "peer_calls", `node:${from.name}`);
       const error = new ProglogError(
         "RESOURCE_EXHAUSTED",
-        "too many calls from this server are pending; retry later",
+        "the calling server has too many pending calls; retry later",
         {
           notAppended: true,
         },

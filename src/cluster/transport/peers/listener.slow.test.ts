@@ -314,7 +314,7 @@ describe("handshakes", () => {
     const a = new PeerServer(ports, { name: "one", replicaId: 1, observer, clock });
     a.connect(b);
     await until(() => failures === 2);
-    assert.match(JSON.stringify(lines), /peer\.connection-ended.*"two".*refused \(clusterId\)/);
+    assert.match(JSON.stringify(lines), /peer\.connection-ended.*"two".*rejected \(clusterId\)/);
     clock.advance(limits.peerRetryMsMax / 2 - 1);
     assert.equal(a.dialled.length, 2);
     clock.advance(limits.peerRetryMsMax / 2 + 1);

@@ -137,7 +137,7 @@ test("a record that no answer can have holds its lane, or becomes a dead letter"
     assert.deepEqual([offsetsOf([next]), next.records[0]?.value?.length], [[2], 2]);
     const headers = headersOf((await rig.read(DEAD_TOPIC))[0] as DecodedRecord);
     assert.equal(headers["proglog-offset"], "1");
-    assert.match(headers["proglog-error"] ?? "", /a worker can receive at most/);
+    assert.match(headers["proglog-error"] ?? "", /a worker can get at most/);
   }));
 
 test("large records, outputs and dead letters are spread over answers and entries", () =>

@@ -176,7 +176,7 @@ const FOREIGN: readonly [name: string, content: string, words: string][] = [
   ["a short cluster id", JSON.stringify({ ...META, clusterId: "abc" }), "its clusterId"],
   ["a replica id of text", JSON.stringify({ ...META, replicaId: "7" }), "its replicaId"],
   ["a huge replica id", JSON.stringify({ ...META, replicaId: 2 ** 60 }), "its replicaId"],
-  ["a large file", "x".repeat(100_000), "it has 100000 bytes"],
+  ["a large file", "x".repeat(100_000), "it is too large (100000 bytes)"],
 ];
 
 for (const [name, content, words] of FOREIGN) {

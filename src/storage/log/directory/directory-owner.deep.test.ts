@@ -58,7 +58,7 @@ interface OwnerCase {
 
 const BELONGS = (owner: number, user: number): RegExp =>
   new RegExp(
-    `^CONFIGURATION .*/data is not safe to use: it belongs to user ${owner}, .* runs as user ${user}\\. .*` +
+    `^CONFIGURATION .*/data is not safe to use: it belongs to user ${owner}, .* is running as user ${user}\\. .*` +
       `run: chown -R ${user} /.*/data$`,
   );
 
