@@ -385,7 +385,10 @@ function parseOrThrow(name: string, value: string, { parse, what }: EffectiveSet
   const parsed = parse(value);
   if (parsed !== undefined) return parsed;
   const bytes = name.endsWith(".bytes") ? parse(String(parseSize(value))) : undefined;
-  const hint = bytes === undefined ? "" : `: write ${bytes}`;
+  let hint = bytes === undefined ? "" : `: write ${bytes}`;
+  if (/, ?[\w.]+=/.test(value)) {
+    hint = ": pass each setting separately (on the command line, repeat --set)";
+  }
   throw rejected(`the topic setting ${name} must be ${what}, not "${value.slice(0, 100)}"${hint}`);
 }
 

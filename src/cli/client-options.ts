@@ -249,7 +249,7 @@ export function byteSize(text: string): number {
   const bytes = parseSize(text);
   if (bytes !== undefined && Number.isSafeInteger(bytes)) return bytes;
   throw new InvalidArgumentError(
-    `It ${sizeAmbiguity(text) ?? "is not a size, like 1048576, 50KB or 8MiB"}.`,
+    `It ${sizeAmbiguity(text) ?? "is not a valid size: use a value such as 1048576, 50KB or 8MiB"}.`,
   );
 }
 

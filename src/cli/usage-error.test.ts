@@ -65,3 +65,15 @@ test("--help starts with a description and an example, and groups all commands",
   assert.match(stdout, /^Run a server:\n {2}dev /m);
   assert.doesNotMatch(stdout, /^Commands:/m);
 });
+
+test("an extra argument is named, unless it may be a secret", async () => {
+  assert.match(await errorOf("produce o hello"), /"hello": .*use --value/);
+  assert.match(await errorOf("consume o -f %s"), /"%s": .*use --format/);
+  assert.match(await errorOf("topic create a b"), /Unexpected argument "b"/);
+  assert.doesNotMatch(await errorOf("kafka-user alice secret"), /secret/);
+  assert.doesNotMatch(await errorOf("produce o sasl.password=secret"), /secret/);
+});
+
+test("a negative offset gets a hint to use --last", async () => {
+  assert.match(await errorOf("consume o --from -5"), /use --last 5/);
+});

@@ -1,8 +1,16 @@
 /** Formats Commander's errors about the command line, and adds hints for users of Kafka's tools. */
 import type { Command } from "commander";
-import { commandLineHint, findKafkaSetting, printable, serverSettingHint } from "#base";
+import {
+  commandLineHint,
+  describeValue,
+  findKafkaSetting,
+  printable,
+  serverSettingHint,
+} from "#base";
 
 const SERVER_COMMANDS: readonly string[] = ["agent", "dev"];
+/** An extra argument of these commands is not printed, because it may be a key or a password. */
+const COMMANDS_WITH_SECRETS: readonly string[] = [...SERVER_COMMANDS, "kafka-user", "certs"];
 
 /**
  * Suggests `proglog agent` if the command line starts with a server flag. The server in _Distributed Services with Go_
@@ -35,10 +43,43 @@ export function usageError(
   const unknown = /^proglog: unknown (?:option|command) '(.*)'$/.exec(sentence)?.[1] ?? "";
   const hints = kafkaHints(program, args);
   const lines = [sentence];
-  const advice = agentHint ?? (hints.has(unknown) ? undefined : suggestion);
+  const advice =
+    agentHint ??
+    extraArgumentHint(sentence, program) ??
+    negativeOffsetHint(sentence, program) ??
+    (hints.has(unknown) ? undefined : suggestion);
   if (advice !== undefined) lines.push(advice);
   for (const [word, hint] of hints) lines.push(`(${word}: ${hint})`);
   return lines.map((line) => `${printable(line)}\n`).join("");
+}
+
+/** Names the first extra argument, which Commander's message only counts. */
+function extraArgumentHint(sentence: string, program: Command): string | undefined {
+  const [name = ""] = program.args;
+  if (!sentence.startsWith("proglog: too many arguments")) return undefined;
+  if (COMMANDS_WITH_SECRETS.includes(name)) return undefined;
+  const command = invokedCommand(program);
+  const extra = command.args[command.registeredArguments.length];
+  if (extra === undefined) return undefined;
+  let advice = "";
+  if (name === "produce") advice = ": to append it as a record, use --value";
+  // In kcat, -f takes a format string.
+  if (name === "consume" && command.getOptionValue("follow") === true && extra.includes("%")) {
+    advice = ": -f means --follow; to choose the output, use --format, as in --format json";
+  }
+  return `(Unexpected argument ${describeValue(extra.replace(/=.*/s, "=…"))}${advice})`;
+}
+
+function invokedCommand(command: Command): Command {
+  const subcommand = command.commands.find((each) => each.name() === command.args[0]);
+  return subcommand === undefined ? command : invokedCommand(subcommand);
+}
+
+/** In kcat, a negative offset counts from the end. */
+function negativeOffsetHint(sentence: string, program: Command): string | undefined {
+  const count = /^proglog: option '--from <position>' argument '-(\d+)'/.exec(sentence)?.[1];
+  if (count === undefined || program.args[0] !== "consume") return undefined;
+  return `(To count back from the end, use --last ${count})`;
 }
 
 /** Commander stops at the first mistake, but a line copied from a Kafka tool has several, so each gets its hint. */

@@ -308,7 +308,7 @@ test("an incomplete set of TLS or access list files is an error; a complete one 
     [{ ...server, ...peer }, /peer-tls-cert-file was specified without --server-tls-ca-file/],
     [{ ...server, peerTlsShared: "true" }, /shared was specified without --server-tls-ca-file/],
     [{ aclModelFile: "model.conf" }, /model-file was specified without --acl-policy-file/],
-    [{ aclAudit: "some" }, /is not denied or all/],
+    [{ aclAudit: "some" }, /must be one of denied, all/],
   ];
   for (const [flags, says] of halves) assert.match(await refusal(loadConfig({ flags })), says);
   await loadConfig({ flags: { ...server, bindAddr: "0.0.0.0:8401" } });
@@ -582,4 +582,8 @@ test("a KAFKA_ variable gets a warning unless its equivalent is set", async () =
   };
   await loadConfig({ env, onWarning: (text) => warnings.push(text) });
   assert.deepEqual(warnings, ["KAFKA_CFG_LOG_DIRS is ignored: use PROGLOG_DATA_DIR"]);
+});
+
+test("a nested setting gets a hint with its flat name", async () => {
+  assert.match(await refusal(loadWithFile("a.yaml", "kafka:\n  port: 9092\n")), /use kafka-port\)/);
 });

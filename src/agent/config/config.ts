@@ -198,11 +198,22 @@ function takeFile(content: unknown, file: string, { given, problems }: Gathered)
   for (const [key, value] of Object.entries(content) as [string, unknown][]) {
     const name = NAMES_BY_KEY.get(key);
     if (name === undefined) {
-      problems.push(`${file}: ${unknownSetting(key, NAMES_BY_KEY.keys(), (each) => each)}`);
+      const problem =
+        nestedSetting(key, value) ?? unknownSetting(key, NAMES_BY_KEY.keys(), (each) => each);
+      problems.push(`${file}: ${problem}`);
     } else if (value !== null) {
       given.set(name, { value, source: `${file}: ${key}` });
     }
   }
+}
+
+/** Describes the mistake if settings are nested under their prefix, such as `port` under `kafka` for `kafka-port`. */
+function nestedSetting(key: string, value: unknown): string | undefined {
+  if (typeof value !== "object" || value === null) return undefined;
+  const joined = Object.keys(value).map((inner) => `${key}-${inner}`);
+  const keys = joined.filter((each) => NAMES_BY_KEY.has(each));
+  if (keys.length === 0) return undefined;
+  return `unknown setting ${key} (settings cannot be nested: use ${keys.join(", ")})`;
 }
 
 /** Whether the first setting has the form `name=value`, as in Kafka's `server.properties`. */

@@ -107,7 +107,12 @@ export const clusterName: ValueSchema<string> = text(
 );
 
 export function oneOf<const T extends string>(...words: readonly T[]): ValueSchema<T> {
-  return value(words.join(" or "), (given) => words.find((word) => word === given));
+  const expected = `one of ${words.join(", ")}`;
+  return value(
+    expected,
+    (given) => words.find((word) => word === given),
+    () => `is not valid: it must be ${expected}`,
+  );
 }
 
 export const flag: ValueSchema<boolean> = value("true or false", (given) => {
@@ -189,7 +194,7 @@ export const retentionDuration: ValueSchema<number> = value(
   (given) => (isUnlimited(given) ? 0 : withUnit(given, MILLISECONDS)),
 );
 export const retentionSize: ValueSchema<number> = value(
-  "a size, like 1048576, 64MiB or 1.5GB, or unlimited",
+  'a valid size: use a value such as 1048576, 64MiB or 1.5GB, or "unlimited" for no limit',
   (given) => (isUnlimited(given) ? 0 : readSize(given)),
   sizeAmbiguity,
 );

@@ -35,7 +35,8 @@ export function checkScalar(name: string, expected: string, value: unknown): voi
   if (isComposite) throw rejected(`${name} must be ${expected}, not ${describeType(value)}`);
 }
 
-/** Throws `INVALID_ARGUMENT` unless the value is an array. */
-export function checkArray(name: string, value: unknown): void {
-  if (!Array.isArray(value)) throw rejected(`${name} must be an array, not ${describeType(value)}`);
+/** Throws `INVALID_ARGUMENT` unless the value is an array. `usage` shows a correct call. */
+export function checkArray(name: string, value: unknown, usage: string): void {
+  if (Array.isArray(value)) return;
+  throw rejected(`${name} must be an array, not ${describeType(value)}: use ${usage}`);
 }

@@ -5,6 +5,7 @@
 import { isDate } from "../is-date.ts";
 import { rejected } from "../errors.ts";
 import { nearest } from "./nearest.ts";
+import { optionHint } from "./option-hints.ts";
 
 /** The names of delay options: proglog's own with their variants, and those of BullMQ, pg-boss and Graphile Worker. */
 const OPTION = /^(delay.*|at|at_?ms|cron|repeat|start_?after|run_?at)$/i;
@@ -21,7 +22,8 @@ const ADVICE = "to delay a record, use produce(record, { delayMs }), or its at o
  */
 export function rejectDelayOption(call: string, name: string, value: unknown): void {
   if (!value || !(OPTION.test(name) || (typeof value === "number" && isMistyped(name)))) return;
-  throw rejected(`${call} would ignore the option "${name}" and append immediately: ${ADVICE}`);
+  const advice = optionHint(call, name) ?? ADVICE;
+  throw rejected(`${call} would ignore the option "${name}" and append immediately: ${advice}`);
 }
 
 /** Detects typos such as `dealyMs` or `deley`. */

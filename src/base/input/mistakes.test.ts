@@ -5,7 +5,9 @@ import { encodeTexts } from "../records/texts.ts";
 import { checkTopicSettings, unknownTopicSetting } from "../topic-settings.ts";
 import { checkTopicName } from "../topic.ts";
 import { checkArray, checkScalar, describeValue } from "./describe-value.ts";
+import { rejectDelayOption } from "./misplaced-delay.ts";
 import { parseSize } from "./units.ts";
+import { unknownOptions } from "./unknown-options.ts";
 
 test("size units are case-insensitive, and binary only with an i", () => {
   const units = {
@@ -42,7 +44,7 @@ test("an array or an object in the wrong place is described as such", () => {
   assert.throws(() => checkScalar("group", "a string", {}), /not an object/);
   assert.throws(() => checkScalar("group", "a string", ["a", "b"]), /not an array/);
   assert.doesNotThrow(() => checkScalar("group", "a string", ["a"]));
-  assert.throws(() => checkArray("records", {}), /not an object/);
+  assert.throws(() => checkArray("records", {}, "f([])"), /not an object: use f/);
   const encode = (record: unknown) => encodeTexts(record as never, (text) => Buffer.from(text));
   assert.throws(() => encode([{ value: "a" }]), /a record must be .* not an array/);
   assert.throws(() => encode({ value: [1] }), /not an array: convert it with JSON/);
@@ -54,4 +56,26 @@ test("a broker setting or a unit in a topic's settings gets a hint", () => {
   assert.match(unknownTopicSetting("num.partitions"), /--partitions/);
   assert.match(unknownTopicSetting("log.retention.hours"), /use retention.ms, .* milliseconds/);
   assert.throws(() => checkTopicSettings({ "retention.bytes": "50KB" }), /write 50000$/);
+});
+
+test("several topic settings in one value get a hint", () => {
+  assert.throws(
+    () => checkTopicSettings({ "retention.ms": "100000,cleanup.policy=compact" }),
+    /repeat --set/,
+  );
+  assert.throws(
+    () => checkTopicSettings({ "cleanup.policy": "compact,retention.ms=1" }),
+    /repeat --set/,
+  );
+});
+
+test("options of BullMQ and kafkajs get a hint that fits the call", () => {
+  const messageOf = (call: string, name: string) => unknownOptions(call, { [name]: 1 }, {}) ?? "";
+  assert.match(messageOf("produce()", "jobId"), /dedupeId/);
+  assert.match(messageOf("produce()", "deduplication"), /dedupeMs/);
+  assert.match(messageOf("produce()", "attempts"), /use consumer/);
+  assert.doesNotMatch(messageOf("connect()", "attempts"), /use consumer/);
+  assert.match(messageOf("run()", "limiter"), /ratePerSecond/);
+  assert.match(messageOf("connect()", "brokers"), /first argument/);
+  assert.throws(() => rejectDelayOption("produce()", "repeat", {}), /id, cron/);
 });

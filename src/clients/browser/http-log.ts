@@ -322,7 +322,7 @@ export class HttpLog extends Admin {
     options: SignalOptions = {},
   ): Promise<readonly number[]> {
     this.#endpoint.warnings.ofAppendOptions("produceAll()", options, { signal: true });
-    checkArray("the records", records);
+    checkArray("the records", records, "topic(name).produceAll([{ value }])");
     const json = records.map((record) => recordToJson(record, this.#endpoint.warnings));
     return this.#append(JSON.stringify({ records: json }), options.signal);
   }

@@ -165,7 +165,7 @@ export class HttpWholeTopic {
     records: readonly HttpRecordInput[],
     options: SignalOptions = {},
   ): Promise<readonly PartitionAnswer[]> {
-    checkArray("the records", records);
+    checkArray("the records", records, "topic(name).produceAll([{ value }])");
     if ("expectedOffset" in options && options.expectedOffset !== undefined) {
       throw rejected(
         'expectedOffset applies to one partition: pass a partition number instead of "all"',

@@ -83,6 +83,8 @@ interface Caller {
 
 export interface PartsOptions {
   readonly caller?: Caller;
+  /** Added to the error message if the body is an array. */
+  readonly arrayHint?: string;
   readonly depthMax: number;
   /**
    * The maximum number of entries in one list. A longer list throws `BATCH_TOO_LARGE` as soon as it
@@ -157,6 +159,9 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
   const json = isLargeJson(bytes)
     ? await readLargeJson(join, name, (value) => value, options.caller)
     : parseChecked(join(), name);
+  if (Array.isArray(json) && options.arrayHint !== undefined) {
+    throw invalid(`${name} must be an object, not an array: ${options.arrayHint}`);
+  }
   const object = asObject(json, name);
   // If a name is repeated, the last value is used. The other values must still be valid JSON.
   const overwritten = new Set(lists.keys());

@@ -64,6 +64,7 @@ const EPOCH_MAX = 2 ** 15 - 1;
 const NDJSON_TYPE = /^application\/(x-ndjson|ndjson|jsonl|x-jsonlines)\s*(;|$)/i;
 const SINGLE: ReadonlySet<string> = new Set([...RECORD_FIELDS, "expected_offset", "producer"]);
 const SEVERAL: ReadonlySet<string> = new Set(["records", "expected_offset", "producer"]);
+const SEVERAL_HINT = 'to append several records, send {"records":[…]}';
 const PRODUCER: readonly string[] = ["id", "epoch", "sequence"];
 const NDJSON_PARAMETERS: readonly string[] = [
   "expected_offset",
@@ -104,7 +105,13 @@ export async function produceRecords(
   let request = isNdjson
     ? readNdjson(body, query, recordsMax)
     : readJson(
-        await parseJsonParts(body, { depthMax, entriesMax: recordsMax, clock, caller: exchange }),
+        await parseJsonParts(body, {
+          depthMax,
+          entriesMax: recordsMax,
+          clock,
+          caller: exchange,
+          arrayHint: SEVERAL_HINT,
+        }),
       );
   if (request.count === 0) throw invalid("there are no records in the request");
   if (request.count > recordsMax) {
@@ -294,6 +301,9 @@ function readJson(object: JsonObject): ProduceRequest {
   const records = fieldOf(object, "records");
   const { expectedOffset, stamp } = readConditions(object);
   if (records === undefined) {
+    if (fieldOf(object, "messages") !== undefined) {
+      throw invalid(`the body has an unknown field "messages": ${SEVERAL_HINT}`);
+    }
     rejectUnknownFields(object, SINGLE, "the record");
     return {
       expectedOffset,

@@ -158,7 +158,8 @@ describe("POST /v1/records", () => {
 
   const bad: readonly (readonly [body: string, sentence: RegExp])[] = [
     ["", /empty/],
-    ["[]", /the body must be an object, not an array/],
+    ["[]", /the body must be an object, not an array: .*\{"records":\[/],
+    ['{"topic":"o","messages":[]}', /unknown field "messages": .*\{"records":\[/],
     ["{}", /neither "value" nor "value_base64"/],
     ['{"vlaue":"a"}', /unknown field "vlaue"/],
     ['{"text":"a"}', /unknown field "text"/],
@@ -167,7 +168,7 @@ describe("POST /v1/records", () => {
     ['{"value_base64":null}', /must be a string/],
     ['{"value":7}', /must be a string or null/],
     ['{"value":12.5}', /"value" must be a string or null, not 12\.5$/],
-    ['{"value":{"price":1.5}}', /"value" must be a string or null, not an object; write JSON/],
+    ['{"value":{"price":1.5}}', /"value" must be a string or null, not an object; serialize JSON/],
     [
       '{"records":[{"value":[1.5]}]}',
       /^records\[0\]: "value" must be a string or null, not an array/,

@@ -11,6 +11,7 @@ import {
   checkArray,
   decodeBatch,
   DEFAULT_TOPIC,
+  describeType,
   invalid,
   limits,
   partitionOfKey,
@@ -61,6 +62,8 @@ const FIELDS: Readonly<Record<keyof TopicAppend, true>> = {
   create: true,
 };
 
+const USAGE = "produceAll([{ topic, records: [{ value }] }])";
+
 /** An upper bound on the header bytes that each batch adds to the Raft entry, including the batch's own header. */
 const PART_OVERHEAD_BYTES = 128;
 
@@ -77,7 +80,7 @@ export async function produceAll(
   appends: readonly TopicAppend[],
   { signal }: CallOptions,
 ): Promise<AppendResult[]> {
-  checkArray("the appends", appends);
+  checkArray("the appends", appends, USAGE);
   const plain = appends.map((each) => partOf(calls, each));
   const isWhole = appends.map(
     ({ partition = calls.defaultPartition }) => partition === ALL_PARTITIONS,
@@ -126,6 +129,7 @@ export async function sendParts(
 /** Validates and encodes one append. For a whole topic, the part holds the records of all partitions until `split`. */
 function partOf(calls: Calls, append: TopicAppend): Part {
   try {
+    checkAppendShape(append);
     const { topic, partition = calls.defaultPartition, create, records, expectedOffset } = append;
     warnings.ofAppendOptions("an append in produceAll()", append, FIELDS);
     const isWhole = partition === ALL_PARTITIONS;
@@ -145,6 +149,18 @@ function partOf(calls: Calls, append: TopicAppend): Part {
   } catch (error) {
     throw notSent(error);
   }
+}
+
+/** Any iterable of records passes, because released clients accept one. */
+function checkAppendShape(append: unknown): void {
+  if (typeof append !== "object" || append === null) {
+    throw invalid(`an append must be an object, not ${describeType(append)}: use ${USAGE}`);
+  }
+  const { records } = append as { readonly records?: unknown };
+  if (typeof records === "object" && records !== null && Symbol.iterator in records) return;
+  throw invalid(
+    `an append's "records" must be an array, not ${describeType(records)}: use ${USAGE}`,
+  );
 }
 
 /** Adds the trace headers to all parts, or to none if they could make the append too large. */

@@ -38,7 +38,10 @@ test("a step can begin at a number", () => {
 
 test("a bad expression or zone is refused by name", () => {
   for (const cron of ["61 * * * *", "* * * * * *", "2030-01-01T00:00:00", "0 0 30 2 *", " "]) {
-    assert.throws(() => occurrenceAfter(1, cron), { code: "INVALID_ARGUMENT", message: /^cron "/ });
+    assert.throws(() => occurrenceAfter(1, cron), {
+      code: "INVALID_ARGUMENT",
+      message: /^cron ".*" is invalid: .*for example/,
+    });
   }
   assert.throws(() => occurrenceAfter(1, "* * * * *", "Berlin"), /timeZone "Berlin" is unknown/);
 });

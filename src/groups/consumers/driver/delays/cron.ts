@@ -8,6 +8,8 @@ import { assert, ProglogError, rejected } from "#base";
  */
 const FORBIDDEN = /[^\w\s*,/#?@-]/u;
 
+const EXAMPLE = 'for example, "30 9 * * MON" means every Monday at 09:30';
+
 let Library: typeof Cron | undefined;
 
 export async function loadCron(): Promise<void> {
@@ -18,7 +20,7 @@ export async function loadCron(): Promise<void> {
 export function occurrenceAfter(nowMs: number, cron: string, timeZone = "UTC"): number {
   assert(Library !== undefined, "loadCron was awaited");
   const rejection = (reason: string): ProglogError =>
-    rejected(`cron ${JSON.stringify(cron)} is invalid: ${reason}`);
+    rejected(`cron ${JSON.stringify(cron)} is invalid: ${reason.replace(/\.$/, "")} (${EXAMPLE})`);
   const [forbidden] = FORBIDDEN.exec(cron) ?? [];
   if (forbidden !== undefined) {
     throw rejection(`its five fields cannot contain ${JSON.stringify(forbidden)}`);
