@@ -158,7 +158,8 @@ describe("POST /v1/records", () => {
 
   const bad: readonly (readonly [body: string, sentence: RegExp])[] = [
     ["", /empty/],
-    ["[]", /the body must be an object, not an array/],
+    ["[]", /the body must be an object, not an array: .*\{"records":\[/],
+    ['{"topic":"o","messages":[]}', /unknown field "messages": .*\{"records":\[/],
     ["{}", /neither "value" nor "value_base64"/],
     ['{"vlaue":"a"}', /unknown field "vlaue"/],
     ['{"text":"a"}', /unknown field "text"/],
