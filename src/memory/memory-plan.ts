@@ -45,7 +45,10 @@ const OWN_MIB = {
   coldBlockCacheBytes: [1, 4, 8, 32],
   /** The cache of records that are already encoded for responses, shared by readers that use the same wire format. */
   pageCacheBytes: [2, 6, 16, 64],
-  /** Per topic: the limit for delayed records loaded because they are due, and for those loaded to be rescheduled. */
+  /**
+   * Sets two separate limits on delayed records in memory. Each topic may load this many bytes of records that are due
+   * for delivery. In addition, all topics share one budget of this size for records that are being rescheduled.
+   */
   delayedRecordBytes: [2, 8, 16, 16],
   /** The limit for in-flight appends, summed over all gRPC streams. */
   grpcAppendingBytes: [6, 12, 24, 24],

@@ -54,8 +54,8 @@ export const trackedMax = 100_000;
 /** The pause after a table has failed to catch up. */
 export const tableRetryMs = 250;
 /**
- * Used to detect that `advance` moves the server's clock no faster than real time. That is assumed while the difference
- * between the two clocks changes by no more than this amount.
+ * `advance` fails if jobs keep rescheduling themselves so that it cannot fast-forward the server's clock. The clock
+ * counts as not being fast-forwarded while its lead over real time changes by at most this amount.
  */
 export const creepToleranceMs = 1_000;
 /**

@@ -7,7 +7,7 @@ import { firstIndexWhere } from "#base";
 
 export interface Broadcast {
   readonly bytes: Uint8Array;
-  /** A newer broadcast with the same subject replaces this one. */
+  /** The name of the member that the message is about. A newer broadcast about the same member replaces this one. */
   readonly subject?: string;
   /** Called when the broadcast was sent often enough, replaced or dropped. */
   readonly onFinished?: (() => void) | undefined;
@@ -20,9 +20,9 @@ interface Queued {
 }
 
 /**
- * The number of times that each broadcast is sent. memberlist uses the multiplier times the
- * logarithm of the member count. That is only four with fewer than ten members, and occasionally
- * misses one. Small clusters therefore send each broadcast twice per member, up to a limit.
+ * Returns how many times each broadcast is sent. memberlist's formula is `multiplier * ceil(log10(members + 1))`. With
+ * fewer than ten members, that gives only four transmissions, and a member occasionally misses the broadcast. So the
+ * count is raised to twice the number of members, or to `3 * multiplier` if that is less.
  */
 export function transmitsMax(multiplier: number, membersCount: number): number {
   const memberlists = multiplier * Math.ceil(Math.log10(membersCount + 1));

@@ -87,9 +87,8 @@ export class Gossip {
   }
 
   /**
-   * Advances the time by `ticks` times `tickMs`. After a pause of the process, the driver reads its
-   * sockets first and does not catch up: messages that could not be received must not count as
-   * missing.
+   * Advances the time by `ticks * tickMs`. If the process was paused, the driver reads its sockets before calling this,
+   * and skips the missed ticks. Otherwise probes would time out only because this member could not read their acks.
    */
   tick(ticks = 1): void {
     this.#context.schedule.advance(ticks);
@@ -181,7 +180,7 @@ export class Gossip {
     this.respond(query, this.#context.codec.encodeSerf(response));
   }
 
-  /** Announces that a failed member has left. Returns false if it is unknown. */
+  /** Broadcasts a leave intent on behalf of a failed member. Returns false if no member has this name. */
   forceLeave(name: string, prune = false): boolean {
     return this.#serf.forceLeave(name, prune);
   }
@@ -202,7 +201,10 @@ export class Gossip {
     context.repeat(reconnectMs, () => this.#reconnect());
   }
 
-  /** Contacts a failed member, because the sides of a healed partition no longer send to each other. */
+  /**
+   * Tries to rejoin a random failed member. After a network partition, each side considers the other failed and stops
+   * sending to it, so the two sides would otherwise never reconnect.
+   */
   #reconnect(): void {
     if (this.#states.self.leaving) return;
     const { random } = this.#context;
@@ -245,7 +247,7 @@ export class Gossip {
     }
   }
 
-  /** The reply on a stream that a peer opened. */
+  /** Handles a message on an incoming TCP stream. Returns the reply to send, if there is one. */
   #replyTo(message: StreamMessage): StreamMessage | undefined {
     switch (message.kind) {
       case "push-pull":

@@ -23,10 +23,12 @@ export class LamportClock {
   }
 
   /**
-   * Whether a received time is acceptable. A forged time far in the future could exhaust the clock's range. Times are
-   * therefore accepted up to a bound that no normal cluster reaches, and beyond it only if they are slightly ahead of
-   * the local clock. A higher time is rejected, but advances the local clock to the bound, so that a restarted member
-   * catches up after a few messages even if all other clocks were driven past the bound.
+   * Whether to accept a Lamport time from a peer. A forged time far in the future could exhaust the clock's range, so
+   * there is a limit: `gossipTimeMax`, which no normal cluster reaches, or slightly more than the local time if that is
+   * higher.
+   *
+   * Rejecting a time above the limit still advances the local clock to the limit. Otherwise, once the other members'
+   * clocks had passed `gossipTimeMax`, a restarted member would reject their messages forever.
    */
   admits(time: number): boolean {
     if (!Number.isSafeInteger(time) || time < 0) return false;

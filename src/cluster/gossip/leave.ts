@@ -61,7 +61,10 @@ export class Leave {
     else end();
   }
 
-  /** Sends a message to a limited number of members directly, because gossip in a small cluster dies out quickly. */
+  /**
+   * Sends a message directly to up to `gossipFarewellsMax` members. In a small cluster, gossip retransmits a message
+   * only a few times, and could miss a member.
+   */
   #sendToSome(message: PacketMessage): void {
     const { members } = this.#context;
     const receivers = members.deal(limits.gossipFarewellsMax, (member) => this.#isOther(member));

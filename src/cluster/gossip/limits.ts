@@ -22,17 +22,17 @@ export const gossipStreamsMax = 128;
 export const gossipIncarnationMax: number = 2 ** 31;
 export const gossipIncarnationStepMax = 64;
 export const gossipIncarnationLast: number = 2 ** 32 - 1;
-/** A Lamport time is accepted up to `gossipTimeMax`, or up to `gossipTimeStepMax` ahead of the local clock. */
+/** The highest Lamport time accepted from a peer is `max(gossipTimeMax, local time + gossipTimeStepMax)`. */
 export const gossipTimeMax: number = 2 ** 47;
 export const gossipTimeStepMax: number = 2 ** 20;
 /** How many join or leave intents are buffered for members that are not known yet, and for how long. */
 export const gossipIntentsMax = 4_096;
 export const gossipIntentKeptMs: number = 5 * 60 * 1000;
-/** Events and queries are remembered for this many Lamport times, so that duplicates are not delivered. */
+/** The size of the deduplication window for events and queries, measured in steps of their Lamport clock. */
 export const gossipEventTimes = 512;
 /**
- * Limits on the number and size of the events or queries that share a Lamport time. They ensure that all remembered
- * events fit into one push/pull.
+ * Limits on the number and total size of the events or queries with the same Lamport time. A push/pull carries the
+ * whole buffer of recent events, and these limits keep that buffer small enough to send.
  */
 export const gossipEventsPerTimeMax = 16;
 export const gossipEventBytesPerTimeMax: number = 16 * KiB;
@@ -53,7 +53,7 @@ export const gossipRelayFactorMax = 5;
 export const gossipReconnectIntervalMs = 30_000;
 export const gossipReapIntervalMs = 15_000;
 export const gossipMemberKeptMs: number = 24 * 60 * 60 * 1000;
-/** The timeout for broadcasting each of the two messages of a graceful leave. */
+/** How long a leaving member waits for each of its broadcasts to finish: first the leave intent, then `dead`. */
 export const gossipLeaveTimeoutMs = 5_000;
 /** How many members a leaving member notifies directly, in addition to gossip. */
 export const gossipFarewellsMax = 16;

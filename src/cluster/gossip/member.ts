@@ -94,8 +94,8 @@ export class MemberList {
   }
 
   /**
-   * The next member to probe. At the end of each round, `isForgotten` members are removed and the
-   * ring is shuffled.
+   * Returns the next member in the ring for which `isProbed` is true. After each full pass over the ring, this removes
+   * the members for which `isForgotten` is true and shuffles the rest.
    */
   nextToProbe(
     isProbed: (member: SwimMember) => boolean,
@@ -113,8 +113,8 @@ export class MemberList {
   }
 
   /**
-   * Up to `count` matching members from a shuffled deck. Each member is chosen once before any is
-   * chosen a second time, so that messages with few receivers reach different members.
+   * Returns up to `count` members that satisfy `fits`. Successive calls work through a shuffled copy of the member list
+   * before repeating any member, so that consecutive messages reach different members.
    */
   deal(count: number, fits: (member: SwimMember) => boolean): SwimMember[] {
     const dealt: SwimMember[] = [];

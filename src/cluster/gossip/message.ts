@@ -18,7 +18,7 @@ export interface Address {
  */
 export type MemberState = "alive" | "suspect" | "dead" | "left";
 
-/** The state in Serf. */
+/** A member's status in the Serf layer, as opposed to its `MemberState` in the SWIM layer. */
 export type MemberStatus = "alive" | "leaving" | "left" | "failed";
 
 /**
@@ -94,7 +94,7 @@ export interface User {
   readonly message: SerfMessage;
 }
 
-/** Messages in UDP packets. The codec splits compound messages, in the order of the wire. */
+/** The messages that UDP packets carry. The codec unpacks a compound message into these, preserving their order. */
 export type PacketMessage = Ping | IndirectPing | Ack | Nack | Suspect | Alive | Dead | User;
 
 /** A member in a push/pull. */
@@ -177,13 +177,13 @@ export interface Query {
   /** The address to which responses are sent. */
   readonly source: Source;
   readonly filters: readonly QueryFilter[];
-  /** Flag 1: every receiver sends an acknowledgement. */
+  /** Whether every receiver must send an acknowledgement. Encoded as the flag with value 1. */
   readonly ack: boolean;
-  /** Flag 2: the query is not forwarded. */
+  /** Whether receivers must not forward the query. Encoded as the flag with value 2. */
   readonly noBroadcast: boolean;
   /** The number of other members that relay a copy of each response. */
   readonly relayFactor: number;
-  /** Encoded in nanoseconds. */
+  /** The codec converts this value to nanoseconds on the wire. */
   readonly timeoutMs: number;
   readonly name: string;
   readonly payload: Uint8Array;
@@ -194,7 +194,7 @@ export interface QueryResponse {
   readonly time: number;
   readonly id: number;
   readonly from: string;
-  /** Flag 1: an acknowledgement without a payload. */
+  /** Whether this is only an acknowledgement, which has no payload. Encoded as the flag with value 1. */
   readonly ack: boolean;
   readonly payload: Uint8Array;
 }

@@ -12,11 +12,12 @@ export const CONFLICT_QUERY: string = `${INTERNAL_PREFIX}conflict`;
 export type Call = (to: Address, name: string, ms: number, onAck: () => void) => void;
 
 /**
- * Resolves a name conflict. Gossip cannot distinguish two members with the same name, so if another
- * address claims this member's name, all members are asked for its address. If a majority names
- * another address, and a member responds there, this member must stop. The second condition matters
- * after a restart: until the crash is detected, the majority still names the old address, where
- * nothing responds. (Serf stops in this case too.)
+ * Decides which process keeps a name that two processes use, because gossip cannot tell them apart. When another
+ * address claims this member's name, this member asks all members which address they have for the name.
+ *
+ * This member must stop if the majority reports a different address and the other process responds to a ping. Serf
+ * omits the ping, but it matters after a crash and restart: until the crash is detected, the majority still reports
+ * this member's old address, where no process is running.
  */
 export class NameVote {
   readonly #context: GossipContext;
@@ -52,8 +53,8 @@ export class NameVote {
           if (response.member !== null && sameAddress(response.member.address, address)) forUs += 1;
         },
         done: () => {
-          // Without responses, nothing proves that the name belongs to another member. (Serf would
-          // stop here.)
+          // If no member responded, keep running: there is no evidence that another member owns the name. (A Serf agent
+          // would shut down in that case.)
           if (asked === 0 || forUs > asked / 2 || !isOtherThere) return;
           outbox.event({ kind: "conflict-lost", membersFor: forUs, membersAsked: asked });
         },

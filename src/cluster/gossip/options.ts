@@ -13,8 +13,9 @@ export interface GossipOptions {
   readonly random: Random;
   readonly codec: Codec;
   /**
-   * Compiles the regular expression of a query's filter. Other members send it, so the work must be
-   * limited. Returns undefined if it is invalid, unsupported or too large.
+   * Compiles the regular expression in a query's filter. The expression comes from another member, so the
+   * implementation must limit the work that it can cause. Returns undefined if the expression is invalid, unsupported
+   * or too large.
    */
   readonly compileExpression: (expression: string) => Matcher | undefined;
   /** The bytes that the codec adds to a packet for encryption and CRC. */
@@ -53,8 +54,8 @@ export interface JoinOptions {
 }
 
 /**
- * [pmin, pmax, pcur, dmin, dmax, dcur]: memberlist protocol 1 to 5, speaking 2; Serf 2 to 5,
- * speaking 4.
+ * The protocol versions that this member advertises. It supports memberlist versions 1 to 5 and uses 2. It supports
+ * Serf versions 2 to 5 and uses 4.
  */
 export const VERSIONS: Versions = Uint8Array.of(1, 5, 2, 2, 5, 4);
 
@@ -70,8 +71,8 @@ export interface Codec {
   /** Returns undefined if the bytes are invalid. Never throws. */
   decodeSerf(bytes: Uint8Array): SerfMessage | undefined;
   /**
-   * Encodes a member's `meta`. Called once per change of the tags, because the order of keys is not
-   * defined.
+   * Encodes tags as a member's `meta`. The key order is undefined, so encoding the same tags again could produce
+   * different bytes. The core therefore calls this only when the tags change.
    */
   encodeTags(tags: Tags): Uint8Array;
   /**

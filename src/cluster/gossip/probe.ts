@@ -11,7 +11,7 @@ import type { Streams } from "./streams.ts";
 /** The memberlist protocol versions from which a peer supports nacks and TCP pings. */
 const NACK_VERSION = 4;
 const TCP_PING_VERSION = 3;
-/** The number of direct pings per probe timeout while other members also probe. */
+/** During an indirect probe, the direct ping is repeated this many times per `probeTimeoutMs`. */
 const PINGS_PER_TIMEOUT = 4;
 
 /** A ping outside the regular probe rounds, sent on behalf of another member or to resolve a name conflict. */
@@ -66,8 +66,8 @@ export class Prober {
 
   ping(ping: Ping, from: Address): void {
     if (ping.name !== "" && ping.name !== this.#context.name) return;
-    // In a name conflict, this member pings its own name at the other address. If that is an earlier
-    // address of its own, the ping arrives here, and an ack would look like a second member.
+    // Ignore this member's own pings. During a name conflict, it pings the other address that claims its name. If that
+    // address is an old one that still leads here, an ack would wrongly suggest that a second process uses the name.
     if (this.#isOurs(ping.source)) return;
     const to = ping.source ?? from;
     const name = ping.source?.name ?? "";
@@ -183,9 +183,9 @@ export class Prober {
   }
 
   /**
-   * Resends the suspicion to the suspect for as long as the suspicion lasts, so that an ack can carry the
-   * refutation. memberlist relies on gossip for this, but with a third of the packets lost, some
-   * refutations then arrive too late.
+   * Repeatedly sends the suspect a `suspect` message and a ping until the suspicion ends, so that the suspect can
+   * return its refutation with an ack. memberlist spreads refutations only by gossip. When a third of all packets are
+   * lost, some of those refutations arrive too late.
    */
   #remind(member: SwimMember, suspicion: Suspicion): void {
     this.#context.after(this.#context.profile.probeTimeoutMs, () => {
@@ -195,7 +195,10 @@ export class Prober {
     });
   }
 
-  /** Sends the suspicion before the ping, so that the ack already contains the refutation. */
+  /**
+   * Sends a `suspect` message and a ping to the suspect in one packet. The `suspect` message comes first, so that the
+   * receiver can piggyback its refutation on the ack.
+   */
   #accuse(member: SwimMember, ping: Ping): void {
     this.#sender.sendOnly(member.address, member.name, this.#accusationOf(member), ping);
   }
@@ -205,8 +208,8 @@ export class Prober {
   }
 
   /**
-   * Repeats the direct ping. Under packet loss, extra pings prevent false suspicions. Without loss, they are not needed
-   * and cost nothing.
+   * Repeats an unanswered direct ping until the probe ends, so that packet loss does not cause a false suspicion. This
+   * adds no traffic when the first ping is acknowledged in time.
    */
   #askAgain(probe: Probe, sequence: number): void {
     const { schedule, profile, now } = this.#context;
@@ -264,7 +267,8 @@ export class Prober {
       return;
     }
     outbox.count("probe_failed");
-    // A nack shows that this member's network works. Missing nacks suggest that it does not.
+    // The members that were asked to probe indirectly send a nack if they cannot reach the target either. A missing
+    // nack suggests a problem with this member's own network, so each one worsens the local health score.
     const missing = probe.nacksExpected - probe.nacks;
     awareness.apply(probe.nacksExpected > 0 ? Math.max(0, missing) : 1);
     this.#states.suspect(this.#accusationOf(member));
@@ -288,7 +292,7 @@ export class Prober {
     return { kind: "ping", sequence, name, source: this.#source() };
   }
 
-  /** A ping whose ack is ignored; only the refutation that accompanies it matters. */
+  /** Creates a ping whose ack is not tracked. Its purpose is to make a suspect send back its refutation. */
   #newPing({ name }: SwimMember): Ping {
     return this.#ping(this.#nextSequence(), name);
   }
@@ -304,8 +308,8 @@ export class Prober {
   }
 
   /**
-   * Sequences start at a random 32-bit number, so that acks for an earlier run, or guessed ones, do
-   * not match.
+   * Returns the next ping sequence number. The counter starts at a random 32-bit value, so that forged acks and acks
+   * from before a restart are unlikely to match a pending ping.
    */
   #nextSequence(): number {
     this.#sequence = (this.#sequence + 1) >>> 0;

@@ -8,10 +8,7 @@ import type { Roster } from "./roster.ts";
 import { SeenTimes } from "./seen-events.ts";
 import type { Sender } from "./sender.ts";
 
-/**
- * The default timeout of a query in gossip intervals, multiplied by the logarithm of the member
- * count.
- */
+/** A query's default timeout is `TIMEOUT_ROUNDS * gossipIntervalMs * ceil(log10(members + 1))`. */
 const TIMEOUT_ROUNDS = 16;
 /** The prefix of Serf's internal queries. */
 export const INTERNAL_PREFIX = "_serf_";
@@ -65,7 +62,7 @@ export class Queries {
     return this.#open.size >= limits.gossipQueriesMax;
   }
 
-  /** Returns the Lamport time, which identifies the query among the local ones. */
+  /** Sends a query. Returns its Lamport time, which is unique among this member's queries and serves as its id. */
   ask(options: QueryOptions, listener: QueryListener): number {
     const { name, payload, ack = false, relayFactor = 0 } = options;
     if (this.isFull) {

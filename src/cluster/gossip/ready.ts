@@ -27,7 +27,7 @@ export interface OutgoingPacket {
  * to `step`, exactly once.
  */
 export interface OutgoingStream {
-  /** The number assigned by the core. */
+  /** The stream id. The gossip core assigns the ids of outgoing streams. */
   readonly stream: number;
   readonly to: Address;
   readonly message: StreamMessage;
@@ -37,7 +37,7 @@ export interface OutgoingStream {
 
 /** The reply on a stream that a peer opened. The stream is closed afterwards. */
 export interface StreamReply {
-  /** The number assigned by the driver. */
+  /** The stream id. The driver assigns the ids of incoming streams. */
   readonly stream: number;
   /** Undefined if no reply is sent. */
   readonly message: StreamMessage | undefined;
@@ -45,7 +45,7 @@ export interface StreamReply {
 
 export type KeyOperation = "install" | "use" | "remove" | "list";
 
-/** A query from another member. It is passed to `respond` with the response. */
+/** A query received from another member. To reply, pass this object and the response payload to `respond`. */
 export interface IncomingQuery {
   readonly time: number;
   readonly id: number;
@@ -65,7 +65,7 @@ export type GossipEvent =
   | { readonly kind: MemberEventKind; readonly member: Member }
   | { readonly kind: "user"; readonly event: UserEvent }
   | { readonly kind: "query"; readonly query: IncomingQuery }
-  /** A key query. The driver changes its keyring and calls `respondKey`. */
+  /** A request to change or list the encryption keys. The driver applies it to its keyring and calls `respondKey`. */
   | {
       readonly kind: "key-request";
       readonly query: IncomingQuery;
@@ -88,7 +88,7 @@ export type GossipEvent =
    */
   | { readonly kind: "joined"; readonly join: number; readonly membersCount: number }
   | { readonly kind: "join-failed"; readonly join: number; readonly text: string }
-  /** The leave has been announced, and the grace period for probes is over. The driver may close the sockets. */
+  /** This member's graceful leave is complete, so it need not respond to probes. The driver may close the sockets. */
   | { readonly kind: "left" }
   /**
    * Another address claims the name of a member that is considered alive. Reported at most once a

@@ -12,7 +12,10 @@ import type {
 } from "./message.ts";
 import type { MemberEventKind } from "./ready.ts";
 
-/** The state of a member in Serf. It is kept longer than in SWIM and includes intents. */
+/**
+ * Serf's record of a member. Unlike SWIM's record, it reflects the member's join and leave announcements (intents). It
+ * is also kept for longer after the member has failed or left.
+ */
 export interface RosterEntry {
   readonly name: string;
   address: Address;

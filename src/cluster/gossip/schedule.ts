@@ -12,7 +12,7 @@ export class Schedule {
   /** The deadlines are in ticks, although `Deadlines` names them milliseconds. */
   readonly #tasks = new Deadlines<{ readonly run: () => void }>();
 
-  /** Runs a task once after `ticks`, but at least one tick later. */
+  /** Schedules `run` to be called once, `ticks` from now. The minimum delay is one tick. */
   after(ticks: number, run: () => void): Task {
     const task = { run };
     this.#tasks.set(task, this.now + Math.max(1, ticks));

@@ -5,10 +5,10 @@ import * as limits from "./limits.ts";
 import type { EventSlot, UserEvent } from "./message.ts";
 import type { CountName } from "./ready.ts";
 
-/** Events or queries seen, by Lamport time, in a ring buffer that drops the oldest. */
+/** Stores recent events or queries to detect duplicates. It is a ring buffer with one slot per Lamport time. */
 export class SeenTimes<T> {
   readonly clock: LamportClock;
-  /** Earlier items are not delivered, because they precede a restart or the join. */
+  /** Events or queries with a lower Lamport time are dropped, because they predate this member's restart or join. */
   timeMin: number;
   readonly #countTooOld: () => void;
   readonly #slots: ({ time: number; readonly items: T[] } | undefined)[] = [];

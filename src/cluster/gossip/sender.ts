@@ -30,7 +30,7 @@ export class Sender {
     this.#packetOverheadBytes = packetOverheadBytes;
   }
 
-  /** The bytes available for parts, including their lengths, in one packet. */
+  /** The space for messages in one packet. Each message's length prefix also counts against this space. */
   get partsBytesMax(): number {
     return limits.gossipPacketBytes - COMPOUND_BYTES - this.#packetOverheadBytes;
   }

@@ -24,8 +24,8 @@ export function keyQueryName(operation: KeyOperation): string {
 }
 
 /**
- * Serf's layer: messages that SWIM transports as user messages, and the interpretation of SWIM's
- * member states.
+ * The Serf protocol, which runs on top of SWIM. It handles Serf's messages, which travel inside SWIM `user` messages,
+ * and derives each member's Serf status from its SWIM state.
  */
 export class Serf implements StatesListener {
   readonly roster: Roster;
@@ -105,8 +105,8 @@ export class Serf implements StatesListener {
   }
 
   /**
-   * Merges a peer's state as if each part had arrived separately. Members that left are handled
-   * first, because a join intent with the same Lamport time would make the leave outdated.
+   * Merges a peer's Serf state by replaying it as individual leave intents, join intents and user events. Leave intents
+   * come first, because a leave intent would be ignored as stale after a join intent with the same Lamport time.
    */
   #mergeAdmitted(state: SerfState, ignoreOld: boolean): void {
     const { clocks, roster } = this;
@@ -164,7 +164,7 @@ export class Serf implements StatesListener {
       case "conflict-response":
       case "key-request":
       case "key-response":
-        // These messages are only payloads of other messages.
+        // These kinds are valid only as the payload of a query or query response, so ignore them here.
         return;
     }
   }
@@ -203,7 +203,7 @@ export class Serf implements StatesListener {
     this.#sender.broadcastSerf("events", event);
   }
 
-  /** Starts a local query, whose responses become events. */
+  /** Sends a query from this member and returns its id. The responses are reported as events in `Ready`. */
   query(options: QueryOptions): number {
     const { outbox } = this.#context;
     // The query's id is the current Lamport time. `ask` returns it too late for the callbacks, because it already calls
@@ -246,8 +246,7 @@ export class Serf implements StatesListener {
       return;
     }
     const operation = KEY_OPERATIONS.find((each) => keyQueryName(each) === query.name);
-    // `_serf_ping` needs only the acknowledgement. Unknown internal queries get no other response
-    // either.
+    // This is `_serf_ping` or an unknown internal query. Neither gets a response beyond the acknowledgement.
     if (operation === undefined) return;
     const request = codec.decodeSerf(query.payload);
     if (operation !== "list" && request?.kind !== "key-request") return;

@@ -42,7 +42,7 @@ export class MemberStates {
     );
   }
 
-  /** Adds this member. */
+  /** Adds the local member to the member list, in the `alive` state. */
   start(): void {
     const claim = this.self.alive();
     this.#revive(this.#add(claim), claim);
@@ -114,7 +114,7 @@ export class MemberStates {
     this.countdown.set(member, member.suspicion);
   }
 
-  /** `onFinished` is called when the message was broadcast. */
+  /** Handles a `dead` message. If this member gossips it on, `onFinished` is called when that broadcast ends. */
   dead(claim: Dead, onFinished?: () => void): void {
     const member = this.#context.members.get(claim.name);
     if (member === undefined) return;
@@ -136,14 +136,14 @@ export class MemberStates {
     member.incarnation = claim.incarnation;
     this.#enter(member, claim.from === claim.name ? "left" : "dead");
     this.#listener.roster.gone(member);
-    // Another member that has claimed the name may use it now.
+    // The name is free now. If another process has tried to use it, tell that process which incarnation to exceed.
     if (member.claimant !== undefined) this.#sendRequiredIncarnation(member, member.claimant);
     member.claimant = undefined;
   }
 
   /**
-   * Merges a peer's complete state. Members that it considers dead are only suspected, because the
-   * peer may be the one that was disconnected.
+   * Merges the member list from a peer's push/pull. A member that the peer reports as dead is only marked as suspect
+   * here, because the peer itself may have been partitioned from a healthy member.
    */
   merge(rows: readonly MemberRow[]): void {
     const { name: self } = this.#context;
@@ -170,7 +170,10 @@ export class MemberStates {
     return [...listed, ...this.tombstones.rows()].slice(0, limits.gossipMembersMax);
   }
 
-  /** Whether a member can be removed from the list, because its death or leave was gossiped long enough. */
+  /**
+   * Returns true if the member died or left more than `gossipToDeadMs` ago, so that the caller can remove it from the
+   * list. If such a member left gracefully, this also creates its tombstone.
+   */
   forget(member: SwimMember): boolean {
     if (member.state !== "dead" && member.state !== "left") return false;
     const { now, profile } = this.#context;
@@ -225,7 +228,10 @@ export class MemberStates {
     return false;
   }
 
-  /** Tells a process that claims a departed member's name which incarnation it must exceed. */
+  /**
+   * Sends a departed member's `dead` message to a process that now uses the same name. From that message, the process
+   * learns which incarnation it must exceed in order to rejoin.
+   */
   #sendRequiredIncarnation(member: SwimMember, to: Address): void {
     const { name, incarnation, state } = member;
     const reminder = this.#context.ticks(limits.gossipReminderIntervalMs);
@@ -268,7 +274,7 @@ export class MemberStates {
   }
 }
 
-/** The reason to reject a claim, as the name of its counter. */
+/** Validates an `alive` message. Returns the counter to increment if it is invalid, and undefined otherwise. */
 function flawOf(claim: Alive, ours: Versions): CountName | undefined {
   if (!isMemberName(claim.name)) return "member_name_invalid";
   if (!isAddress(claim.address)) return "address_refused";
@@ -278,9 +284,9 @@ function flawOf(claim: Alive, ours: Versions): CountName | undefined {
 }
 
 /**
- * Whether an incarnation is acceptable. The member must remain able to refute with a higher incarnation that is
- * acceptable too. Incarnations are therefore accepted up to a bound that no normal member reaches, and beyond it only
- * if they are slightly above the known one. A forged message can raise the number to the bound, but not to the maximum.
+ * Whether to accept an incarnation number from a message. If a forged message could set the 32-bit maximum, the accused
+ * member could not refute it with a higher number. So an incarnation may only slightly exceed the larger of `known` and
+ * `gossipIncarnationMax`, a value that no normal member reaches.
  */
 function isAcceptable(incarnation: number, known = 0): boolean {
   const { gossipIncarnationMax, gossipIncarnationStepMax, gossipIncarnationLast } = limits;
@@ -293,8 +299,8 @@ function isAcceptable(incarnation: number, known = 0): boolean {
 }
 
 /**
- * Whether both sides understand each other's versions of memberlist and of Serf. An incompatible
- * member in the list would make all members reject all push/pulls.
+ * Whether two members support each other's memberlist and Serf protocol versions. An incompatible member must not be
+ * added to the member list, because peers would then reject every push/pull that includes the list.
  */
 function areCompatible(theirs: Versions, ours: Versions): boolean {
   if (theirs.length !== 6) return false;
@@ -302,8 +308,8 @@ function areCompatible(theirs: Versions, ours: Versions): boolean {
 }
 
 /**
- * Whether `other` supports the current version of `one`. Min, max and current are consecutive
- * bytes.
+ * Whether the protocol version that `one` uses is within the range that `other` supports. `first` is the position of
+ * the protocol's three bytes (min, max, current): 0 for memberlist, and 3 for Serf.
  */
 function supports(one: Versions, other: Versions, first: number): boolean {
   const [min = 0, max = 0] = other.subarray(first);
@@ -319,7 +325,7 @@ class Countdown {
   /** Pings a suspect again before it is declared dead; set by the prober. */
   pingAgain: (member: SwimMember) => void = () => undefined;
   readonly #context: GossipContext;
-  /** Called when the time has expired. */
+  /** Declares the member dead. Called when its suspicion timer expires. */
   readonly #end: (member: SwimMember) => void;
 
   constructor(context: GossipContext, end: (member: SwimMember) => void) {
@@ -348,9 +354,9 @@ class Countdown {
   }
 
   /**
-   * Most members know a suspicion only from others and may have missed the refutation, so each
-   * pings the suspect itself before declaring it dead. A real failure costs a few additional packets per
-   * member.
+   * Declares the suspect dead after `ticksLeft`, and pings it a few times just before. Most members learn of a
+   * suspicion only through gossip and may have missed the refutation, so each member checks the suspect directly. If
+   * the suspect has really failed, this costs only a few extra packets per member.
    */
   #countDown(member: SwimMember, ticksLeft: number): void {
     const step = this.#context.ticks(this.#context.profile.probeTimeoutMs);
@@ -384,7 +390,7 @@ class Self {
     this.meta = meta;
   }
 
-  /** The message that this member is alive, with its current state. */
+  /** Builds the `alive` message that announces this member's current state. */
   alive(): Alive {
     const { name, address, versions } = this.#context;
     const { incarnation, meta } = this;
@@ -392,8 +398,8 @@ class Self {
   }
 
   /**
-   * Handles an alive message about this member: either its own message returning, or one from an
-   * earlier run.
+   * Handles an `alive` message about this member. It is either an echo of this member's own broadcast, which is
+   * ignored, or a message from before a restart, which may have to be refuted.
    */
   receiveAlive(member: SwimMember, claim: Alive): void {
     if (claim.incarnation < member.incarnation) return;
@@ -405,8 +411,8 @@ class Self {
   }
 
   /**
-   * Refutes with a higher incarnation. Being suspected also suggests that this member is slow,
-   * which lowers its health.
+   * Refutes a claim about this member by broadcasting `alive` with an incarnation above `accused`. This also worsens
+   * the local health score, because being suspected suggests that this member is slow.
    */
   refute(accused: number): void {
     this.incarnation = Math.max(this.incarnation, accused) + 1;

@@ -1,31 +1,31 @@
 /**
- * Timings. memberlist and Serf have three sets, and all members of a cluster should use the same
- * one. Only the timings of a member's own leave may differ.
+ * The timing parameters of gossip. memberlist and Serf define three profiles. All members of a cluster should use the
+ * same values, except for `leavePauseMs` and `leaveAnswerMs`, which may differ between members.
  */
 export interface Profile {
   /** The timeout of a whole TCP exchange. */
   readonly streamTimeoutMs: number;
-  /** The number of members that also probe an unresponsive one. */
+  /** How many other members are asked to probe a member that has not responded to a direct ping. */
   readonly indirectProbes: number;
   /** Each broadcast is sent `retransmitMultiplier * ceil(log10(members + 1))` times. */
   readonly retransmitMultiplier: number;
   readonly suspicionMultiplier: number;
-  /** The duration of an unconfirmed suspicion, as a multiple of the minimum. */
+  /** How long a suspicion lasts if no other member confirms it, as a multiple of the minimum suspicion timeout. */
   readonly suspicionMaxMultiplier: number;
   readonly pushPullIntervalMs: number;
   readonly probeIntervalMs: number;
   /** After this time without an ack, other members probe too. */
   readonly probeTimeoutMs: number;
-  /** The health score stays below this value. */
+  /** The exclusive upper bound of the local health score, which lengthens probe timeouts (see `Awareness`). */
   readonly awarenessMax: number;
   readonly gossipIntervalMs: number;
   /** The number of receivers per gossip round. */
   readonly gossipFanout: number;
   /** How long dead members still receive gossip, so that one that is alive can refute. */
   readonly gossipToDeadMs: number;
-  /** The pause between the leave intent and the final message. */
+  /** How long a leaving member waits between announcing its intent to leave and sending `dead` about itself. */
   readonly leavePauseMs: number;
-  /** How long a leaving member keeps responding to probes after its final message. */
+  /** How long a leaving member keeps responding to probes after it has broadcast `dead` about itself. */
   readonly leaveAnswerMs: number;
 }
 

@@ -12,10 +12,11 @@ interface Tombstone {
 }
 
 /**
- * Members that left, after they were removed from the list. memberlist forgets them after half a
- * minute, and a member that was disconnected meanwhile then announces them as alive. Here the last
- * incarnation is kept, and claims that do not exceed it are rejected. If the member has really
- * returned with a low incarnation, it is sent the incarnation that it must exceed.
+ * Keeps the last incarnation of each member that has left and been removed from the member list.
+ *
+ * memberlist drops all state about such a member after 30 seconds, so a peer that missed the leave can later announce
+ * the member as alive again. A tombstone prevents this: an `alive` message is rejected unless it has a higher
+ * incarnation. A member that really rejoins with a low incarnation is told which incarnation it must exceed.
  */
 export class MemberTombstones {
   readonly #byName = new Map<string, Tombstone>();

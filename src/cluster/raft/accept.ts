@@ -66,8 +66,8 @@ function contradictedIndex({ log, damage }: Core, message: AppendEntries): numbe
 }
 
 /**
- * Rejects with a hint where the logs may still agree, so that the leader skips whole terms, not
- * single entries.
+ * Rejects an append. The response includes the last index at which the two logs may match, so that the leader can
+ * search backwards a term at a time instead of an entry at a time.
  */
 function rejectAppend(core: Core, message: AppendEntries): void {
   const start = Math.min(message.previousIndex, core.log.lastIndex);
@@ -86,8 +86,10 @@ function rejectAppend(core: Core, message: AppendEntries): void {
 }
 
 /**
- * A heartbeat's commit index is within what this replica acknowledged, unless that data was lost.
- * A diverged replica commits nothing, but responds, so that the leader does not consider it dead.
+ * Advances the commit index and responds to the heartbeat. The leader caps that index at what this replica has
+ * acknowledged, so an index beyond the local log means that acknowledged entries were lost.
+ *
+ * A damaged or diverged replica ignores the commit index. It still responds, so that the leader knows it is alive.
  */
 export function acceptHeartbeat(core: Core, message: Heartbeat): StepResult {
   if (core.damage === undefined && core.divergedIndex === 0) {
@@ -113,7 +115,7 @@ export function acceptHeartbeat(core: Core, message: Heartbeat): StepResult {
  */
 export function acceptSnapshot(core: Core, message: InstallSnapshot): StepResult {
   const { index, term } = message.snapshot;
-  // The snapshot would replace entries of which this replica may have the last copy.
+  // A diverged replica may have the only copy of some committed entries, and the snapshot would overwrite them.
   if (core.divergedIndex > 0) return core.reject(message.kind, message.from, "diverged");
   if (restore(core, message)) {
     if (message.snapshot.pieceAfter === undefined) {

@@ -8,7 +8,9 @@ import type { CandidateState, PreCandidateState, RoleState } from "./role.ts";
 import { noteResponseTime } from "./timing.ts";
 import { becomeFollower, becomeLeader } from "./transitions.ts";
 
-/** Handlers shared by pre-candidates and candidates. Both follow any leader of the current term. */
+/**
+ * Handlers shared by pre-candidates and candidates. Both become followers on hearing from the current term's leader.
+ */
 
 const CHALLENGER: Omit<Handlers<RoleState>, "requestVoteResponse" | "requestPreVoteResponse"> = {
   requestVote: vote,
@@ -54,16 +56,16 @@ export const CANDIDATE: Handlers<CandidateState> = {
 
 export const PRE_CANDIDATE: Handlers<PreCandidateState> = {
   ...CHALLENGER,
-  // A late vote shows that the timeout was too short, so the earlier campaign resumes. This is safe, because a pre-vote
-  // does not change the term, the vote or the log.
+  // This vote belongs to the election that timed out, so the timeout was too short. Become that election's candidate
+  // again and count the vote. This is safe, because pre-voting has not changed the term, the vote or the log.
   requestVoteResponse: (core, { campaign: earlier }, message) => {
     if (earlier === undefined || earlier.votes.has(message.from)) return ACCEPTED;
     core.role = earlier;
     return CANDIDATE.requestVoteResponse(core, earlier, message);
   },
   requestPreVoteResponse: (core, role, message) => {
-    // A grant carries the term of the planned campaign; any other term belongs to an earlier
-    // request.
+    // A granted pre-vote echoes the requested term, `core.term + 1`. Ignore grants with any other term, because they
+    // respond to an earlier request.
     if (!message.rejected && message.term !== core.term + 1) return ACCEPTED;
     const result = poll(core, role.votes, message.from, !message.rejected);
     if (result === "won") campaign(core, "vote");

@@ -15,13 +15,13 @@ const NOTHING = new Uint8Array(0);
 
 /** State of a replica that may have lost acknowledged data (see `damage.ts`). */
 export interface Damage {
-  /** Unique per start, so that messages about an earlier start are ignored. */
+  /** A random id chosen at startup, so that the replica can ignore messages about damage from before a restart. */
   readonly id: number;
-  /** The driver has restored the missing entries. */
+  /** True once the driver has restored the entries that were missing from the log. */
   repaired: boolean;
   /**
-   * The leader has confirmed that every entry acknowledged before the damage is replicated, and that this replica holds
-   * it.
+   * True once the leader has confirmed that the repair entry is committed, and the local log matches up to that entry.
+   * This replica then again has every committed entry that it acknowledged before the damage.
    */
   cured: boolean;
 }
@@ -47,7 +47,10 @@ export class Core {
    */
   electionElapsedTicks = 0;
   randomizedTimeoutTicks = 0;
-  /** How long the latest votes or commits took (`timing.ts`). A message from the leader resets it to 0. */
+  /**
+   * The estimated vote latency (on a candidate) or commit latency (on a leader), which determines the adaptive election
+   * timeout (`timing.ts`). Reset to 0 when a message from the leader arrives.
+   */
   responseTicks = 0;
   /** The term and the vote that storage has acknowledged. */
   stored: Pick<HardState, "term" | "vote">;
@@ -57,7 +60,7 @@ export class Core {
   lastStorageTicks = 0;
   /** Messages that are sent immediately, without waiting for storage. */
   messages: Message[] = [];
-  /** Sent only after the state that they refer to is durable. */
+  /** Messages that are held back until the entries, term and vote that they depend on are durable. */
   messagesAfterAppend: StorageResponse[] = [];
   readStates: ReadState[] = [];
   #lastReadId: number;
@@ -78,8 +81,7 @@ export class Core {
     }
     this.log.commitTo(this.#knownCommit(initial));
     if (applied !== undefined) this.log.appliedTo(Math.max(applied, this.log.applied), 0);
-    // Ids start at a random number, so that a delayed response to an earlier run matches no
-    // request.
+    // Start read ids at a random number, so that a delayed response from before a restart cannot match a new read.
     this.#lastReadId = settings.random.u32() * 2 ** 20;
     this.resetElectionTimer();
   }

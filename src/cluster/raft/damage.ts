@@ -18,8 +18,8 @@ import type { LeaderState } from "./role.ts";
 import { appendNoop } from "./transitions.ts";
 
 /**
- * Leader: resets the progress of `peer` if it reports damage that was not known. Returns true if it
- * did.
+ * On the leader: handles a follower's report that its log is damaged. If `damageId` is new, this appends a repair
+ * entry, discards the follower's earlier acknowledgements, and returns true.
  */
 export function noteDamage(
   core: Core,

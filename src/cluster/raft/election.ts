@@ -27,8 +27,9 @@ export function maybeCampaign(core: Core, kind: CampaignKind): void {
 }
 
 /**
- * Votes are counted with the applied configuration, so a committed change must be applied before a campaign. Returns
- * true as well if storage must load the entries first.
+ * Whether a configuration change is committed but not yet applied. The replica must not campaign in that state, because
+ * it would count votes against an outdated configuration. Also returns true if the entries cannot be checked because
+ * they are not in memory.
  */
 function hasUnappliedChange(core: Core): boolean {
   const { log } = core;
@@ -134,15 +135,16 @@ export function handlePreVoteRequest(core: Core, message: RequestPreVote): StepR
 
 function isElectable(core: Core, message: RequestVote | RequestPreVote): boolean {
   if (core.damage !== undefined) return false;
-  // A diverged replica does not vote, because its log does not show which entries a candidate must have.
+  // A diverged replica does not vote. Its log conflicts with a leader's, so comparing against that log cannot show
+  // whether the candidate has all committed entries.
   if (core.divergedIndex > 0) return false;
   return core.log.isUpToDate({ index: message.lastIndex, term: message.lastTerm });
 }
 
 /**
- * A replica that recently received a message from its leader ignores vote requests, so that a
- * removed or partitioned replica cannot disrupt the cluster (thesis 4.2.3). Requests caused by a
- * leadership transfer are exempt. `timing.ts` explains why pre-votes are ignored while a vote is stored.
+ * Whether to ignore a vote or pre-vote request. A replica ignores these if it has recently heard from its leader, so
+ * that a removed or partitioned replica cannot disrupt the cluster (thesis 4.2.3). Requests caused by a leadership
+ * transfer are exempt. A replica also ignores pre-vote requests while it is writing its vote to disk (see `timing.ts`).
  */
 export function isLeaseHeld(core: Core, message: RequestVote | RequestPreVote): boolean {
   if (message.kind === "requestVote" && message.transfer) return false;

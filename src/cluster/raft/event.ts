@@ -27,7 +27,7 @@ export type RejectionReason =
   | "uncommittedLimit"
   | "forwardingDisabled"
   | "readsLimit"
-  /** With lease-based reads, followers must not forget their leader. */
+  /** `forgetLeader` was called although lease-based reads are enabled, which would make those reads unsafe. */
   | "leaseBasedReads"
   /** An earlier configuration change is not applied yet. */
   | "unappliedChange"

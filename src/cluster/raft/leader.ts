@@ -63,7 +63,7 @@ function onAppendResponse(
     onRejection(core, role, progress, message);
     return ACCEPTED;
   }
-  // A follower cannot hold entries that the leader lacks; the response is about another log.
+  // The follower acknowledges an index that the leader never sent, so the response cannot refer to this log.
   if (message.index > core.log.lastIndex) return core.reject(message.kind, from, "brokenChain");
   noteCure(core, progress, message);
   // Reset the stall timer when a voter that lacks the next entry to commit acknowledges more entries. Otherwise a long
@@ -72,7 +72,8 @@ function onAppendResponse(
   if (isAwaited && message.index > progress.match && from !== core.id) {
     role.commits.stalledTicks = role.commits.storingTicks = 0;
   }
-  // A repeated acknowledgement still shows that a probe matched.
+  // In the `probe` state, resume replication even if `match` does not advance: the response confirms that the logs
+  // match.
   const fits = progress.match === message.index && progress.state === "probe";
   if (progress.maybeUpdate(message.index) || fits) {
     resumeReplication(core, progress, message.index);

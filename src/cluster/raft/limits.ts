@@ -4,8 +4,8 @@ export const heartbeatTicks = 5;
 /** The minimum election timeout. The actual timeout is random, between one and two times this (250 to 500 ms). */
 export const electionTimeoutTicks = 25;
 /**
- * The adaptive election timeout, as a multiple of the measured response time. A leadership transfer must fit into one
- * timeout, and takes four such delays: two commits, and two fsyncs for the vote.
+ * The adaptive election timeout is the measured response time multiplied by this factor. A leadership transfer must
+ * finish within one timeout, and takes about four response times: two for commits, and two for the election's fsyncs.
  */
 export const timeoutPerResponseTime = 4;
 /**
@@ -13,16 +13,17 @@ export const timeoutPerResponseTime = 4;
  * measurement is higher.
  */
 export const responseTimeKeptFraction = 0.75;
-/** A leader's timeout is at most this multiple of the configured one: 10 s by default. */
+/** A leader's adaptive election timeout is capped at this multiple of the configured timeout (10 s by default). */
 export const leaderStretchMax = 40;
 /**
- * A follower's or candidate's timeout is at most this multiple of the configured one: 2 s by default. A campaign only
- * has to outlast network delays, and each lost message costs a whole timeout.
+ * A follower's or candidate's adaptive election timeout is capped at this multiple of the configured timeout (2 s by
+ * default). The cap is lower than a leader's, because this timeout only needs to cover network delays, and because a
+ * lost message can delay the election by a full timeout.
  */
 export const campaignStretchMax = 8;
 /**
- * After a slow write of its own vote, a replica waits equally long for the other voters, but at most this many election
- * timeouts: 5 s by default.
+ * The time that a replica spends persisting its vote is added to its election timeout, because the other voters' disks
+ * may be just as slow. This constant caps the added time, in election timeouts (5 s by default).
  */
 export const storingCreditTimeoutsMax = 20;
 /** A leader resigns because of a slow disk or a stalled commit only after this many of its election timeouts. */
@@ -34,14 +35,20 @@ export const commitTimeoutMs = 5_000;
  * within two commit timeouts, so the report is renewed before it expires.
  */
 export const hungCommitTimeouts = 3;
-/** For larger entries, `commitTimeoutMs` applies per 4 MiB of the entry. */
+/** If the next entry to commit is larger than this, `commitTimeoutMs` grows in proportion to the entry's size. */
 export const commitTimeoutBytes: number = 4 * 1024 * 1024;
 
-/** A probe omits its entries if they exceed this size. They then follow one round trip later. */
+/**
+ * If the entries for a follower in the `probe` state exceed this size, the leader probes with an empty append instead.
+ * It sends the entries once the follower has accepted the probe.
+ */
 export const probeBytesMax = 4096;
 /** The maximum number of reads that wait for confirmation by a quorum. Further reads are rejected. */
 export const raftReadsMax = 10_000;
-/** The largest accepted term increase. Elections cannot cause more: it would take one per second for 136 years. */
+/**
+ * A message is rejected if its term exceeds the local term by more than this. Real elections cannot cause such a gap:
+ * that would take one election per second for 136 years.
+ */
 export const raftTermJumpMax: number = 2 ** 32;
-/** The maximum number of members in a configuration. Raft already becomes slow below this number. */
+/** The maximum number of members in a configuration. It is far more than Raft can handle efficiently. */
 export const raftMembersMax = 256;

@@ -40,7 +40,10 @@ export interface RequestPreVoteResponse extends Envelope {
   readonly rejected: boolean;
 }
 
-/** Paper 5.3. Without entries, it carries a newer commit index or probes the log. */
+/**
+ * Replicates entries to a follower (paper 5.3). The leader also sends it without entries, to announce a new commit
+ * index or to find where the follower's log matches its own.
+ */
 export interface AppendEntries extends Envelope {
   readonly kind: "appendEntries";
   /** The entry before `entries`; both are 0 at the start of the log. */
@@ -48,7 +51,10 @@ export interface AppendEntries extends Envelope {
   readonly previousTerm: number;
   readonly entries: readonly Entry[];
   readonly commit: number;
-  /** Set for a damaged receiver, which recovers once `repairIndex` is matched and committed. Both are 0 otherwise. */
+  /**
+   * If the receiver has reported a damaged log, these are the id of that report and the index of the repair entry
+   * (`damage.ts`). The receiver recovers once it stores that entry and the entry is committed. Otherwise both are 0.
+   */
   readonly damageId: number;
   readonly repairIndex: number;
 }
@@ -61,7 +67,10 @@ export interface AppendEntriesResponse extends Envelope {
   /** On rejection, the index and term of the follower's highest entry that may match. Both are 0 on success. */
   readonly hintIndex: number;
   readonly hintTerm: number;
-  /** Nonzero if the sender may have lost acknowledged entries. Each start with a damaged log uses a new id. */
+  /**
+   * Nonzero if the sender may have lost acknowledged entries. The sender picks a new id each time it starts with a
+   * damaged log.
+   */
   readonly damageId: number;
 }
 
@@ -82,7 +91,7 @@ export interface HeartbeatResponse extends Envelope {
   readonly damageId: number;
 }
 
-/** For a follower whose next entry has been compacted on the leader (paper 7). */
+/** The leader sends this instead of an append if it has compacted the next entry that a follower needs (paper 7). */
 export interface InstallSnapshot extends Envelope {
   readonly kind: "installSnapshot";
   readonly snapshot: Snapshot;

@@ -69,13 +69,13 @@ export interface RaftOptions {
   /** The election timeout adapts to slow disks and networks (`timing.ts`). Default: false. */
   readonly adaptiveTimeout?: boolean;
   /**
-   * If a storage task takes longer, a follower does not campaign, and a leader steps down if the
-   * other voters are faster. Default: 0, no timeout.
+   * Storage counts as stalled once a write has been pending for this many ticks. A follower with stalled storage does
+   * not campaign. A leader with stalled storage steps down if the other voters are faster. Default: 0, no timeout.
    */
   readonly storageTimeoutTicks?: number;
   /**
-   * If a commit makes no progress for this long, a leader steps down if the other voters are a
-   * quorum. Needs `checkQuorum`. Default: 0, no timeout.
+   * A leader steps down after this many ticks without progress in committing its pending entries, provided that the
+   * other voters form a quorum without it. Requires `checkQuorum`. Default: 0, no timeout.
    */
   readonly commitTimeoutTicks?: number;
   /** This replica may have lost acknowledged entries. Default: false. */

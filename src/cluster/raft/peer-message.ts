@@ -1,7 +1,7 @@
 import type { Entry, ReplicaId } from "./entry.ts";
 import type { Message } from "./message.ts";
 
-/** The log, sender and receiver of a message. They are not encoded, because the connection implies them. */
+/** The routing fields of a message. They are not sent on the wire, because the connection determines them. */
 export interface Addressed {
   readonly log: string;
   readonly from: ReplicaId;
@@ -25,8 +25,9 @@ export interface FetchEntries extends Addressed {
   /** The request id, which the response echoes. */
   readonly request: number;
   /**
-   * The first and last requested index. If both are 0, the request is a ping. If `fromIndex > toIndex`, it asks for the
-   * entries in `[toIndex, fromIndex)`, which the archive has lost. See `peer-entries.ts`.
+   * The first and last requested index. There are two special cases (see `peer-entries.ts`). If both are 0, the request
+   * is only a ping. A reversed range (`fromIndex > toIndex`) requests the entries in `[toIndex, fromIndex)`, and
+   * signals that the archive has lost them.
    */
   readonly fromIndex: number;
   readonly toIndex: number;

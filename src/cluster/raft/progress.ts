@@ -24,14 +24,17 @@ export class Progress {
   state: ProgressState = "probe";
   /** In `snapshot`: the index of the snapshot in flight. Otherwise 0. */
   pendingSnapshot = 0;
-  /** A message arrived since the last quorum check. */
+  /** True if the leader has received a message from this follower since the last quorum check. */
   recentActive = false;
   /** Set in `probe` while an append is unacknowledged, and in `replicate` while the in-flight window is full. */
   flowPaused = false;
   readonly inflights: Inflights;
   /** Nonzero if the follower may have lost acknowledged entries. It then does not count towards the quorum. */
   damageId = 0;
-  /** A damaged follower has recovered once it holds this entry, and the entry is committed without its help. */
+  /**
+   * The index of the entry that the leader appended when the follower reported damage. The follower has recovered once
+   * it stores that entry and a quorum of the other voters has committed it.
+   */
   repairIndex = 0;
   /** The highest commit index sent to the follower. */
   #sentCommit = 0;
@@ -41,7 +44,7 @@ export class Progress {
     this.inflights = new Inflights(limits.inflightMessagesMax, limits.inflightBytesMax);
   }
 
-  /** The index that counts for the quorum. */
+  /** The follower's match index for computing the commit index. It is 0 while the follower's log is damaged. */
   get acknowledged(): number {
     return this.damageId > 0 ? 0 : this.match;
   }
@@ -124,8 +127,9 @@ export class Progress {
   }
 
   /**
-   * The follower rejected an append after `rejected`; its log may match at `hint`. Returns false
-   * for an outdated response. `match` never decreases here, and `next` stays above it.
+   * Lowers `next` after the follower has rejected an append. `rejected` is that append's `previousIndex`, and `hint` is
+   * the highest index at which the two logs may match. Returns false if the rejection is stale. `match` is unchanged,
+   * and `next` stays above `match`.
    */
   maybeDecrease(rejected: number, hint: number): boolean {
     if (this.state === "replicate") {

@@ -70,7 +70,7 @@ export class Raft {
     return this.#core.log.applied;
   }
 
-  /** The last entry, durable or not. */
+  /** The index of the last entry in the log, which may not be durable yet. */
   get lastIndex(): number {
     return this.#core.log.lastIndex;
   }
@@ -93,7 +93,10 @@ export class Raft {
     return this.#core.divergedIndex;
   }
 
-  /** The driver has found that a committed entry differs from the leader's, now or before this core started. */
+  /**
+   * Records that the local committed entry at `index` differs from the leader's. The driver calls this when it detects
+   * the mismatch, and again whenever it creates a new `Raft` instance.
+   */
   markDiverged(index: number): void {
     this.#core.divergedIndex ||= index;
   }
@@ -119,7 +122,10 @@ export class Raft {
     return role.name === "leader" ? role.transferTarget : 0;
   }
 
-  /** The election timeout, stretched for slow responses and a slow local disk. The driver scales its waits by it. */
+  /**
+   * An estimate of how long an election may take: the election timeout, increased if peers or the local disk are slow.
+   * The driver scales its own timeouts by this value.
+   */
   get patienceTicks(): number {
     return patienceTicksOf(this.#core);
   }
@@ -129,7 +135,10 @@ export class Raft {
     return this.#core.storageElapsedTicks;
   }
 
-  /** For how long this leader's next commit has made no progress; 0 on other roles. */
+  /**
+   * How many ticks the leader has had uncommitted entries without a new acknowledgement from any voter that it is
+   * waiting for. 0 if all entries are committed, or if this replica is not the leader.
+   */
   get stalledTicks(): number {
     const { role } = this.#core;
     return role.name === "leader" ? role.commits.stalledTicks : 0;
@@ -141,7 +150,10 @@ export class Raft {
     return role.name === "leader" ? role.progress : new Map();
   }
 
-  /** Handles a message from a link, which has verified `from`. A rejected message changes nothing. */
+  /**
+   * Handles a message from a peer. The transport must already have verified that `message.from` is the sender. A
+   * rejected message does not change the replica's state.
+   */
   step(message: Message): StepResult {
     const reason = reasonToReject(this.#core, message);
     if (reason !== undefined) return this.#core.reject(message.kind, message.from, reason);
@@ -206,9 +218,8 @@ export class Raft {
   }
 
   /**
-   * Applies the configuration entry at `index`. The driver must have made `change.configuration`
-   * durable before. An entry up to `configurationIndex` was applied before a restart and changes
-   * nothing.
+   * Applies the configuration entry at `index`. The driver must persist `change.configuration` first. If `index` is at
+   * or below `configurationIndex`, the entry was already applied before a restart, and the call does nothing.
    */
   applyConfiguration(index: number, change: ConfigurationChange): Configuration {
     const core = this.#core;
@@ -270,7 +281,7 @@ export class Raft {
     if (role.name === "leader") leader.reportSnapshot(role, peer, delivered);
   }
 
-  /** Storage has loaded entries that it had reported as `unavailable`. */
+  /** The driver calls this after loading entries that storage had reported as `unavailable`. */
   reportEntriesAvailable(): void {
     const core = this.#core;
     core.log.markEntriesAvailable();
@@ -297,7 +308,9 @@ export class Raft {
     return this.#queue.take();
   }
 
-  /** Synchronous mode only: everything in the last `Ready` is durable, sent and applied. */
+  /**
+   * In synchronous mode, the driver calls this once it has persisted, sent and applied everything in the last `Ready`.
+   */
   advance(): void {
     for (const response of this.#queue.advance()) this.stepLocal(response);
   }

@@ -23,7 +23,7 @@ export interface ConfirmedRead extends ReadRequest {
 export class ReadIndexQueue {
   #waiting: ConfirmedRead[] = [];
   #confirmed = 0;
-  /** The number of the last round sent. */
+  /** The read sequence number that the latest heartbeat broadcast carried. */
   #round = 0;
   readonly #acknowledged = new Map<ReplicaId, number>();
   /** Reads that arrived before the first commit of the term; their index is not known yet. */
@@ -53,8 +53,8 @@ export class ReadIndexQueue {
   }
 
   /**
-   * Starts a round for all pending reads. Returns its number for the heartbeats, or 0 without
-   * reads.
+   * Call this before broadcasting heartbeats. Returns the sequence number of the newest pending read, which the
+   * heartbeats must carry, or 0 if no reads are pending.
    */
   beginRound(): number {
     if (this.#waiting.length === 0) return 0;
@@ -67,7 +67,7 @@ export class ReadIndexQueue {
     this.#acknowledged.set(from, Math.max(this.#acknowledged.get(from) ?? 0, round));
   }
 
-  /** Reads confirmed by a quorum of the current configuration, including the leader `self`. */
+  /** Removes and returns the reads that a quorum has confirmed. The leader, `self`, counts towards that quorum. */
   takeConfirmed(membership: SortedConfiguration, self: ReplicaId): readonly ConfirmedRead[] {
     const quorum = jointCommitted(membership.incoming, membership.outgoing, (id) =>
       id === self ? this.#round : this.#acknowledged.get(id),

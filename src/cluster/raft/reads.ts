@@ -1,6 +1,6 @@
 /**
- * Reads on the leader (thesis 6.4): returns the current commit index after the leadership is
- * confirmed.
+ * Linearizable reads on the leader (thesis 6.4). The leader notes its commit index, confirms that it is still the
+ * leader, and then returns that index as the read index.
  */
 import { ACCEPTED, type Core } from "./core.ts";
 import * as limits from "./limits.ts";
@@ -39,7 +39,7 @@ export function startEarlyReads(core: Core, role: LeaderState): void {
   for (const request of role.reads.takeEarly()) startRead(core, role, request);
 }
 
-/** Responds to the reads that a quorum has confirmed. Reads that arrived later get a new round. */
+/** Responds to the reads that a quorum has confirmed, and sends new heartbeats if later reads need confirmation. */
 export function respondToConfirmedReads(core: Core, role: LeaderState): void {
   for (const read of role.reads.takeConfirmed(core.membership, core.id)) {
     respondToRead(core, read, read.index);

@@ -88,7 +88,7 @@ export class ReadyQueue {
     return ready;
   }
 
-  /** The responses to this replica, now that the last `Ready` is done. */
+  /** Marks the last `Ready` as processed, and returns the storage responses addressed to this replica. */
   advance(): readonly StorageResponse[] {
     assert(!this.#core.settings.asynchronousStorage, "`advance` is only for synchronous storage");
     assert(this.#isOut, "call `ready` before `advance`");

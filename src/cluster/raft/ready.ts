@@ -26,7 +26,7 @@ export interface StorageAppend {
   readonly responses: readonly StorageResponse[];
 }
 
-/** An application task: apply the entries in order, then deliver `responses`. */
+/** A task for the driver: apply the committed entries in order, then deliver `responses`. */
 export interface StorageApply {
   readonly entries: readonly Entry[];
   readonly responses: readonly StorageResponse[];

@@ -26,8 +26,8 @@ export function sendAppend(
   const previousTerm = core.log.term(previousIndex);
   if (previousTerm === undefined) return sendSnapshot(core, progress, to);
 
-  // If the window is full, an empty append may still be sent: if all messages in flight were lost,
-  // its response frees the window.
+  // If the in-flight window is full, an append without entries is still allowed. If all in-flight appends were lost,
+  // the follower's response to this empty append is what unblocks replication.
   let entries =
     progress.state === "replicate" && progress.inflights.full
       ? []
@@ -63,8 +63,8 @@ export function sendAppend(
 }
 
 /**
- * Returns false if the follower is inactive or no snapshot is available; its next heartbeat
- * response triggers another attempt.
+ * Sends a snapshot to a follower. Returns false instead if the follower is inactive or no snapshot is available. The
+ * leader then retries on the follower's next heartbeat response.
  */
 function sendSnapshot(
   core: Core,

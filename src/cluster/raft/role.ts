@@ -30,7 +30,10 @@ export interface CommitWatch {
   timedTicks: number;
   /** The last entry whose commit latency has been measured. */
   measuredIndex: number;
-  /** How long entries have been pending without progress from any voter that is needed to commit them. */
+  /**
+   * How many ticks the leader has had uncommitted entries without a new acknowledgement from any voter that it is
+   * waiting for.
+   */
   stalledTicks: number;
   /** The longest local storage task during `stalledTicks`. */
   storingTicks: number;

@@ -24,7 +24,9 @@
 import type { Core } from "./core.ts";
 import * as limits from "./limits.ts";
 
-/** Records a response time. A slow response takes effect immediately, and decays with each later response. */
+/**
+ * Updates the response time estimate. It rises immediately after a slow response, and falls gradually after fast ones.
+ */
 export function noteResponseTime(core: Core, ticks: number): void {
   if (!core.settings.adaptiveTimeout) return;
   core.responseTicks = Math.max(

@@ -41,8 +41,8 @@ export function becomeCandidate(core: Core): void {
 }
 
 /**
- * A new leader appends a no-op entry: only entries of its own term are committed by counting
- * replicas; earlier entries are committed with them (paper 5.4.2, 8).
+ * Makes this replica the leader and appends a no-op entry. A leader cannot commit entries from earlier terms just by
+ * counting their replicas. Committing the no-op commits those entries too (paper 5.4.2, 8).
  */
 export function becomeLeader(core: Core): LeaderState {
   assert(core.role.name === "candidate", "only a candidate becomes leader");

@@ -161,8 +161,8 @@ function checkSnapshot(snapshot: Snapshot, term: number): RejectionReason | unde
 }
 
 /**
- * Whether a snapshot's configuration is empty, which is valid. No entry contains the initial configuration, so a leader
- * that joined later may be unable to include it. See `acceptSnapshot`.
+ * Whether a snapshot's configuration lists no members. This is valid and means "unknown": the cluster's initial
+ * configuration is not stored in any entry, so a leader that joined later may not have it. See `acceptSnapshot`.
  */
 function isUnknown({ voters, votersOutgoing, learners, learnersNext }: Configuration): boolean {
   const groups = [voters, votersOutgoing, learners, learnersNext];

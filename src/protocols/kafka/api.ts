@@ -66,7 +66,10 @@ export class Api<Table extends ApiTable = ApiTable> {
     this.#responses.codec(version).write(writer, value);
   }
 
-  /** Like `encodeResponse`, but in steps, because a response can describe 100,000 topics. */
+  /**
+   * Like `encodeResponse`, but yields periodically, so that a response with 100,000 topics need not block the event
+   * loop.
+   */
   encodeResponseInSteps(
     writer: WireWriter,
     value: Encodable<Table["response"]>,

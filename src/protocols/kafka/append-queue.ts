@@ -36,9 +36,11 @@ export class AppendQueue {
   }
 
   /**
-   * Calls `append` after all earlier appends have begun, once the pool has capacity. After `timeout` or `close`,
-   * `append` is called without an allocation, and must reject the batch. The queue never rejects a batch itself,
-   * because `ProducerOrder` must see the rejection before the producer's next batch begins.
+   * Calls `append` once all earlier appends have begun and the pool has capacity for the batch.
+   *
+   * If `timeout` fires or the queue is closed first, the queue still calls `append`, without reserving capacity, and
+   * `append` must reject the batch. The queue never rejects a batch itself, because `ProducerOrder` must see the
+   * rejection before the producer's next batch begins.
    */
   run<T>(
     bytes: number,

@@ -18,7 +18,7 @@ export interface Availability {
   readonly isConnected: (name: string) => boolean;
   /** Whether another server is connected and serves clients. A server that is catching up does not. */
   readonly isAvailable: (name: string) => boolean;
-  /** Refreshes the data behind `isAvailable`. Resolves after a short wait at most. */
+  /** Updates the server states that `isAvailable` reports. It waits only briefly for the update. */
   readonly refresh: () => Promise<void>;
   /** Whether this server has had no known leader for longer than an election takes. */
   readonly isCutOff: () => boolean;
@@ -55,7 +55,10 @@ export interface Brokers {
   readonly clusterId: string;
 }
 
-/** Keeps broker ids below 2^30, because Java clients number their extra connections down from 2^31−1. */
+/**
+ * Keeps broker ids below 2^30. Java clients give their extra connections ids that count down from 2^31−1, and broker
+ * ids must not collide with those.
+ */
 const ID_MASK = 0x3fff_ffff;
 
 /**
@@ -66,7 +69,10 @@ export function brokerId(name: string): number {
   return crc32c(new TextEncoder().encode(name), 0) & ID_MASK;
 }
 
-/** An id that no server has. */
+/**
+ * Returns a placeholder broker id that cannot belong to a real server. Placeholders pad a partition's replica list when
+ * the replication factor exceeds the number of voters.
+ */
 export function absentBrokerId(index: number): number {
   return ID_MASK + 1 + index;
 }

@@ -32,15 +32,15 @@ export type Interceptor = InterceptorOf<KafkaCall>;
 /** The server components and settings that request handlers use. */
 export interface KafkaServices {
   readonly topics: Topics;
-  /** For lookups. Changes go through `coordinator.transactions`. */
+  /** Use this only to read transaction state. To change the state, use `coordinator.transactions`. */
   readonly transactions: Transactions;
   /** The name of this server. */
   readonly name: string;
   /** A server's address for the clients of this listener, or undefined if that server has no such listener. */
   readonly addressOf: (name: string) => HostPort | undefined;
-  /** Default: all servers are available. */
+  /** Reports which other servers are available. If undefined, all servers are treated as available. */
   readonly availability?: Availability | undefined;
-  /** Changes topics. */
+  /** Performs administrative changes, such as creating or deleting a topic. */
   readonly control: ClusterControl;
   /** Create unknown topics when a client asks for them. */
   readonly createsTopics: boolean;
@@ -51,13 +51,16 @@ export interface KafkaServices {
   readonly coordinator: Coordinator;
   /** Checks permissions. If undefined, every client has all permissions. */
   readonly gate: Gate | undefined;
-  /** If undefined, clients need not authenticate, except as TLS and the gate require. */
+  /** If undefined, no SASL login is required. TLS or `gate` may still require clients to identify themselves. */
   readonly authentication: Authentication | undefined;
   /** Returns the ACL rules as subject, object and action, or undefined unless the ACL uses the built-in model. */
   readonly accessLines?: (() => readonly (readonly string[])[] | undefined) | undefined;
   readonly observer: Observer;
   readonly intercept?: Interceptor | undefined;
-  /** Counts a connection for its subject until it is closed. Returns false if the subject has too many connections. */
+  /**
+   * Counts the socket against the authenticated client's connection limit until the socket closes. Returns false if
+   * that client has too many connections.
+   */
   readonly admit?: ((socket: Duplex, subject: string) => boolean) | undefined;
 }
 
@@ -93,7 +96,7 @@ export interface ConnectionState {
 export class KafkaCall {
   readonly services: KafkaServices;
   readonly version: number;
-  /** The client, and how it authenticates. */
+  /** The client's identity and authentication state. */
   readonly login: KafkaLogin;
   readonly api: KafkaApiName;
   #access: CallAccess | undefined;
@@ -106,9 +109,12 @@ export class KafkaCall {
   readonly connection: ConnectionState;
   /** Aborted when the connection closes or the server shuts down, so that the request stops waiting. */
   readonly ending: AbortSignal;
-  /** The size of this request, including its length prefix. A buffer of exactly this size holds no other request. */
+  /**
+   * The size of this request, including its length prefix. If the receive buffer has exactly this size, no other
+   * request shares the buffer, so the handler can free it.
+   */
   readonly frameBytes: number;
-  /** The memory of this request. */
+  /** Tracks the bytes that this request has reserved in the memory pools. */
   readonly memory: RequestMemory;
 
   constructor(
@@ -160,7 +166,7 @@ export class KafkaCall {
     return this.login.caller?.subject ?? "";
   }
 
-  /** Identifies the client to the log. */
+  /** The client's name and connection, which are passed to the log with each append. */
   get origin(): AppendOrigin {
     return { subject: this.subject, deadlineMs: undefined, connection: this.connection.name };
   }
@@ -177,7 +183,7 @@ export class KafkaCall {
     return this.access()?.rejectionAtStart() === undefined;
   }
 
-  /** Whether the client is an operator of the whole cluster. Logs nothing. */
+  /** Whether the client has the cluster-wide permission for `operation`. A denial is not logged. */
   mayUseCluster(operation: "monitor" | "administerCluster"): boolean {
     return this.access()?.withPermission(OPERATIONS[operation]).allowsSomething ?? true;
   }
@@ -204,13 +210,16 @@ export class KafkaCall {
     );
   }
 
-  /** The error as this client may see it. */
+  /** Converts an exception to an error for the client, without any hint that names a topic the client may not list. */
   shown(caught: unknown): ProglogError {
     const error = ProglogError.from(caught);
     return this.access()?.shown(error) ?? error;
   }
 
-  /** A partition that this server leads, or the error code for the client. */
+  /**
+   * Returns a reader for the partition. Returns a Kafka error code instead if access is denied, the partition is
+   * unknown, or this server is not the leader.
+   */
   partition(
     topic: string,
     index: number,

@@ -66,7 +66,7 @@ export class Handling {
     return this.#controller.signal;
   }
 
-  /** Whether the handler may have seen an abort. */
+  /** True if `signal` has been accessed and is now aborted, so the handler may have stopped early because of it. */
   get isInterrupted(): boolean {
     return this.#controller?.signal.aborted === true;
   }

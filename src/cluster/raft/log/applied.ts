@@ -23,9 +23,9 @@ export function appliedSnapshot(core: Core, snapshot: Snapshot): void {
 }
 
 /**
- * The leader that applied an auto-leave joint configuration proposes leaving it (thesis 4.3). If the
- * proposal fails because of a leadership transfer, the next applied entry triggers it again, on
- * this leader or the next.
+ * Advances the applied index. Once a leader has applied a joint configuration with `autoLeave`, it also proposes the
+ * change that ends joint consensus (thesis 4.3). A leadership transfer can make that proposal fail. This leader or its
+ * successor then retries when it applies another entry.
  */
 function appliedTo(core: Core, index: number, bytes: number): void {
   core.log.appliedTo(Math.max(index, core.log.applied), bytes);

@@ -3,7 +3,7 @@ import type { Entry } from "../entry.ts";
 import type { EntryId, Slice, Snapshot, Storage } from "./storage.ts";
 import { Unstable } from "./unstable.ts";
 
-/** The size of entries as used by all limits. */
+/** Returns the total payload size of the entries. Raft's byte limits count only payloads. */
 export function bytesOf(entries: readonly Pick<Entry, "payload">[]): number {
   let bytes = 0;
   for (const { payload } of entries) bytes += payload.length;
@@ -36,7 +36,7 @@ export class RaftLog {
   #applying: number;
   #applyingBytes = 0;
   #applyingPaused = false;
-  /** Storage must load the next committed entries first. */
+  /** True while applying is paused because storage has to load the next committed entries into memory. */
   #awaitsStorage = false;
 
   constructor(storage: Storage, applyingBytesMax: number) {
@@ -146,8 +146,8 @@ export class RaftLog {
   }
 
   /**
-   * The sparse snapshot that continues a log after `snapshotAfter`. `slice` must have returned `sparse` for the next
-   * entry.
+   * Returns the sparse snapshot for a follower whose log matches up to `snapshotAfter`. Call it only if `slice` has
+   * returned `sparse` for the entry after `snapshotAfter`.
    */
   sparseSnapshot(snapshotAfter: EntryId): Snapshot {
     const end = this.#storage.sparseSnapshotEnd?.(snapshotAfter.index + 1);
@@ -155,7 +155,10 @@ export class RaftLog {
     return withFields(end, { pieceAfter: snapshotAfter });
   }
 
-  /** The next committed entries to apply. Asynchronous storage applies only durable entries. */
+  /**
+   * Returns the next committed entries to apply. With `unstableToo`, these can include entries that are not yet durable
+   * locally. The flag is false with asynchronous storage.
+   */
   nextCommitted(unstableToo: boolean): readonly Entry[] {
     if (!this.hasNextCommitted(unstableToo)) return [];
     const bytesMax = this.#applyingBytesMax - this.#applyingBytes;

@@ -11,8 +11,8 @@ export interface HardState {
 }
 
 /**
- * Replaces all entries up to `index`. In proglog it is a *prefix marker*: it contains no records,
- * only the log's state at `index`; the leader's first entries follow it.
+ * A snapshot replaces all entries up to `index`. In proglog it contains no records, only the log's state at `index`,
+ * and is also called a *prefix marker*. The entries that the leader still has begin after `index`.
  */
 export interface Snapshot {
   readonly index: number;
@@ -36,8 +36,9 @@ export interface EntryId {
 }
 
 /**
- * Entries, or why there are none. `unavailable`: they are not in memory; the driver loads them and then calls
- * `Raft.reportEntriesAvailable`. `sparse`: the first one can only be sent in a sparse snapshot.
+ * The requested entries, or the reason why storage cannot return them. `unavailable` means that the entries are not in
+ * memory: the driver loads them and then calls `Raft.reportEntriesAvailable`. `sparse` means that the first requested
+ * entry can be replicated only as part of a sparse snapshot.
  */
 export type Slice = readonly Entry[] | "compacted" | "unavailable" | "sparse";
 
@@ -61,7 +62,7 @@ export interface Storage {
   /** The first index that is not compacted; `lastIndex() + 1` for an empty log. */
   firstIndex(): number;
   lastIndex(): number;
-  /** The term at `index`, including `firstIndex() − 1`; undefined if it is not known. */
+  /** Returns the term of entry `index`, or undefined if it is unknown. Also works for `firstIndex() − 1`. */
   term(index: number): number | undefined;
   /** Entries in `[low, high)`, at most `bytesMax` bytes but at least one entry. */
   entries(low: number, high: number, bytesMax: number): Slice;
@@ -70,6 +71,9 @@ export interface Storage {
    * 1`.
    */
   snapshot(): Snapshot | undefined;
-  /** The end of the sparse snapshot that contains entry `low`. Called only after `entries` returned `sparse` for it. */
+  /**
+   * Returns the log's state at the last index of the sparse snapshot that covers entry `low`. The core calls this only
+   * after `entries(low, …)` has returned `sparse`.
+   */
   sparseSnapshotEnd?(low: number): Snapshot | undefined;
 }

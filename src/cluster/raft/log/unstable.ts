@@ -74,8 +74,8 @@ export class Unstable {
   }
 
   /**
-   * Storage has everything up to the entry (index, term). Ignored if that entry has been replaced
-   * since.
+   * Drops the entries up to `index` from this buffer, because storage has made them durable. Does nothing if the entry
+   * at `index` no longer has `term`, which means that it was replaced during the write.
    */
   stableTo(index: number, term: number): void {
     if (index < this.offset || this.term(index) !== term) return;
@@ -98,7 +98,7 @@ export class Unstable {
     this.#snapshotInProgress = false;
   }
 
-  /** Replaces all entries from the index of the first new one. */
+  /** Discards the existing entries at or after the index of `entries[0]`, and then appends `entries`. */
   truncateAndAppend(entries: readonly Entry[]): void {
     const first = entries[0]?.index ?? this.offset;
     const end = this.offset + this.#entries.length;

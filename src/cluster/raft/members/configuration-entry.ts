@@ -19,7 +19,7 @@ export function encodeConfigurationEntry(change: ConfigurationChange): Uint8Arra
   return encodeConfiguration(value as unknown as Configuration);
 }
 
-/** The configuration after a change. An invalid change leaves it unchanged. */
+/** Returns the configuration that results from applying `change`, or `before` if the change is invalid. */
 export function resultOf(before: Configuration, change: ConfigurationChange): Configuration {
   if (change.configuration !== undefined) return change.configuration;
   const result = changeConfiguration(before, change);

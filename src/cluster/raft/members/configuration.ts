@@ -35,7 +35,7 @@ export function changeConfiguration(
   return simpleChange(configuration, change.operations);
 }
 
-/** An empty change leaves a joint configuration. */
+/** Whether `change` is the special change without operations that ends joint consensus. */
 export function leavesJoint(change: ConfigurationChange): boolean {
   return change.version === 2 && change.transition === "auto" && change.operations.length === 0;
 }

@@ -1,12 +1,12 @@
 import type { Configuration, ConfigurationMember } from "#base";
 import type { ReplicaId } from "../entry.ts";
 
-/** A configuration with its ids in ascending order, the order in which messages are sent. */
+/** A configuration with its replica ids sorted in ascending order. Broadcasts go to the replicas in that order. */
 export class SortedConfiguration {
   readonly configuration: Configuration;
   readonly incoming: readonly ReplicaId[];
   readonly outgoing: readonly ReplicaId[];
-  /** Voters of both halves. Candidates request votes from them. */
+  /** The union of `incoming` and `outgoing`. Candidates request votes from these replicas. */
   readonly voters: readonly ReplicaId[];
   /** Voters and learners. Leaders replicate to them. */
   readonly all: readonly ReplicaId[];

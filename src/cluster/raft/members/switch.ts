@@ -43,7 +43,10 @@ function switchLeader(core: Core, role: LeaderState, fresh: ReadonlySet<ReplicaI
   respondToConfirmedReads(core, role);
 }
 
-/** A new member counts as active, so that adding it does not cost the leader its quorum. */
+/**
+ * Creates the replication state for a new member. The member starts as active, because otherwise the leader could fail
+ * a quorum check before the member has had time to respond.
+ */
 function newcomer(core: Core): Progress {
   const progress = new Progress(Math.max(core.log.lastIndex, 1), core.settings);
   progress.recentActive = true;

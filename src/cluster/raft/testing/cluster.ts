@@ -130,7 +130,7 @@ export class RaftCluster {
     return this.seat(id).raft;
   }
 
-  /** The only leader of the highest term; 0 if there is none. */
+  /** The id of the running leader with the highest term, or 0 if no running replica is a leader. */
   get leader(): number {
     const leaders = [...this.seats.values()]
       .filter(({ raft, isDown }) => raft.role === "leader" && !isDown)
@@ -330,7 +330,7 @@ export class RaftCluster {
     return this.raft(id);
   }
 
-  /** Compacts the storage up to `index`, which must be applied, and keeps a snapshot of it. */
+  /** Takes a snapshot at `index` and deletes the entries up to that index. Those entries must already be applied. */
   compact(id: number, index: number): void {
     const { raft, storage } = this.seat(id);
     const term = raft.termAt(index);

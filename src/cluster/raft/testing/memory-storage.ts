@@ -65,7 +65,7 @@ export class MemoryStorage implements Storage {
     this.#entries = [...this.#entries.slice(0, first.index - this.firstIndex()), ...news];
   }
 
-  /** Returns false if a newer snapshot is installed. */
+  /** Replaces the log with `snapshot`. Returns false instead if the current snapshot is at least as new. */
   install(snapshot: Snapshot): boolean {
     if (this.#snapshot !== undefined && snapshot.index <= this.#snapshot.index) return false;
     this.#snapshot = snapshot;

@@ -138,7 +138,8 @@ export class MsgpackReader {
     const values = new Map<string, Value>();
     for (let i = 0; i < count && this.state === "ok"; i++) {
       const name = textOf(this.value(depth + 1));
-      // If the bytes ended within the key, `state` is already "more" and stays so.
+      // The key is either not a string or truncated. A truncated key has already set `state` to "more" (more input is
+      // needed), and `#fail` does not overwrite that with "bad".
       if (name === undefined) return this.#fail("bad");
       values.set(name, this.value(depth + 1));
     }

@@ -1,8 +1,8 @@
 import type { Addressed, Entry, PeerMessage as LogMessage } from "#cluster/raft";
 
 /**
- * A request between servers that is not about the log's entries: bootstrap, adding a server,
- * forwarded appends. Method and payload are defined by the caller.
+ * An RPC request from one server to another, outside the Raft protocol. Servers use it, for example, to bootstrap a
+ * cluster, add a server, or forward an append to the leader. The transport does not interpret the payload.
  */
 export interface Call extends Addressed {
   readonly kind: "call";

@@ -82,9 +82,11 @@ export class PolicyEnforcer {
   }
 
   /**
-   * Whether there is a topic for which the subject has the action, even one that does not exist yet. Casbin can only
-   * evaluate concrete names, so this tries the names and patterns in the subject's lines. Gives up and returns false
-   * after `limits.policyLinesTriedMax` evaluated lines. Throws like `decide`.
+   * Whether the policy allows `subject` to perform `action` on at least one topic name. The topic need not exist.
+   *
+   * Casbin can only evaluate a request for a specific name, so this method tries the topic names and patterns that
+   * appear in the subject's policy rules. It returns false once it has evaluated `limits.policyLinesTriedMax` rules
+   * without success. It throws the same errors as `decide`.
    */
   allowsSomewhere(subject: string, action: Action): boolean {
     const { matcher, fields, request: parts } = this.#model;

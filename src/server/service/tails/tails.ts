@@ -203,7 +203,7 @@ export class PartitionTails implements TailHost {
   readonly #waiting = new Map<string, LinkedList<TailEntry>>();
   readonly #held = new LinkedList<TailEntry>();
   readonly #formats = new Map<TailFormat, { cache: PageCache; streams: number }>();
-  /** The number of streams and calls of this partition. */
+  /** The number of open streams, waiting reads and change watches on this partition. */
   #count = 0;
   /** Ends the subscription to commits. */
   #unsubscribe: (() => void) | undefined;

@@ -387,14 +387,16 @@ export class Session {
   }
 
   /**
-   * Checks the order of the end indexes after each step of each task. The assertions hold because:
+   * Asserts the invariants between the session's log positions. Runs after every step of a background task.
    *
-   * - Each left-hand value is only ever set to 0, or to at most the current right-hand value.
-   * - `tailEnd` never decreases.
-   * - `packsEnd` never decreases: rewrites and repairs preserve a pack's end index, and the last pack is never merged
+   * In each assertion `a <= b`, `a` is only ever set to 0 or to a value no greater than `b`. So an assertion could fail
+   * only if `b` decreased:
+   *
+   * - `#tailEnd` never decreases.
+   * - `#packsEnd` never decreases. A rewritten or repaired pack keeps its end index, and the last pack is never merged
    *   and never expires.
-   * - `forcedPackEnd` is reset to 0 only when packs reach it. They have then reached `brokenTailEnd`, which is reset
-   *   too.
+   * - `#forcedPackEnd` drops to 0 once the packs cover all entries before it. The packs then also cover the entries
+   *   before `#brokenTailEnd`, so that field is reset to 0 as well.
    */
   #assertOrder(): void {
     assert(this.#handledPacksEnd <= this.#packsEnd, "the end of the packs never falls");

@@ -40,7 +40,10 @@ export class SortingWriter {
     this.#append(frames.subarray(taken));
   }
 
-  /** Writes the last range. The last fence stays plain, because recovery reads it without knowing the layout. */
+  /**
+   * Writes the remaining frames, followed by the file's final fence. That fence is copied unchanged instead of being
+   * converted to a range fence, because recovery reads it without knowing whether the file is sorted.
+   */
   async end(): Promise<void> {
     const lastAt = this.#length - FENCE_BYTES;
     assert(isFence(this.#buffer, lastAt, FENCE_BYTES), "a sorted file ends with a fence");

@@ -8,12 +8,13 @@ import type { RunSwap } from "../segment/segment-editor.ts";
 import type { Segment } from "../segment/segment.ts";
 
 /**
- * Marks a segment's skip entries as lost if their `requiredCommitIndex` is above `lastIndex`. Such a skip entry depends
- * on removal entries that this log will never receive.
+ * Used in disaster recovery, when the entries after `lastIndex` are gone for good. Marks each of the segment's skip
+ * entries as lost data if its `requiredCommitIndex` is above `lastIndex`. A damaged segment is left unchanged.
  *
- * Unrelated entries will later be committed at those indexes. Without the mark, the skip entry would then appear to
- * cover only removed records, and a transaction whose abort it covers would appear committed. A damaged segment is left
- * unchanged.
+ * A skip entry replaces entries that were dropped because later entries, up to `requiredCommitIndex`, removed their
+ * records. This log will never receive all of those later entries, but new writes will eventually reach the same index.
+ * Without the mark, the log would then assume that the removals had been applied. If a dropped entry had aborted a
+ * transaction, that transaction would appear committed.
  */
 export function loseSkips(
   options: ResolvedLogOptions,
