@@ -29,7 +29,7 @@ export type StructCodec = Required<Codec<Struct>>;
 
 /** A struct that caches its encoded bytes. */
 class Reusable {
-  /** Each version of a message has its own codec. */
+  /** The codec that produced `#bytes`. Each message version has its own codec, and needs its own encoding. */
   #codec: Codec | undefined;
   #bytes: Uint8Array | undefined;
 
@@ -45,7 +45,10 @@ class Reusable {
   }
 }
 
-/** Returns a copy of an array element that is encoded only once, however many messages repeat it. */
+/**
+ * Returns a copy of an array element. The copy caches its encoded bytes, so that later messages of the same version can
+ * include it without encoding it again.
+ */
 export function reusable<Element extends object>(element: Element): Readonly<Element> {
   return Object.assign(new Reusable(), element);
 }

@@ -108,10 +108,10 @@ export class KafkaConnection {
   #clientId = "";
   readonly #clientHost: string;
   #willProceed = false;
-  /** No request besides ApiVersions and the login has completed. */
+  /** True until the connection completes its first request, not counting ApiVersions and SASL requests. */
   #isNew = true;
   readonly #state: ConnectionState;
-  /** Aborted when requests must not wait any longer. */
+  /** Aborted when the connection closes or the server starts to shut down. Waiting requests then stop waiting. */
   readonly #ending = new AbortController();
 
   constructor(socket: Socket, options: ConnectionOptions) {
@@ -164,7 +164,10 @@ export class KafkaConnection {
     this.#countForSubject();
   }
 
-  /** Once the client has authenticated, counts the connection against its subject's limits. */
+  /**
+   * Once the client has authenticated, counts this connection towards the client's connection and memory limits.
+   * Disconnects the client if it has too many connections.
+   */
   #countForSubject(): void {
     const { isOpen, caller } = this.#login;
     if (!isOpen || caller === undefined || this.#account.subject === caller.subject) return;
@@ -175,8 +178,9 @@ export class KafkaConnection {
   }
 
   /**
-   * Closes the connection so that the client retries. If a new connection ends with FIN, franz-go assumes a TLS or
-   * SASL mismatch and fails the request, which costs a group member its partitions.
+   * Closes the connection in a way that makes the client retry. A new connection is closed with RST, because franz-go
+   * interprets an early FIN as a TLS or SASL mismatch. It would fail the request without a retry, and a group member
+   * would lose its partitions.
    */
   disconnect(): void {
     if (this.#isNew) this.#options.reset();
@@ -243,8 +247,9 @@ export class KafkaConnection {
   }
 
   /**
-   * How many bytes the connection may buffer without reserving pool memory. Before authentication, this equals the
-   * maximum request size, so that an unauthenticated client cannot tie up pool memory by sending part of a request.
+   * How many bytes the connection may buffer without reserving pool memory. Before authentication, this covers the
+   * largest request that is allowed. An unauthenticated client therefore cannot tie up pool memory by sending an
+   * incomplete request.
    */
   get #aheadBytes(): number {
     return this.#login.isOpen ? limits.kafkaReadAheadBytes : limits.kafkaLoginBytesMax;
@@ -274,8 +279,9 @@ export class KafkaConnection {
   }
 
   /**
-   * Whether the connection may accept another request from its receive buffer. While requests are in flight, the newest
-   * one must allow pipelining and must have started. `#startLast` later checks that both use the same API.
+   * Whether the connection may accept another request from its receive buffer. If requests are in flight, the newest of
+   * them must allow pipelining and must have started. Pipelined requests must also use the same API, but `#startLast`
+   * checks that later.
    */
   get #mayTake(): boolean {
     if (this.#isOver || this.#outbox.isBehind) return false;
@@ -398,7 +404,8 @@ export class KafkaConnection {
       void this.#run(last);
       return true;
     }
-    // Clients begin with the newest version that they know, and pick a supported one from this response.
+    // The client sent an unsupported version of ApiVersions. That is normal, because clients try their newest version
+    // first. Respond in version 0 with the list of supported versions, so that the client can retry with one of them.
     const writer = newFrame();
     const { apiKey, correlationId } = header;
     encodeResponseHeader(writer, { apiKey, apiVersion: 0, correlationId });
@@ -503,7 +510,8 @@ export class KafkaConnection {
     const reader = new WireReader(exchange.frame);
     decodeRequestHeader(reader);
     const request = handler.decode(reader, header.apiVersion);
-    // Decoding was a long step. Queue an empty step, so that other large requests wait for a later turn.
+    // Decoding many elements has already used much of this event loop turn. Add an empty entry to the queue in
+    // `long-steps.ts`, so that other large requests find the queue busy and wait for a later turn.
     if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn(this.#account.subject);
     const { workBytes } = request;
     if (!memory.tryToWork(workBytes)) return { hasCapacity: false, workBytes };
@@ -525,8 +533,8 @@ export class KafkaConnection {
   }
 
   /**
-   * Called while requests wait for memory. Drops read-ahead, completes a waiting fetch early, and closes the connection
-   * if it stalls.
+   * Frees memory for requests that are waiting for it. Discards prefetched batches, and makes a fetch that is waiting
+   * for records respond early. Closes the connection if its client ties up memory by not reading or not sending.
    */
   #giveWay(): void {
     const { ahead, fetchSession } = this.#state;
@@ -606,7 +614,7 @@ function finish(exchange: KafkaExchange, response: Buffer[] | undefined): number
   return bytes;
 }
 
-/** A writer with space for the length, which `framed` sets. */
+/** Returns a writer that starts with a placeholder for the frame's length prefix. `framed` fills in the length. */
 function newFrame(): WireWriter {
   const writer = new WireWriter();
   writer.int32(0);

@@ -27,7 +27,10 @@ export function isInherited(settings: TopicSettings, name: string): boolean {
   return settings[name] !== undefined && settings[noteOf(name)] === settings[name];
 }
 
-/** The settings that a new topic gets besides those of the request. */
+/**
+ * Returns the default settings that a new topic inherits because the request (`given`) does not set them. The result
+ * includes the hidden settings that mark them as inherited.
+ */
 export function inheritedSettings(
   defaults: TopicSettings,
   given: GivenSettings = {},

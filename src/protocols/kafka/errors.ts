@@ -90,7 +90,7 @@ const DATA_ERRORS: Partial<Record<ErrorCode, number>> = {
   RESOURCE_EXHAUSTED: KAFKA_ERROR.requestTimedOut,
   TOO_MANY_IN_FLIGHT: KAFKA_ERROR.requestTimedOut,
   STORAGE_FAILED: KAFKA_ERROR.storageError,
-  // The Java consumer would retry forever after `storageError`.
+  // Lost data is not reported as `storageError`, because the Java consumer would retry that error forever.
   DATA_LOSS: KAFKA_ERROR.corruptMessage,
   PERMISSION_DENIED: KAFKA_ERROR.topicDenied,
 };
@@ -135,8 +135,8 @@ const COORDINATOR_ERRORS: Partial<Record<ErrorCode, number>> = {
 };
 
 /**
- * The Kafka error code for a failed request to the transaction coordinator. An unknown outcome gets a code that clients
- * retry.
+ * Returns the Kafka error code for a failed request to the transaction coordinator. If it is unknown whether the
+ * request took effect, returns a retriable code.
  */
 export function coordinatorErrorOf(error: ProglogError): number {
   const rejection = transactionRejectionOf(error);

@@ -78,7 +78,10 @@ export type Decoded<Table> = MessageOrAny<Table, DecodedValues, Tagged>;
 /** A message as it is written. Fields with a default can be omitted. */
 export type Encodable<Table> = MessageOrAny<Table, EncodedValues, Tagged | Defaulted>;
 
-/** Falls back to an untyped message if the table is not statically known, as in the list of all APIs. */
+/**
+ * The message type that a field table describes. If the field names are not known at compile time, as for the elements
+ * of `APIS`, this is an untyped record.
+ */
 type MessageOrAny<Table, Values, Optional> = string extends keyof Table
   ? Readonly<Record<string, unknown>>
   : Message<Table, Values, Optional>;

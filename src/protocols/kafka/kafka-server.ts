@@ -16,7 +16,7 @@ import type { KafkaMemory } from "./request-memory.ts";
 export interface KafkaServerOptions extends KafkaServices {
   /** Observes all requests, for metrics, traces and the access log. */
   readonly calls: CallObserver;
-  /** The memory for requests. Default: that of the process. */
+  /** The memory pools for requests. Defaults to the pools that the whole process shares (`processKafkaMemory`). */
   readonly memory?: KafkaMemory | undefined;
   /** The port for external clients. On its connections, `external.addressOf` replaces `KafkaServices.addressOf`. */
   readonly external?: ExternalPort<HostPort> | undefined;
@@ -75,8 +75,8 @@ export class KafkaServer {
   }
 
   /**
-   * Finishes running requests and closes all connections. Close the coordinator first, because group requests wait in
-   * it.
+   * Finishes running requests and closes all connections. The caller must close the group coordinator first. Otherwise,
+   * requests that are waiting in the coordinator would delay the shutdown.
    */
   async drain(timeoutMs: number = serviceLimits.drainTimeoutMs): Promise<void> {
     this.#isDraining = true;
@@ -90,7 +90,10 @@ export class KafkaServer {
     await Promise.all(closed);
   }
 
-  /** Clients reconnect immediately, so each cause is logged only once. */
+  /**
+   * Counts and logs a rejected connection. Each reason is logged only once per client id, because rejected clients
+   * reconnect immediately and would flood the log.
+   */
   #rejected(reason: string, client: string): void {
     const { observer } = this.#options;
     observer.count("kafka_connections_refused_total");

@@ -9,7 +9,10 @@ export class KnownClients {
   /** The least recently used entry is the first. */
   readonly #software = new Map<string, ClientSoftware>();
 
-  /** Remembers and returns `named`. If the connection has named no software, returns the remembered one. */
+  /**
+   * Returns the client's software name and version. `named` is what the client reported on this connection, and is
+   * cached. If the client reported nothing, returns the value cached from an earlier connection.
+   */
   identify(source: string, clientId: string, named?: ClientSoftware): ClientSoftware | undefined {
     const key = `${source} ${clientId}`;
     const software = named ?? this.#software.get(key);

@@ -11,8 +11,8 @@ export const kafkaRequestBytesMax: number = 100 * MiB;
  */
 export const kafkaConvertedBytesMax: number = 32 * MiB;
 /**
- * In-flight requests per connection. The server stops reading at this limit, or when the in-flight requests together
- * exceed `kafkaRequestBytesMax`.
+ * The maximum number of in-flight requests per connection. The server stops reading requests at this limit, or when the
+ * total size of the in-flight requests exceeds `kafkaRequestBytesMax`.
  */
 export const kafkaRequestsAheadMax = 64;
 /** The idle timeout of a connection. Java clients close idle connections themselves after 9 minutes. */
@@ -20,8 +20,8 @@ export const kafkaIdleMs = 660_000;
 /** A connection is closed if no data arrives for this long in the middle of a request. */
 export const kafkaRequestSilentMs = 30_000;
 /**
- * Record bytes in a Fetch response; only its first batch may exceed this. Clients ask for up to 50 MiB, but accept
- * less.
+ * The maximum size of the records in a Fetch response. Only the first batch may exceed this limit. Clients ask for up
+ * to 50 MiB, but accept smaller responses.
  */
 export const kafkaFetchBytesMax: number = 8 * MiB;
 /**
@@ -39,7 +39,10 @@ export const kafkaFetchStartsMax = 64;
  * a disk read that skips any is assumed to have read at least this many bytes.
  */
 export const kafkaAbortedReadBytesMin: number = 256 * KiB;
-/** Extra reads of a partition to skip over gap batches and find the next visible record. */
+/**
+ * The maximum number of extra reads to find a partition's next visible record, when a read has returned only
+ * placeholders for removed records (see `fetch/gaps.ts`).
+ */
 export const kafkaGapReadsMax = 16;
 /**
  * How many batches the `coverGapWithPreviousBatch` workaround searches backwards from an offset gap, to find a batch
@@ -55,12 +58,13 @@ export const kafkaWorkFraction: number = 4 / 16;
 export const kafkaResponsesFraction: number = 4 / 16;
 export const kafkaReadsFraction: number = 2 / 16;
 /**
- * The fraction of the request memory that read-ahead may use. It runs only while half of the request memory is free.
+ * The fraction of the request memory that prefetched batches may use. Prefetching also stops while less than half of
+ * the request memory is free.
  */
 export const kafkaAheadFraction: number = 1 / 16;
 /**
- * The fraction of the request memory that fetch sessions may use. They grow only while half of the request memory is
- * free.
+ * The fraction of the request memory that fetch sessions may use. In addition, a session may grow only if at least half
+ * of the request memory stays free.
  */
 export const kafkaSessionsFraction: number = 2 / 16;
 /** Fetch sessions are evicted while less than this fraction of the request memory is free. */
@@ -78,7 +82,8 @@ export const kafkaSessionIdleMs = 120_000;
  */
 export const kafkaDeadBrokerGraceMs = 15_000;
 /**
- * The most clients whose software is remembered, and the maximum combined length of a client's host, id and software.
+ * The maximum number of clients in the `KnownClients` cache. A client is not cached if its host, client id, software
+ * name and version together are longer than `kafkaKnownClientCharsMax`.
  */
 export const kafkaKnownClientsMax = 4_096;
 export const kafkaKnownClientCharsMax = 512;
@@ -97,7 +102,10 @@ export const kafkaFetchSlackFraction: number = 1 / 7;
  * loop. Further partitions keep the client's order.
  */
 export const kafkaSortedPartitionsMax = 4_096;
-/** Read-ahead batches are checked at this interval, and dropped if they are not fetched within this many checks. */
+/**
+ * The interval of the timer that expires prefetched batches. Batches that the client has not fetched after
+ * `kafkaAheadChecksMax` intervals are discarded.
+ */
 export const kafkaAheadCheckMs = 250;
 export const kafkaAheadChecksMax = 8;
 /**
@@ -107,29 +115,39 @@ export const kafkaAheadChecksMax = 8;
 export const kafkaReadAheadBytes: number = 16 * KiB;
 /** The fixed memory cost of a request, excluding its array elements. */
 export const kafkaRequestCostBytes: number = 2 * KiB;
-/** The estimated memory of one request element, including its state and its response, and of one batch to append. */
+/**
+ * The estimated memory for one array element of a request, such as a partition, including its processing state and its
+ * part of the response. `kafkaAppendBytes` is the corresponding estimate for one batch of a Produce request.
+ */
 export const kafkaElementBytes = 512;
 export const kafkaAppendBytes: number = 2 * KiB;
 /** While requests wait for memory, the connections that hold memory are checked at this interval. */
 export const kafkaCrowdedCheckMs = 100;
 /**
- * While requests wait for memory, a fetch that holds memory returns early once it is this old. Java clients wait
- * equally long by default, so the early responses add no load.
+ * While other requests wait for memory, a fetch that holds memory stops waiting for records after this time. The value
+ * equals the Java client's default `fetch.max.wait.ms`, so the early responses cause no extra fetches.
  */
 export const kafkaGiveWayMs = 500;
 /**
- * While requests wait for memory, a connection that holds memory is closed unless its client reads this many response
- * bytes within `kafkaUnreadMs`, or sends this many bytes of an incomplete request within `kafkaUnsentMs`.
+ * The minimum progress that a client must make while its connection holds memory that other requests wait for. The
+ * client must read this many response bytes within `kafkaUnreadMs`, or send this many bytes of an incomplete request
+ * within `kafkaUnsentMs`. Otherwise the server closes the connection.
  */
 export const kafkaProgressBytes: number = 256 * KiB;
 export const kafkaUnreadMs = 20_000;
 export const kafkaUnsentMs = 5_000;
 /** Produce requests share a timer, so a request can time out late by up to this much. */
 export const kafkaTimeoutLateMsMax = 100;
-/** FindCoordinator waits this long for a leader, which is enough for two elections, and checks at this interval. */
+/**
+ * How long FindCoordinator waits for a leader, polling every `kafkaLeaderCheckMs`. The wait is long enough for two
+ * elections.
+ */
 export const kafkaLeaderWaitMsMax = 1_000;
 export const kafkaLeaderCheckMs = 50;
-/** How long a topic change waits for a leader, because librdkafka does not retry it. Clients wait for 30 s or more. */
+/**
+ * How long an admin request that changes topics waits for a leader. The server waits instead of failing the request,
+ * because librdkafka would not retry. Clients time out only after 30 s or more.
+ */
 export const kafkaChangeWaitMsMax = 10_000;
 /** The longest time that a fetch waits for new records. Also the timeout of a Produce request that states none. */
 export const kafkaWaitMsMax = 60_000;
@@ -145,7 +163,7 @@ export const kafkaLoginBytesMax: number = 64 * KiB;
  * tracked while it has in-flight or rejected batches.
  */
 export const kafkaProducersMax = 10_000;
-/** Elements of a request or response that are processed in one turn of the event loop. */
+/** The maximum number of a request's or response's array elements that are processed in one event loop turn. */
 export const kafkaElementsPerTurn = 1_000;
 /** The limit for both the partitions and the topics in one DescribeTopicPartitions response; Kafka's default. */
 export const kafkaPagePartitionsMax = 2_000;

@@ -13,7 +13,8 @@ export interface SaslExchange {
   /** The user that the client claims to be. */
   readonly claimed: string;
   /**
-   * Returns the response, and after the last message also the user. Rejects with a reason that is meant for the log.
+   * Processes the client's next SASL message, and returns the response. After the last message, also returns the
+   * authenticated user. If authentication fails, rejects with an error that is for logging, not for the client.
    */
   next(message: Uint8Array): Promise<{
     readonly response: Uint8Array;
@@ -29,11 +30,11 @@ interface ListedUser {
   readonly keys: Readonly<Record<`SCRAM-SHA-${256 | 512}`, { readonly iterations: number }>>;
 }
 
-/** Identifies clients. Implemented by `auth`, connected by the agent. */
+/** Authenticates clients. The `auth` folder implements this interface, and `agent` passes it to the Kafka server. */
 export interface Authentication {
-  /** The client that the certificate of the connection identifies. */
+  /** Returns the client's identity according to its TLS certificate, or undefined if no certificate identifies it. */
   certified(socket: Socket): Caller | undefined;
-  /** The client after it has authenticated as a user. */
+  /** Returns the identity of a client that has authenticated as `user` with SASL. */
   named(socket: Socket, user: string): Caller;
   mechanisms(socket: Socket): readonly string[];
   begin(mechanism: string): SaslExchange;
@@ -77,12 +78,12 @@ export class KafkaLogin {
     return this.#caller;
   }
 
-  /** Whether the client may send all requests. */
+  /** Whether the client has authenticated or does not need to, and so is not limited to ApiVersions and SASL. */
   get isOpen(): boolean {
     return this.#state === "open";
   }
 
-  /** The connection must be closed. */
+  /** Whether authentication has failed. If so, the caller must close the connection. */
   get hasFailed(): boolean {
     return this.#state === "failed";
   }

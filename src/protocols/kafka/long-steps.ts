@@ -5,7 +5,7 @@
 import { RoundRobinQueue } from "#base";
 import * as limits from "./limits.ts";
 
-/** At most one entry for each running request. Subjects are served round robin. */
+/** The long steps that are waiting to run, at most one per running request. Clients are served round robin. */
 const waiting = new RoundRobinQueue<() => void>();
 
 /** Resolves in a later turn of the event loop, in which no other long step runs. */
@@ -16,7 +16,7 @@ export function ownTurn(subject: string): Promise<void> {
   });
 }
 
-/** Whether long steps wait for a turn of their own. */
+/** Whether any long steps are queued in `ownTurn`. */
 export function areStepsWaiting(): boolean {
   return waiting.length > 0;
 }

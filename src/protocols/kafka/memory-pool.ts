@@ -5,7 +5,10 @@ import * as serviceLimits from "../../server/service/limits.ts";
 
 /** The fraction of a pool that is set aside so that small allocations need not wait (see `Pool`). */
 const RESERVE_FRACTION = 1 / 3;
-/** The fraction of the free bytes that one allocation may take from the reserve, or for optional growth. */
+/**
+ * One allocation may take at most this fraction of the reserve's free bytes. `Pool.allowance` uses the same fraction to
+ * limit how far an allocation may grow.
+ */
 const FREE_FRACTION = 1 / 4;
 /** Waiting allocations are grouped by size, with one queue (size class) for each power of two. */
 const SIZE_CLASSES = 33;
@@ -33,7 +36,7 @@ export class Pool {
   readonly #reserve: Part;
   readonly #queues = Array.from({ length: SIZE_CLASSES }, () => new LinkedRoundRobin<Allocation>());
   #waiting = 0;
-  /** The size class that the main part serves next. */
+  /** The round-robin position: the index of the queue (size class) whose waiting allocation is granted next. */
   #nextClass = 0;
 
   /** `onWait` is called when an allocation begins to wait. */
@@ -72,7 +75,10 @@ export class Pool {
     return true;
   }
 
-  /** Call it after `tryTake` has failed. Resolves with false if the allocation is released before it is granted. */
+  /**
+   * Waits until `bytes` can be allocated, and then resolves with true. Call this only after `tryTake` has failed.
+   * Resolves with false if `release` cancels the wait.
+   */
   wait(allocation: Allocation, bytes: number, subject = ""): Promise<boolean> {
     return new Promise((resolve) => {
       const sizeClass = Math.min(Math.ceil(Math.log2(bytes + 1)), SIZE_CLASSES - 1);
@@ -84,7 +90,10 @@ export class Pool {
     });
   }
 
-  /** The size to which an allocation may grow now. For optional growth, where the caller can also use less. */
+  /**
+   * Returns the size to which an allocation may grow without waiting. Use this when the caller can adapt to the
+   * available memory. For example, a fetch can return fewer records.
+   */
   allowance(allocation: Allocation): number {
     const part = this.#partOf(allocation);
     if (part === this.#main && this.isCrowded) return allocation.bytes;
@@ -93,7 +102,8 @@ export class Pool {
   }
 
   /**
-   * Resizes an allocation without waiting. Use it for growth within `allowance`, or for memory that is already in use.
+   * Resizes an allocation immediately, even if the pool is full. So the caller must either stay within `allowance`, or
+   * be accounting for memory that it already uses.
    */
   resize(allocation: Allocation, bytes: number): void {
     const change = bytes - allocation.bytes;

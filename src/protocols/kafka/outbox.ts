@@ -28,7 +28,7 @@ export class ResponseOutbox {
   sentBytes = 0;
   #wasBehind = false;
 
-  /** `onEmpty` is called when `isBehind` has become false. */
+  /** `onEmpty` is called when a backlog of responses has been passed completely to the operating system. */
   constructor(socket: Writable, onEmpty: () => void) {
     this.#socket = socket;
     this.#onEmpty = onEmpty;

@@ -5,7 +5,7 @@ import * as limits from "./limits.ts";
 interface Row {
   stream: AppendStream;
   readonly epoch: number;
-  /** The first rejected batch. */
+  /** The base sequence and error of the producer's first rejected batch in this partition. */
   rejected: { readonly sequence: number; readonly error: ProglogError } | undefined;
   inFlight: number;
 }
@@ -27,10 +27,11 @@ const SEQUENCE_MASK = 0x7fff_ffff;
 const HALF_OF_SEQUENCES = 0x4000_0000;
 
 /**
- * Keeps the order of the batches that idempotent producers send over one connection. The log accepts any sequence from
- * a producer that it does not know in a partition. If the first of several batches in flight is rejected with a
- * transient error, the following batches must therefore be rejected too, until the client resends the first. Otherwise
- * the log would mistake the resent batch for an old one.
+ * Preserves the order of the batches that idempotent producers send over one connection.
+ *
+ * The log cannot do this alone, because it accepts any sequence number for a producer's first batch in a partition.
+ * Suppose batch 1 fails with a transient error while batch 2 is in flight. If the log accepted batch 2, it would later
+ * treat the retry of batch 1 as outdated. So later batches are rejected too, until the client resends the failed batch.
  */
 export class ProducerOrder {
   readonly #rows = new Map<string, Row>();

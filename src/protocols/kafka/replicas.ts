@@ -35,7 +35,7 @@ export function statedFactors(settings: TopicSettings): number[] {
   return FACTORS_PATTERN.test(text) ? text.split(",").map(Number) : [];
 }
 
-/** The settings that give the partitions these factors. */
+/** Encodes per-partition replication factors as the hidden topic setting `FACTORS`. */
 export function factorSettings(factors: readonly number[]): TopicSettings {
   if (factors.length === 0) return {};
   const count = factors.findLastIndex((factor) => factor !== factors.at(-1)) + 2;

@@ -24,10 +24,13 @@ import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { Allocation, Pool } from "./memory-pool.ts";
 
-/** The memory of a view of a buffer. */
+/** The estimated size of a `Uint8Array` object itself, excluding its underlying buffer. */
 const VIEW_BYTES = 100;
 
-/** The memory that batches keep in use. They are views of buffers, which can have other bytes too. */
+/**
+ * Estimates how much memory the batches retain. Each batch is a view that keeps its whole underlying buffer from being
+ * garbage collected, so the result can be much larger than the batches themselves.
+ */
 export function keptBytesOf(batches: readonly Uint8Array[]): number {
   let bytes = 0;
   let last: ArrayBufferLike | undefined;
@@ -50,7 +53,7 @@ export class KafkaMemory {
   readonly work: Pool;
   readonly responses: Pool;
   readonly reads: Pool;
-  /** The bytes that all connections have read ahead. */
+  /** The memory used for prefetching batches from disk (`ReadAhead`), summed over all connections. */
   aheadBytes = 0;
   /** The bytes of all fetch sessions, by subject. */
   readonly sessions: Quota;
@@ -73,13 +76,16 @@ export class KafkaMemory {
     );
   }
 
-  /** Whether `bytes` more bytes may be read ahead. */
+  /** Whether there is enough spare memory to prefetch another `bytes` from disk. */
   maySpare(bytes: number): boolean {
     if (this.#isCrowded || !this.#leavesHalfFree(bytes)) return false;
     return this.aheadBytes + bytes <= limits.kafkaAheadFraction * this.meter.bytesMax;
   }
 
-  /** Evicts idle sessions until the subject's sessions may grow by `bytes`. Returns whether they may. */
+  /**
+   * Makes room for a client's fetch sessions to grow by `bytes`, evicting the idle sessions of any client if necessary.
+   * Returns whether there is enough room.
+   */
   makeSpaceForSession(subject: string, bytes: number): boolean {
     const fits = (): boolean => this.#leavesHalfFree(bytes) && this.sessions.admits(subject, bytes);
     if (!fits() && !this.#fitsWithoutIdleSessions(subject, bytes)) return false;
@@ -144,7 +150,7 @@ export class KafkaMemory {
 
 let shared: KafkaMemory | undefined;
 
-/** The memory of this process, which all its servers share, as they share the meter. */
+/** Returns the process-wide memory pools. All servers in one process share these pools, and also one `Meter`. */
 export function processKafkaMemory(): KafkaMemory {
   return (shared ??= new KafkaMemory(processMeter()));
 }
@@ -165,8 +171,8 @@ export class RequestMemory {
   /** When the request arrived, by `performance.now()`. */
   arrivedAtMs = 0;
   /**
-   * Completes the request early. Set by a request that waits for something other than memory, and can respond at any
-   * time.
+   * A callback that makes the request respond early, to free its memory for other requests. A fetch sets the callback
+   * while it waits for new records, because it can respond at any time during that wait.
    */
   giveWay: (() => void) | undefined;
 
@@ -191,8 +197,8 @@ export class RequestMemory {
   }
 
   /**
-   * Allocates memory for a request that has not fully arrived. If the allocation must wait, calls `onGranted` once it is
-   * granted.
+   * Allocates memory for a request that has not fully arrived. If the pool is full, waits in the background and calls
+   * `onGranted` once the memory is allocated. `onGranted` is not called if the allocation succeeds immediately.
    */
   expect(bytes: number, onGranted: () => void): void {
     const { requests } = this.#memory;
@@ -237,7 +243,7 @@ export class RequestMemory {
     if (!this.tryToRespond(bytes)) await this.#wait(this.#memory.responses, this.#response, bytes);
   }
 
-  /** The size to which the response may grow without waiting. It shrinks as the pool fills. */
+  /** The size to which the response may grow without waiting for memory. This limit falls as the pool fills. */
   get responseBytesMax(): number {
     return this.#memory.responses.allowance(this.#response);
   }
@@ -275,7 +281,7 @@ export class RequestMemory {
     return result;
   }
 
-  /** Releases everything except the encoded response, which keeps its memory until `end`. */
+  /** Shrinks the request's memory to `bytes`, the size of its encoded response. `end` releases the remainder. */
   responded(bytes: number): void {
     const { requests, work, responses } = this.#memory;
     this.#frameBytes = 0;
@@ -293,7 +299,10 @@ export class RequestMemory {
     this.responded(0);
   }
 
-  /** Ends all waits, because the connection is closed. Work that has begun keeps its memory. */
+  /**
+   * Cancels the allocations that this request is waiting for, because its connection has closed. Memory that was
+   * already granted stays allocated, since the handler may still be using it.
+   */
   cancel(): void {
     const { requests, work, responses, reads } = this.#memory;
     this.#isCancelled = true;
@@ -336,5 +345,5 @@ export class RequestMemory {
 }
 
 function ignore(): void {
-  // The caller of `reading` gets the result.
+  // No error is lost here: `reading` returns the original promise to its caller.
 }

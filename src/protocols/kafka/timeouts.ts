@@ -51,7 +51,7 @@ export class Timeout {
 export class Timeouts {
   #newest: Timeout | undefined;
 
-  /** Call `leave` on the result. */
+  /** Returns a shared timeout that expires after about `timeoutMs`. Call its `leave` when the request completes. */
   join(timeoutMs: number): Timeout {
     if (this.#newest?.tryToJoin(timeoutMs) !== true) {
       this.#newest = new Timeout();

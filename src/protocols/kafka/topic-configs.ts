@@ -79,7 +79,7 @@ const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
   "max.decompressed.message.bytes": config("int", 2_147_483_639),
   "message.timestamp.after.max.ms": config("long", LONG_MAX),
   "message.timestamp.before.max.ms": config("long", LONG_MAX),
-  // Until Kafka 3.9.
+  // The next setting exists only in Kafka 3.9 and earlier.
   "message.timestamp.difference.max.ms": config("long", LONG_MAX),
   "min.insync.replicas": config("int", ""),
   preallocate: config("boolean", false),
@@ -114,8 +114,8 @@ const UNLISTED: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Returns the names of the topic settings that Kafka clients may see. Settings that the server added itself are hidden,
- * because tools compare a topic's settings with their own configuration, and overwrite the whole set.
+ * Returns the names of the topic settings that Kafka clients may see. Settings that the server added itself are hidden.
+ * Admin tools would see them as drift from their own configuration, and overwrite all of the topic's settings.
  */
 export function visibleNames(settings: TopicSettings): string[] {
   return Object.keys(settings).filter((name) => name !== COMPACTION_ENABLED && !isNote(name));
@@ -159,8 +159,9 @@ export function configProblem(
 }
 
 /**
- * The default `min.insync.replicas`: a majority of the replicas that clients see. Tools report a partition with fewer
- * in-sync replicas as unavailable. An append always needs a majority of the voters, whatever a topic says.
+ * Returns the default `min.insync.replicas`, which is a majority of the replicas reported to clients. Admin tools show
+ * a partition as unavailable if it has fewer in-sync replicas than this. The setting has no effect on appends, which
+ * always need a majority of the voters.
  */
 export function inSyncMin(settings: TopicSettings, votersCount: number): string {
   return String(Math.floor(Math.min(votersCount, ...statedFactors(settings)) / 2) + 1);

@@ -48,7 +48,7 @@ export class WireReader {
     return this.#bytes.length - this.#at;
   }
 
-  /** The number of array elements read so far, as the budget counts them. */
+  /** How many elements have been charged to the message's element limit (see `countElements` and `countNumbers`). */
   get elements(): number {
     return this.#budget.spent;
   }
@@ -78,7 +78,7 @@ export class WireReader {
     const at = this.#skip(8);
     const high = int32At(this.#bytes, at);
     const low = int32At(this.#bytes, at + 4);
-    // Most values fit into 32 bits. V8 would allocate the result of the multiplication on the heap.
+    // Most values fit into 32 bits. For those, skip the multiplication below, whose result V8 would heap-allocate.
     if (high === low >> 31) return low;
     const value = high * TWO_TO_32 + (low >>> 0);
     return Math.min(Math.max(value, Number.MIN_SAFE_INTEGER), Number.MAX_SAFE_INTEGER);

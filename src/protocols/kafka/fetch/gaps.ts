@@ -66,7 +66,10 @@ export async function pastGaps(
   return batches;
 }
 
-/** A commit marker at the gap's last offset. Unlike an empty batch, it also advances kafkajs. */
+/**
+ * Builds a transaction commit marker at the gap's last offset, which moves the client's position past the gap. An empty
+ * batch would not work, because kafkajs does not advance past empty batches.
+ */
 export function markerFor(gap: Uint8Array): Uint8Array {
   return markerAt(batchEndOffset(gap) - 1, gap);
 }

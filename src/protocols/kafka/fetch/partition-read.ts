@@ -64,7 +64,7 @@ export class PartitionRead {
   readonly #batches: Uint8Array[] = [];
   readonly #from: number;
   #next: number;
-  /** The last batches were not in the log's memory. */
+  /** True if the most recent read missed the log's in-memory cache, and so needed the disk. */
   #isFromDisk = false;
   /** True once this fetch must read no more from the partition: it has an error, or `close` was called. */
   #isOver = false;
@@ -135,8 +135,8 @@ export class PartitionRead {
   }
 
   /**
-   * The bytes that count towards `minBytes`. As in Kafka, a partition with more records than its limit counts as the
-   * limit.
+   * How many bytes this partition contributes towards the request's `minBytes`. As in Kafka, if more records are
+   * available than fit into the partition's byte limit, the partition contributes that whole limit.
    */
   get countedBytes(): number {
     return this.#isAtLimit ? Math.max(this.#bytes, this.#bytesMax) : this.#bytes;
@@ -156,7 +156,10 @@ export class PartitionRead {
     return this.#from === this.#log?.highWatermark;
   }
 
-  /** False for a deleted topic and for an offset beyond the end, so that a read reports the error. */
+  /**
+   * Whether the read has reached the end of the records that the client may see. Returns false if the topic was deleted
+   * or the offset is above the high watermark, so that the fetch attempts a read and reports the resulting error.
+   */
   get #isAtEnd(): boolean {
     const log = this.#log as PartitionReader;
     try {
@@ -168,7 +171,7 @@ export class PartitionRead {
     }
   }
 
-  /** Undefined if the topic was deleted. */
+  /** The partition's current start and end offsets, or undefined if the topic was deleted. */
   get #ends():
     Pick<PartitionReader, "highWatermark" | "stableOffset" | "lowestOffset"> | undefined {
     try {
@@ -180,9 +183,11 @@ export class PartitionRead {
   }
 
   /**
-   * Reads the next batches, up to `bytesMax` but at least one batch. Returns nothing after an error, and starts no disk
-   * read after `diskEndMs`. A consumer at the tail usually gets them synchronously, because promises would cost more
-   * than the read.
+   * Reads the next batches, up to `bytesMax` but at least one batch. Returns an empty list if the read fails, or if it
+   * needs the disk and the deadline `diskEndMs` has passed.
+   *
+   * Cached batches are usually returned synchronously, because a promise would cost more than the read itself. That is
+   * the common case for a consumer that has caught up.
    */
   next(
     bytesMax: number,
@@ -227,8 +232,9 @@ export class PartitionRead {
         return [];
       }
       const batches = read.some(isGapBatch) ? await this.#coverGaps(read) : read;
-      // Estimate how much aborted data was read, because a gap batch does not store the size of the batch it replaces.
-      // Assume that the read used its whole byte limit. Apply a minimum, because even a tiny limit reads a whole batch.
+      // The log replaces aborted batches with gap batches, which do not record the original size. To estimate the
+      // aborted bytes, assume that the read used its whole byte limit, and subtract the bytes that it returned. The
+      // assumed size has a minimum, because even a read with a tiny limit loads a whole batch.
       if (batches !== read && this.#isFromDisk && isolation === "committed") {
         const readBytes = Math.max(wanted, limits.kafkaAbortedReadBytesMin);
         this.skippedBytes = Math.max(
@@ -333,7 +339,10 @@ export class PartitionRead {
     return (await this.#log?.skipErased?.(batches.flatMap(splitBatches), offset)) ?? batches;
   }
 
-  /** Waits for the batches in the archive. Never rejects. */
+  /**
+   * Waits until the next batches have been downloaded from the archive. A failed download sets `archiveErrorCode`
+   * instead of rejecting the promise.
+   */
   async fetchCold(subject: string, signal: AbortSignal): Promise<void> {
     if (!needsFetch(this.cold, this.#fetches++)) return;
     try {
@@ -384,8 +393,8 @@ export class PartitionRead {
   }
 
   /**
-   * Reads ahead the range that this fetch or the next will need, and returns its size. `bytesMax` is the request's
-   * limit.
+   * Schedules a prefetch of the partition's next batches, for use by this fetch or the next. `bytesMax` is the byte
+   * limit of the whole response. Returns the number of bytes requested, or 0 if there is nothing to prefetch.
    */
   expectNext(bytesMax: number): number {
     if (this.#log === undefined || this.errorCode !== KAFKA_ERROR.none) return 0;
@@ -395,7 +404,10 @@ export class PartitionRead {
     return stepBytes;
   }
 
-  /** Tells the read-ahead where the client will continue. */
+  /**
+   * If this partition was served from disk, passes the offset of the client's next fetch to `ReadAhead`, which may
+   * prefetch from there.
+   */
   noteServed(bytesMax: number): void {
     const { ahead, isolation } = this.#context;
     const stepBytes = Math.min(bytesMax, this.#bytesMax);
@@ -448,7 +460,10 @@ function compacted(batches: Batches, bytes: number): Batches {
   return keptBytesOf(views) > 2 * bytes ? [Buffer.concat(views, bytes)] : views;
 }
 
-/** Merges adjacent batches into one view, because the encoder would copy small views. */
+/**
+ * Merges batches that are adjacent in the same buffer into one view. This avoids copies, because `WireWriter` copies
+ * small views but not large ones.
+ */
 function joined(batches: Batches): Batches {
   const views: Uint8Array[] = [];
   for (let at = 0; at < batches.length;) {

@@ -8,7 +8,10 @@ import type { KafkaMemory } from "../request-memory.ts";
 
 type Batches = readonly Uint8Array[];
 
-/** Where a client will continue in a partition, and the state of the partition when that became known. */
+/**
+ * The part of a partition that the client is expected to fetch next. `erasures` and `lowestOffset` are copied from the
+ * partition when the range is created. If either changes in the partition, the prefetched batches are stale.
+ */
 interface Range {
   readonly log: PartitionReader;
   readonly offset: number;
@@ -24,10 +27,10 @@ interface Range {
   state: "noted" | "planned" | "taken";
   /** The range's age, in intervals of `kafkaAheadCheckMs`. The range is dropped at `kafkaAheadChecksMax`. */
   checks: number;
-  /** Resolves when `batches` is set, or will not be. Undefined until a read begins. */
+  /** Resolves when the disk read has finished, whether or not it set `batches`. Undefined until the read starts. */
   read: Promise<void> | undefined;
   batches: Batches | undefined;
-  /** The memory that is counted for `batches`. */
+  /** How many bytes `batches` counts towards the read-ahead memory limits. */
   bytes: number;
 }
 
@@ -70,7 +73,10 @@ export class ReadAhead {
     this.#ending = ending;
   }
 
-  /** Notes that a response contains `[from, to)`, read from the disk. The client fetches `bytesMax` at a time. */
+  /**
+   * Called when a response contains the offsets `[from, to)` and they were read from disk. Stores `to` as the expected
+   * offset of the next fetch, and normally prefetches `bytesMax` bytes from there (see `#hasGuessedWrong`).
+   */
   served(
     log: PartitionReader,
     from: number,
@@ -130,7 +136,10 @@ export class ReadAhead {
     return false;
   }
 
-  /** Removes and returns the batches read ahead at `offset`; undefined if the caller must read them. Never rejects. */
+  /**
+   * Removes and returns the prefetched batches that start at `offset`. Returns undefined if there are none or they are
+   * stale, in which case the caller must read from the log. The promise never rejects.
+   */
   async take(
     log: PartitionReader,
     offset: number,
@@ -149,7 +158,7 @@ export class ReadAhead {
     return isCurrent(range) ? batches : undefined;
   }
 
-  /** The size of the batches that `take` would return immediately. */
+  /** Returns the total size of the batches that have already been prefetched at `offset`, or 0 if there are none. */
   readyBytes(log: PartitionReader, offset: number): number {
     const range = this.#ranges.get(log);
     if (range?.offset !== offset) return 0;
@@ -165,7 +174,7 @@ export class ReadAhead {
     this.#release(range);
   }
 
-  /** Drops all batches. A running read returns its memory when it ends. */
+  /** Discards all prefetched batches. A disk read that is still running releases its memory when it finishes. */
   clear(): void {
     for (const log of this.#ranges.keys()) this.drop(log);
     clearInterval(this.#timer);
@@ -217,7 +226,8 @@ export class ReadAhead {
     this.#hold(-reserved);
     if (this.#ranges.get(log) !== range || read.length === 0) return;
     this.#hasLargeBatches = (read[0] as Uint8Array).length > reserved;
-    // Copy the batches if their buffers hold too much data of other partitions.
+    // The batches are views of read buffers that can also contain other partitions' data. If those buffers are much
+    // larger than the reserved memory, copy the batches so that the buffers can be garbage collected.
     const batches =
       keptBytesOf(read) > 2 * reserved ? read.map((batch) => new Uint8Array(batch)) : read;
     const bytes = keptBytesOf(batches);
@@ -252,7 +262,10 @@ export class ReadAhead {
   }
 }
 
-/** A read can return a whole batch even if that exceeds `bytesMax`. */
+/**
+ * Returns how much memory to reserve for prefetching a range. The amount can exceed `bytesMax`, because a read returns
+ * a whole batch even if the batch is larger than that limit.
+ */
 function reservedBytesOf({ bytesMax }: Range): number {
   return Math.max(bytesMax, baseLimits.batchBytesMax);
 }

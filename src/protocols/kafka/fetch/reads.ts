@@ -40,12 +40,15 @@ export class FetchReads {
   #bytes = 0;
   /** The bytes of batches that were read, but did not fit or were aborted. */
   #droppedBytes = 0;
-  /** No further batch is read. */
+  /** True once the response counts as full. This fetch then reads no more batches. */
   #isFull = false;
   /** The request must not wait any longer. */
   #isDue = false;
   #wake: (() => void) | undefined;
-  /** Ends the waits for the archive. The downloads continue, for the client's next request. */
+  /**
+   * Aborting this controller stops the fetch from waiting for archive downloads. The downloads themselves continue, so
+   * that the client's next fetch can use them.
+   */
   #fetching: AbortController | undefined;
 
   constructor(request: RequestOf<typeof FETCH>, call: KafkaCall, context: FetchContext) {
@@ -231,7 +234,7 @@ export class FetchReads {
     const [first] = batches;
     if (first === undefined) return 0;
     const isFirst = this.#bytes === 0;
-    // Other requests may have taken memory during the read.
+    // Recompute the response's free space, because other requests may have allocated memory during the read.
     const { freeBytes: ownBytes } = read;
     const freeBytes = this.#freeBytes;
     let bytesMax = Math.min(freeBytes, ownBytes);
@@ -321,8 +324,8 @@ export class FetchReads {
   }
 
   /**
-   * Plans the read-ahead. If this response is full, the next starts with the omitted partitions, followed by the served
-   * ones.
+   * Schedules prefetching for the client's next fetch. If this response is full, the next fetch will start with the
+   * partitions that did not fit. So those are prefetched first, followed by the partitions that were just served.
    */
   #readAhead(): void {
     const maxBytes = this.#maxBytes;
@@ -369,7 +372,8 @@ export class FetchReads {
     }
     const response = read.finish();
     const { isCaughtUp } = read;
-    // Full fetches repeat the response for as long as the partition is idle.
+    // Cache the encoded response of a caught-up partition, because every full fetch resends that same response while
+    // the partition stays idle.
     partition.lastResponse =
       isCaughtUp && this.#listing !== undefined ? reusable(response) : response;
     const hasFailed = response.errorCode !== KAFKA_ERROR.none;

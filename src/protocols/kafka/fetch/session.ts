@@ -56,14 +56,17 @@ export interface FetchConditions {
   readonly accessVersion: number | undefined;
 }
 
-/** The same request, but it opens no session, so the client keeps sending full fetches. */
+/** Returns a variant of the request that does not open a fetch session, so the client keeps sending full fetches. */
 export function withoutSession(request: Request): Request {
   if (request.sessionEpoch !== INITIAL_EPOCH) return request;
   return { ...request, sessionEpoch: FINAL_EPOCH };
 }
 
 export class FetchSession {
-  /** Partitions that a full fetch has left out. The next full fetch that lists such a partition begins with it. */
+  /**
+   * When a full fetch cannot serve all partitions that have records, it adds the first unserved partition to this set.
+   * The next full fetch that lists the partition serves it first, so that no partition starves.
+   */
   readonly starts: Set<PartitionReader> = new Set<PartitionReader>();
   readonly #memory: KafkaMemory;
   readonly #account: Account;

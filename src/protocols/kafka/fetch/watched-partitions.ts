@@ -37,7 +37,7 @@ export interface WatchedPartition {
   /** The partition's reader. Undefined until a fetch has looked it up, or if the lookup failed. */
   log: PartitionReader | undefined;
   unsubscribe: (() => void) | undefined;
-  /** The offsets that the client last received, without the records. */
+  /** The most recent response for this partition. Only its offsets and error code are kept, not its records. */
   lastResponse: PartitionResponse | undefined;
   /**
    * The sequence number of the last full fetch that listed this partition. Used to find partitions that a fetch omits.
@@ -216,7 +216,7 @@ export class WatchedPartitions {
     return this.usesTopicIds ? topicId : topic;
   }
 
-  /** A topic is stored only while it has partitions. */
+  /** Returns the stored topic, or creates one. A new topic is not stored in `#topics` until it has a partition. */
   #topicFor(ref: TopicRef): WatchedTopic {
     const { topic, topicId } = ref;
     return this.#topics.get(this.#keyOf(ref)) ?? { topic, topicId, partitions: new Map() };
@@ -298,7 +298,10 @@ function isSameRequest(one: WatchedPartition, other: PartitionRequest): boolean 
   );
 }
 
-/** The name of an unknown topic can have any length, and a character takes up to two bytes. */
+/**
+ * Estimates the memory of a watched topic. The name is counted at two bytes per character, and not as a fixed amount,
+ * because a client can fetch a nonexistent topic whose name has any length.
+ */
 function topicBytesOf({ topic }: TopicRef): number {
   return limits.kafkaElementBytes + 2 * topic.length;
 }

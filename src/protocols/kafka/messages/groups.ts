@@ -203,7 +203,7 @@ const offsetFetch = {
     groups: {
       array: {
         groupId: "string",
-        /** Only members of the new group protocol are checked. */
+        /** The server validates the member id and epoch only for groups that use the KIP-848 protocol. */
         memberId: { type: "string", since: 9, nullableSince: 9, default: null },
         memberEpoch: { type: "int32", since: 9, default: -1 },
         topics: {

@@ -3,8 +3,8 @@ import { api } from "../api.ts";
 import type { Api } from "../api.ts";
 
 /**
- * Versions 0 to 2 carry a record format that no current client uses. They can be decoded so that they can be rejected.
- * They must be advertised, because librdkafka requires that.
+ * Versions 0 to 2 carry a record format that no current client uses. The server still advertises these versions,
+ * because librdkafka requires it to. It decodes such a request only to respond with an error.
  */
 const produce = {
   key: 0,

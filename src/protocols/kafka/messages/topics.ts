@@ -201,7 +201,7 @@ const describeConfigs = {
   },
 } as const;
 
-/** Changes some settings, in contrast to AlterConfigs. */
+/** Changes only the listed settings, whereas AlterConfigs replaces all settings of a resource. */
 const incrementalAlterConfigs = {
   key: 44,
   name: "IncrementalAlterConfigs",

@@ -11,7 +11,7 @@ const apiVersions = {
   request: {
     clientSoftwareName: { type: "string", since: 3 },
     clientSoftwareVersion: { type: "string", since: 3 },
-    /** The server that the client expects at this address. */
+    /** `clusterId` and `nodeId` identify the broker that the client expects to reach at this address (KIP-1242). */
     clusterId: { type: "string", since: 5, nullableSince: 5, default: null },
     nodeId: { type: "int32", since: 5, default: -1 },
   },

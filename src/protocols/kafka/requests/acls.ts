@@ -38,7 +38,7 @@ const CLUSTER_OPERATIONS: ReadonlyMap<string, number> = new Map([
   ["backup", OPERATION.clusterAction],
 ]);
 
-/** Tools hide their pages about permissions after this error. */
+/** Uses the code `securityDisabled`, because admin UIs respond to that code by hiding their ACL pages. */
 const NO_ACLS = {
   errorCode: KAFKA_ERROR.securityDisabled,
   errorMessage: "proglog's ACL is kept in a file: edit --acl-policy-file on each server",

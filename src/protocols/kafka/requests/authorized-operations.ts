@@ -64,7 +64,7 @@ const CLUSTER_OPERATOR_REQUESTS: Requests = {
   alterConfigs: "AlterConfigs",
 };
 
-/** The operations that need the same permission. */
+/** One permission check. `bits` is the bitmask of the Kafka operations that are allowed if the check passes. */
 interface Check {
   /** Undefined if every client has all permissions. */
   readonly access: CallAccess | undefined;

@@ -1,4 +1,4 @@
-/** Topics that are created because a client asks for them. */
+/** Auto-creates the missing topics that a client names in a Metadata request. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { isTopicName, ProglogError } from "#base";
 import type { Observer } from "#base";
@@ -38,7 +38,7 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
     return true;
   });
   if (!wereMissing.includes(true)) return;
-  // The leader may be another server, and this server may not have the entry yet.
+  // Wait until this server has replicated the new topics. It may be a follower, which applies them after the leader.
   await call.catchUp();
 }
 
@@ -88,7 +88,10 @@ function report({ code, message }: ProglogError, call: KafkaCall): void {
   call.services.observer.log("warn", "kafka.topic-not-created", { code, reason: message });
 }
 
-/** Clients retry forever, so each name is logged only once. */
+/**
+ * Logs that a topic was not auto-created because its name is reserved. Each name is logged only once, because clients
+ * retry forever.
+ */
 function reportReserved(name: string, observer: Observer): void {
   const logged = loggedNames.get(observer) ?? new Set();
   if (logged.has(name) || logged.size >= limits.kafkaReservedNamesLoggedMax) return;

@@ -78,7 +78,8 @@ export async function describeLogDirs(
 }
 
 /**
- * Rejects moves, because a server has one data directory. The response has no message field, so the reason is logged.
+ * Rejects requests to move a partition to another log directory, because a server has only one data directory. The
+ * reason is logged, because the response has no field for an error message.
  */
 export async function alterReplicaLogDirs(
   { dirs }: RequestOf<typeof ALTER_REPLICA_LOG_DIRS>,
@@ -113,7 +114,8 @@ export async function electLeaders(
   const denial = call.isAllowedSomewhere ? undefined : KAFKA_ERROR.clusterDenied;
   const knownPartitionCode =
     call.brokers.leaderId === -1 ? KAFKA_ERROR.leaderNotAvailable : KAFKA_ERROR.electionNotNeeded;
-  // A request for all partitions gets an empty list, because partitions that need no election are omitted.
+  // A null `topicPartitions` means all partitions. The response then lists only the partitions that need an election,
+  // and here none does.
   const topics = await mapPartitions(call, topicPartitions ?? [], (partitionId, { topic }) => ({
     partitionId,
     errorCode: denial ?? partitionError(call, topic, partitionId) ?? knownPartitionCode,

@@ -144,7 +144,10 @@ function nameOf({ resourceType, resourceName }: Resource): string {
   return `${resourceType}/${resourceName}`;
 }
 
-/** Counts the settings in a response. A topic has about 40, so a long list of topics could produce gigabytes. */
+/**
+ * Counts the settings in a response, so that the caller can stop adding them at `RESPONSE_ELEMENTS_MAX`. Each topic has
+ * about 40 settings, so without a limit a request for many topics could use gigabytes.
+ */
 export class ShownSettings {
   #count = 0;
 

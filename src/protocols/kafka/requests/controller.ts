@@ -24,7 +24,7 @@ export function afterElection<Request extends object, Response>(
   change: (request: Request, call: KafkaCall) => Promise<Response>,
 ): (request: Request, call: KafkaCall) => Promise<Response> {
   return async (request, call) => {
-    // Some clients send a timeout of 0 by default, and Kafka still applies the change.
+    // Treat a timeout of 0 as unspecified. Some clients send 0 by default, and Kafka still applies their changes.
     const askedMs = "timeoutMs" in request ? Number(request.timeoutMs) : 0;
     const waitMs = Math.min(askedMs > 0 ? askedMs : Infinity, limits.kafkaChangeWaitMsMax);
     await untilLeaderReached(call, waitMs);

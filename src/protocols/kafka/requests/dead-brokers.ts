@@ -6,7 +6,7 @@ import type { KafkaCall } from "../call.ts";
 import * as limits from "../limits.ts";
 import type { METADATA } from "../messages/index.ts";
 
-/** For each server, the current leader and the time of the first Metadata response with it. */
+/** For each server, the current leader's broker id and when a Metadata response first reported that leader. */
 const leaders = new WeakMap<Topics, { readonly leaderId: number; readonly sinceMs: number }>();
 
 /** Whether the response to this Metadata request must also list the brokers that are down. */

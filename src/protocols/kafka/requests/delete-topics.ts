@@ -17,7 +17,8 @@ export async function deleteTopics(
 ): Promise<ResponseOf<typeof DELETE_TOPICS>> {
   const asked = [...topics, ...topicNames.map((name) => ({ name, topicId: NO_TOPIC_ID }))];
   const hasIds = topics.some(({ name }) => name === null);
-  // A server that is behind would mistake the id of a deleted topic for the topic that now has its name.
+  // Catch up with the leader before resolving topic ids to names. If a topic was deleted and recreated, a lagging
+  // server would still resolve the old id, and mistake the new topic for the requested one.
   const isCurrent = hasIds && (await call.catchUp());
   const items = await mapElements(call, asked, (topic) => ({ name: keyOf(topic, call), topic }));
   const shown = new Map<string, Asked>();
@@ -37,7 +38,8 @@ export async function deleteTopics(
     checkMayChange(call, name);
     if (!isTopicName(name)) throw unknownTopic(name);
     const topicId = call.topicId(name);
-    // Send the epoch, because the topic may be deleted and recreated before the leader handles the request.
+    // For a deletion by id, also send the topic's internal id (`topicEpoch`). If the topic is deleted and recreated
+    // before the leader handles the request, the name alone would select the new topic.
     const topicEpoch = topic.name === null ? call.topics.named(name)?.id : undefined;
     await call.services.control.ask("DeleteTopic", { name, topicEpoch }, call.access());
     return { deleted: { name, topicId } };
@@ -53,8 +55,9 @@ export async function deleteTopics(
 }
 
 /**
- * The key for detecting duplicates. A topic's name and id get the same key, unless the client must not learn that they
- * belong together.
+ * Returns the key for detecting that a request lists a topic twice. A topic normally has the same key whether it is
+ * listed by name or by id. The keys differ if the client may not access the topic, because a duplicate error would
+ * reveal which name belongs to the id.
  */
 function keyOf({ name, topicId }: Asked, call: KafkaCall): string {
   if (name !== null) return `${topicId}/${name}`;

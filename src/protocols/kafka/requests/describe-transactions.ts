@@ -137,7 +137,10 @@ async function matching<Row extends { readonly transactionalId: string }>(
   }
 }
 
-/** A repeated partition lists its producers only the first time, because the list can be long. */
+/**
+ * Lists the active producers of each partition. If the request repeats a partition, the repetitions get an empty list,
+ * because repeating a long list would inflate the response.
+ */
 export async function describeProducers(
   request: RequestOf<typeof DESCRIBE_PRODUCERS>,
   call: KafkaCall,

@@ -50,7 +50,7 @@ export async function mapElements<Element, Result>(
   return results;
 }
 
-/** Avoids `Promise.all` if all results are synchronous, because it creates a promise for every element. */
+/** Like `Promise.all`, but returns the array as is if it contains no promises. That saves a promise per element. */
 function settled<Result>(begun: (Result | Promise<Result>)[]): Result[] | Promise<Result[]> {
   return begun.some((each) => each instanceof Promise) ? Promise.all(begun) : (begun as Result[]);
 }
@@ -100,8 +100,8 @@ function* pairsOf<Topic extends Partitioned>(
 }
 
 /**
- * The first element with each name. A request that repeats a short name would otherwise get a long response for each
- * repetition.
+ * Removes elements with duplicate names, keeping the first occurrence. Otherwise a small request could cause a huge
+ * response by repeating one name.
  */
 export function withoutRepeats<Element>(
   elements: readonly Element[],

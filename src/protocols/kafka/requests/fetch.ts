@@ -54,8 +54,9 @@ async function readAndWait(
         return { sessionId: context.sessionId, responses: await reads.respond() };
       }
       await reads.nextCommit(leftMs);
-      // If a transaction's commit woke this fetch, yield so that the EndTxn response is sent first, as in Kafka. The
-      // application may use the same producer to handle the fetched records, so its commit call should have returned.
+      // A transaction's commit may have woken this fetch. Yield, so that the EndTxn response is sent before the
+      // records, as in Kafka. Otherwise an application that handles the records with the same producer could use that
+      // producer while its commit call is still pending.
       if (isCommittedOnly && call.services.transactions.hasIds) await nextTurn();
     }
   } finally {

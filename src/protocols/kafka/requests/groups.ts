@@ -45,7 +45,7 @@ const PROTOCOL_REQUIRED_SINCE = 5;
 /** From this version on, DescribeGroups has an error for an unknown group. */
 const NOT_FOUND_SINCE = 6;
 
-/** Decoded byte fields are views, which would keep the whole request in memory. */
+/** Copies a decoded byte field. The field is a view, so storing it directly would retain the whole request buffer. */
 const copyOf = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes);
 
 /** The leader of the cluster coordinates all groups and transactions. */
@@ -53,7 +53,8 @@ export async function findCoordinator(
   { keyType, coordinatorKeys }: RequestOf<typeof FIND_COORDINATOR>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof FIND_COORDINATOR>> {
-  // Wait for a leader, because franz-go would keep a dead one as its coordinator, and retries errors without backoff.
+  // Wait until a leader is reachable, because neither immediate response works with franz-go. Given the dead leader, it
+  // would keep using that server as its coordinator. Given an error, it would retry without backoff.
   await untilLeaderReached(call, limits.kafkaLeaderWaitMsMax);
   const found = coordinatorOf(keyType, call);
   if (call.version < SEVERAL_COORDINATORS_SINCE) return { ...found, coordinators: [] };
@@ -243,8 +244,8 @@ interface AskedGroup {
 const NOTHING_PENDING: ReadonlyMap<string, readonly GroupPartition[]> = new Map();
 
 /**
- * The committed offsets. A partition without one has the offset −1 and no error. With `requireStable`, a
- * partition whose offset a transaction may still change has an error, after which the client asks again.
+ * Returns the groups' committed offsets. A partition without a committed offset gets −1 and no error. With
+ * `requireStable`, a partition gets a retriable error while an open transaction may still change its offset.
  */
 export async function offsetFetch(
   { groupId, topics, groups, requireStable }: RequestOf<typeof OFFSET_FETCH>,
@@ -254,7 +255,7 @@ export async function offsetFetch(
   const asked = isSingle ? [{ groupId, topics }] : mergedById(groups);
   const named = asked.flatMap((each) => each.topics ?? []);
   checkElementCount("OffsetFetch", named, ({ partitionIndexes }) => partitionIndexes.length);
-  // A deposed leader may not have the latest commits.
+  // Wait for a read barrier, because a leader that was deposed without noticing could return stale offsets.
   const barrierError = await call.topics.readBarrier(call.ending).then(
     () => rejectionOf(call),
     () => KAFKA_ERROR.notCoordinator,
@@ -273,8 +274,8 @@ export async function offsetFetch(
     groups.filter((each) => each.memberEpoch >= 0).map((each) => [each.groupId, each]),
   );
   const readable = await mapElements(call, asked, async (each) => {
-    // Applications read offsets right after a commit that they do not await. That works in Kafka, where a commit needs
-    // no fsync, so wait for the commits in flight.
+    // Wait for the group's in-flight offset commits. Some applications commit asynchronously, and expect to read the
+    // new offsets immediately. That works in Kafka, because an offset commit needs no fsync there.
     const commits =
       errorCode === KAFKA_ERROR.none ? call.coordinator.commitsOf(each.groupId) : undefined;
     if (commits !== undefined) await commits;
@@ -338,7 +339,7 @@ interface ReadableGroup extends Pick<AskedGroup, "topics"> {
 
 const keyOf = ({ topicId, partition }: GroupPartition): string => `${topicId}/${partition}`;
 
-/** The offsets of each group. */
+/** Builds each group's part of an OffsetFetch response: its topics with their committed offsets. */
 async function fetched(
   call: KafkaCall,
   groups: readonly ReadableGroup[],

@@ -38,7 +38,10 @@ export interface Handler {
   readonly name: KafkaApiName;
   /** Later requests of the same kind on the connection may begin before this one has finished. */
   readonly isPipelined: boolean;
-  /** The response time depends on the client, so it says nothing about the server's latency. */
+  /**
+   * True for requests that wait by design, such as Fetch and JoinGroup. Their duration depends on clients, so it does
+   * not measure the server's latency.
+   */
   readonly isWaiting: boolean;
   /** The client must have authenticated, if this server requires that. */
   readonly needsLogin: boolean;
@@ -60,8 +63,8 @@ export interface DecodedRequest {
 }
 
 /**
- * The estimated memory for each request byte that is decoded into a string or number. In a string, the byte can become
- * a two-byte character, which the response may repeat. Numbers are estimated at the same rate.
+ * The estimated bytes of memory per request byte that is decoded into a string or number. A string byte can take two
+ * bytes once decoded, and two more if the response echoes the string. The same estimate is used for numbers.
  */
 const CONVERTED_BYTES = 4;
 

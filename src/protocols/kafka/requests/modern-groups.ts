@@ -57,7 +57,8 @@ export async function consumerGroupHeartbeat(
     },
     call.client,
   );
-  // A deposed leader could assign partitions that have moved, or reject a member that has joined since.
+  // Confirm leadership before sending an assignment or fencing the member. A deposed leader could assign partitions
+  // that the new leader has given to another member, or fence a member that has joined through the new leader.
   if (assignment !== null || FENCING.has(reply.errorCode)) {
     const isLeading = (await call.catchUp()) && call.topics.isLeading;
     if (!isLeading) return { errorCode: GROUP_ERROR.notCoordinator };
@@ -87,7 +88,7 @@ export async function consumerGroupDescribe(
     if (errorCode !== GROUP_ERROR.none) return { errorCode, groupId };
     const group = modern.describeModern(groupId);
     if (group === undefined) {
-      // After this error, clients fall back to DescribeGroups.
+      // The group may be a classic group. On `groupNotFound`, clients try again with DescribeGroups.
       const errorMessage = "the group does not exist or does not use the consumer protocol";
       return { errorCode: GROUP_ERROR.groupNotFound, errorMessage, groupId };
     }

@@ -29,7 +29,7 @@ interface TopicResponse extends TopicKey {
   readonly partitions: readonly { readonly partitionIndex: number; readonly errorCode: number }[];
 }
 
-/** The topics that the client may use, and the error responses for the others. */
+/** Splits the topics into those that the client may access (`allowed`) and error responses for the rest (`denied`). */
 export async function byPermission<Topic extends AskedTopic>(
   call: KafkaCall,
   topics: readonly Topic[],
@@ -45,7 +45,8 @@ export async function byPermission<Topic extends AskedTopic>(
 }
 
 /**
- * For each topic, the error code if the client cannot use it. An unknown id is an error, but an unknown name is not.
+ * Returns an error code for each topic: `unknownTopicId`, `topicDenied` or `none`. Topics that are given by name are
+ * not checked for existence.
  */
 export function topicErrors(call: KafkaCall, topics: readonly TopicKey[]): Promise<number[]> {
   const access = call.access();
@@ -59,7 +60,7 @@ export function topicErrors(call: KafkaCall, topics: readonly TopicKey[]): Promi
   });
 }
 
-/** Undefined if no topic has the id. */
+/** Returns the topic's name. If the request uses topic ids, returns undefined for an unknown id. */
 function nameOf(call: KafkaCall, { name, topicId = "" }: TopicKey): string | undefined {
   return hasTopicIds(call) ? call.topicWithId(topicId) : name;
 }
@@ -94,7 +95,7 @@ export function partitionOf(call: KafkaCall, key: TopicKey, partition: number): 
   return { topicId: log?.topicId, partition };
 }
 
-/** The offsets of a commit, in the order of the request. */
+/** Flattens an offset commit request into one list of partitions with their offsets, in request order. */
 export async function committedIn(
   call: KafkaCall,
   topics: RequestOf<typeof OFFSET_COMMIT>["topics"],

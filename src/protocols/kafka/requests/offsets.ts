@@ -26,7 +26,10 @@ const end: Find = (log, { isolation }) => ({
   timestamp: NO_TIME,
 });
 
-/** The special negative timestamps, and the first version that supports each. Archived records count as local. */
+/**
+ * The negative timestamps that have a special meaning in ListOffsets, each with the first version that supports it.
+ * Tiered storage is hidden from clients: archived records are reported as if they were on the local disk.
+ */
 const SPECIAL_TIMES: ReadonlyMap<number, { readonly since: number; readonly find: Find }> = new Map(
   [
     [-1, { since: 1, find: end }],

@@ -70,7 +70,7 @@ export async function produce(
   try {
     const { appends, client } = call.connection;
     const { signal } = timeout;
-    // All appends are queued now, and in the order of the request.
+    // Queue every batch synchronously before awaiting any result, so that the appends keep the request's order.
     const pendingTopics = topicData.map(({ topicId, name, partitionData }) => {
       const partitions = partitionData.map(({ index, records }) =>
         appends.run(records?.length ?? 0, call.subject, signal, () => {
@@ -114,13 +114,16 @@ function isCopied(batch: Uint8Array | null, log: PartitionReader | number): bool
   return log.topicId !== DEFAULT_TOPIC_ID && !isCompressed(batch);
 }
 
-/** Frees the buffer that backs all batches, unless it also holds other requests. */
+/** Frees the receive buffer that contains this request's batches, unless the buffer also contains other requests. */
 function freeBatches({ topicData }: RequestOf<typeof PRODUCE>, { frameBytes }: KafkaCall): void {
   const buffer = topicData[0]?.partitionData[0]?.records?.buffer;
   if (buffer?.byteLength === frameBytes) freeBuffer(buffer);
 }
 
-/** The partition, or the error code for the client. `topic` is undefined if no topic has the id. */
+/**
+ * Looks up the partition to append to, or returns a Kafka error code. `topic` is undefined if the request gave an
+ * unknown topic id.
+ */
 function partitionOf(
   call: KafkaCall,
   topic: string | undefined,
@@ -146,7 +149,10 @@ interface PartitionRecords {
   readonly timeout: AbortSignal;
 }
 
-/** `log` can also be the error code for the client. */
+/**
+ * Appends one batch, and returns the partition's response. If the batch has already been rejected, `log` is the Kafka
+ * error code instead of the partition.
+ */
 async function append(
   call: KafkaCall,
   log: PartitionReader | number,
@@ -191,8 +197,8 @@ async function append(
     // rejected. The client then resends both.
     const error = blamedOnce(rejection !== undefined && IS_MISSING.has(own.code) ? rejection : own);
     const { message: errorMessage } = error;
-    // The Java client then reports the message for this record, and fails the other records as part of an invalid
-    // batch.
+    // Identify the record that failed schema validation. The Java client reports the error message for that record, and
+    // fails the batch's other records with a generic error.
     const recordErrors = isRejectedRecord(error)
       ? [{ batchIndex: Number(error.details["position"]), batchIndexErrorMessage: errorMessage }]
       : [];
@@ -231,11 +237,12 @@ function rejectionWith(errorCode: number): ProglogError {
 function produceErrorOf(error: ProglogError, batch: Uint8Array, version: number): number {
   const { kafka } = error.details;
   if (kafka !== undefined) return Number(kafka);
-  // The record may be valid, but its check is too costly. Clients do not retry after this code.
+  // Schema validation gave up because the record is too expensive to check, although it may be valid. Report
+  // `policyViolation`, which clients do not retry.
   if (isRejectedRecord(error) && error.code === "RESOURCE_EXHAUSTED") {
     return KAFKA_ERROR.policyViolation;
   }
-  // With `notAppended`, the duplicate was an earlier batch, and this batch was rejected only as a consequence. Clients
+  // If `notAppended` is set, this batch is not a duplicate. It failed only because an earlier batch was one. Clients
   // treat a duplicate error as success and would lose this batch, so report a retriable timeout instead.
   if (error.code === "DUPLICATE_SEQUENCE" && error.notAppended) return KAFKA_ERROR.requestTimedOut;
   const isOutside =
@@ -249,7 +256,10 @@ interface BatchError {
   readonly errorMessage: string;
 }
 
-/** The checks that Kafka makes, and that the log either omits or reports with a different error. */
+/**
+ * Validates a batch as Kafka does, and returns the error, if any. This covers the checks that the log does not make, or
+ * for which it would report a different error than Kafka.
+ */
 function batchError(
   batch: Uint8Array,
   version: number,
@@ -276,7 +286,10 @@ function batchError(
   return { errorCode: KAFKA_ERROR.transactionalIdDenied, errorMessage };
 }
 
-/** Kafka's clients send a batch again after a wrong checksum, but not if it is invalid. */
+/**
+ * Whether the batch was rejected because of a checksum mismatch, and not because it is malformed. The two cases need
+ * different error codes, because clients retry only after a checksum mismatch.
+ */
 function hasWrongChecksum({ code }: ProglogError, batch: Uint8Array): boolean {
   if (code !== "CORRUPT_BATCH") return false;
   const header = readBatchHeader(batch);

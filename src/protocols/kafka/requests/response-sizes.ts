@@ -41,7 +41,7 @@ const REPLICA_BYTES = 8;
 const LINE_BINDINGS_MAX = 5;
 /** A UTF-16 code unit takes at most three bytes in UTF-8. */
 const CHAR_BYTES = 3;
-/** Each setting of a topic is shown with its synonyms, which repeat the value. */
+/** The estimated response memory for one topic's settings. Doubled because `synonyms` repeats each setting's value. */
 const TOPIC_SETTINGS_BYTES =
   2 * (TOPIC_CONFIGS.size * ROW_BYTES + baseLimits.topicSettingsBytesMax);
 

@@ -90,7 +90,7 @@ export function checkMayChange(call: KafkaCall, name: string): void {
   );
 }
 
-/** Why a partition cannot have these replicas; undefined if it can. */
+/** Returns why a partition's replica assignment is invalid, or undefined if it is valid. */
 export function replicasProblem(
   brokerIds: readonly number[],
   voters: readonly number[],

@@ -46,8 +46,8 @@ export async function describeTopicPartitions(
 }
 
 /**
- * The lowest names from `first` on, sorted: enough for one page and its cursor. Sorting all names in one step could
- * take too long.
+ * Returns the sorted topic names for the page that starts at `first`, plus one more name for the next page's cursor.
+ * The names are sorted in chunks, because sorting them all at once could block the event loop for too long.
  */
 async function lowestNames(
   call: KafkaCall,

@@ -24,7 +24,7 @@ import {
   settingsOf,
 } from "./topic-changes.ts";
 
-/** The value of a request that leaves the choice to the server. */
+/** In CreateTopics, this partition count or replication factor selects the server's default. */
 const DEFAULT = -1;
 /** In DeleteRecords: delete all records. */
 const END = -1;

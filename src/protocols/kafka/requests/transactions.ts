@@ -94,7 +94,7 @@ export async function addPartitionsToTxn(
  */
 function partitionError(call: KafkaCall, topic: string, found: object | number): number {
   if (found === KAFKA_ERROR.topicDenied) return found;
-  // Only the leader knows all topics.
+  // Check leadership before reporting an unknown topic, because a follower may not have replicated a new topic yet.
   if (!call.topics.isLeading) return KAFKA_ERROR.notCoordinator;
   if (topic === DEFAULT_TOPIC || isInternalName(topic, call.topics)) {
     return KAFKA_ERROR.invalidTopic;
@@ -117,7 +117,7 @@ export async function addOffsetsToTxn(
   return { errorCode: await add(request, [], call) };
 }
 
-/** Returns the error code. */
+/** Adds the partitions to the producer's transaction. Returns a Kafka error code, which is `none` on success. */
 async function add(
   request: ProducerRequest,
   partitions: readonly TopicPartition[],
@@ -195,7 +195,7 @@ function errorCodeOf(caught: unknown, call: KafkaCall, fencedSince: number): num
   const error = ProglogError.from(caught);
   if (transactionRejectionOf(error) === "old-connection") throw error;
   const errorCode = coordinatorErrorOf(error);
-  // Log the reason, because clients show only a missing permission or an unavailable coordinator.
+  // Log the specific reason, because the client gets only a generic code for "denied" or "coordinator not available".
   if (errorCode === KAFKA_ERROR.transactionalIdDenied || "servers" in error.details) {
     call.services.observer.log("warn", "kafka.transactions-refused", { reason: error.message });
   }

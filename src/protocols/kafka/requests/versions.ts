@@ -5,7 +5,7 @@ import { KAFKA_ERROR } from "../errors.ts";
 import type { API_VERSIONS } from "../messages/index.ts";
 
 const TRANSACTION_VERSION = "transaction.version";
-/** Version 1 has the protocol of KIP-848. */
+/** At level 1, this feature tells clients that the server supports the KIP-848 consumer group protocol. */
 const GROUP_VERSION = "group.version";
 
 /**
