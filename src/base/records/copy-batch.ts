@@ -20,7 +20,10 @@ import { crc32c } from "../checksums/crc32c.ts";
 import { gapBatch } from "./gap-batch.ts";
 import { putVarint, varintSize } from "./varint.ts";
 
-/** Recovery treats a batch that spans more offsets as damaged. */
+/**
+ * The maximum number of offsets that one batch may span. Log recovery treats a batch that exceeds this limit as
+ * damaged.
+ */
 const OFFSETS_MAX = 2 ** 24;
 const CAPACITY_BYTES_MIN = 1024;
 /**

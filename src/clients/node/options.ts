@@ -11,8 +11,9 @@ import type { RetrySettings } from "./retry.ts";
  */
 export interface ConnectOptions extends PasswordOptions {
   /**
-   * The timeout of a call with a single response, including retries. It also applies to each batch of a
-   * producer (see `deliveryTimeoutMs`), and to a stream that waits for existing records.
+   * The timeout of a call with a single response, including retries. It also applies to each batch of a producer (see
+   * `deliveryTimeoutMs`). For a stream, it limits each wait for a record that already exists, not the duration of the
+   * whole stream.
    * @defaultValue 30,000
    */
   readonly timeoutMs?: number | undefined;

@@ -244,8 +244,10 @@ export interface TestServer extends AsyncDisposable {
   reset(): Promise<void>;
   /**
    * Crashes the leader. Its connections break, so in-flight calls can fail as in a real crash. Resolves once another
-   * replica leads and the previous leader has rejoined as a follower. It also waits up to 3 s for Kafka consumers
-   * without a commit, which could otherwise skip the next records.
+   * replica is the leader and the previous leader has rejoined as a follower.
+   *
+   * If a Kafka consumer has no committed offset, `failover` also waits up to 3 s for it to resume fetching. Such a
+   * consumer can restart at the end of the partition, and would then skip the records produced before it resumed.
    *
    * @throws `CONFIGURATION` without `replicas: 3`.
    * @example

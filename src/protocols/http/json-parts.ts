@@ -95,10 +95,11 @@ export interface PartsOptions {
 }
 
 /**
- * Parses an untrusted JSON object whose fields may be long lists, and yields to the event loop
- * meanwhile. Lists that are direct fields become `JsonList`s; everything else is parsed as by
- * `parseJson`. Throws the errors of `parseJson`, except for the entries of those lists, which are
- * validated on access.
+ * Parses an untrusted JSON object that may contain long arrays, yielding to the event loop periodically. An array in a
+ * top-level field is returned as a `JsonList`. All other values are parsed as in `parseJson`.
+ *
+ * Throws the same errors as `parseJson`. However, an entry of a `JsonList` is not validated until the caller reads that
+ * entry.
  */
 export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Promise<JsonObject> {
   const name = "the body";

@@ -1,9 +1,10 @@
 /**
  * # schemas/formats: Avro, JSON Schema and Protobuf
  *
- * Parses and compares schemas, and validates and decodes records. Clients supply the schemas, so they are never
- * compiled to code or fetched from URLs, and all work on them runs in threads with a deadline. The folders
- * `avro`, `json` and `protobuf` run only there, except in a client that checks its own values.
+ * Parses and compares schemas, and validates and decodes records. Schemas come from clients and are untrusted, so they
+ * are never compiled to code or fetched from URLs. For the same reason, the server runs the code in `avro`, `json` and
+ * `protobuf` only in worker threads, with a deadline. A client that validates values against its own schema calls the
+ * validator directly (see `jsonCheckOf`).
  */
 export type { Leniency, Schema, SchemaType } from "./format.ts";
 export { jsonCheckOf } from "./json/own-check.ts";

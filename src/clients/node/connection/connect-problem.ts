@@ -3,7 +3,8 @@ export interface ConnectProblem {
   /** A short text on one line. */
   readonly text: string;
   /**
-   * Set if a retry cannot succeed before a certificate, or the use of TLS on one side, is changed.
+   * The kind of TLS misconfiguration that caused the failure, if any. When this field is set, retries will fail until a
+   * certificate is changed, or until the client and the server agree on whether to use TLS.
    */
   readonly tls?: TlsProblem | undefined;
 }

@@ -267,7 +267,9 @@ function batchesIn(content: Content): readonly Uint8Array[] {
 }
 
 function claimedBytes(batch: Uint8Array): number {
-  // Only gzip batches are charged by the decompressed size that they declare.
+  // A gzip batch declares its decompressed size in its trailer, so that size can count toward the limit of the
+  // decompression queue (`inflationBacklogBytesMax`). Batches with other codecs are charged only on the basis of their
+  // compressed size (see `chargeOf`), and are decompressed with a lower size limit instead.
   if (batchCodec(batch) !== BATCH_CODEC.gzip) return 0;
   const claimed = claimedInflatedBytes(batch.subarray(BATCH_OVERHEAD_BYTES));
   return Math.min(claimed, baseLimits.inflatedBatchBytesMax);

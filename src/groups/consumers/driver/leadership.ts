@@ -289,9 +289,10 @@ export class Leadership {
   }
 
   /**
-   * Calls `settle` once a read barrier has confirmed that this server is still the leader. This is needed if a round
-   * appends no entry. Otherwise a deposed leader could acknowledge a lease extension while its successor lets the lease
-   * expire. Later rounds do not wait for the barrier.
+   * Confirms with a read barrier that this server is still the leader, then calls `settle` to respond to the round's
+   * requests. Committing the round's entry normally proves leadership, but some rounds append no entry. Without the
+   * barrier, a deposed leader could then acknowledge a lease extension while the new leader lets the lease expire.
+   * Later rounds can start while the barrier is pending.
    */
   #confirm(settle: () => void): void {
     const { deps, session } = this.#options;

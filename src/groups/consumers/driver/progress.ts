@@ -168,8 +168,9 @@ export function descriptionOf(
   const lanes = shown.slice(0, lanesMax).map((lane) => laneOf(topics, lane, nowMs));
   const omittedLanes = shown.length - lanes.length;
   const letters = lettersOf(topics, group);
-  // `settled` lists the offset ranges of dead letters that were redriven or discarded. A client must be able to start
-  // reading at the end of each range, so omit the ranges that end below the dead-letter topic's lowest offset.
+  // `settled` lists the offset ranges of dead letters that were redriven or discarded. A client may skip a range by
+  // reading from its end offset, `to`. That read would be out of range if `to` is below the dead-letter topic's lowest
+  // offset, so omit such ranges.
   const settled = settledIn(letters, group).filter(({ to }) => to >= (letters?.lowestOffset ?? 0));
   return Object.assign(summaryOf(groups, group), {
     partitions,

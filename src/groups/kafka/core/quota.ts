@@ -25,7 +25,10 @@ export interface GroupsUsage {
   readonly membersRatio: number;
 }
 
-/** A client can add to a group that it does not own only while the owner uses less than this fraction of its quota. */
+/**
+ * A group's bytes count toward its owner's quota, even if another client adds them. Once the owner's usage reaches this
+ * fraction of the quota, other clients can no longer add data to the owner's groups.
+ */
 const NON_OWNER_RATIO_MAX = 1 / 2;
 
 /**

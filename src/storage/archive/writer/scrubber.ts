@@ -37,7 +37,10 @@ export interface ScrubberOptions {
   /** The tail objects that are currently part of the archive. */
   readonly tail: () => readonly Needed[];
   readonly roundMs: number;
-  /** The rate that `pause` enforces in `readNext`. A worker thread cannot call `pause`, so it throttles itself. */
+  /**
+   * The maximum read rate of a worker thread that verifies an object; unlimited by default. The thread cannot call the
+   * `pause` callback that throttles `readNext`, so set this field to the rate that `pause` enforces.
+   */
   readonly bytesPerSecond?: number;
   /** Called when the scrubber finds newly lost objects. Losses that it has already reported are not included. */
   readonly onLost: (losses: readonly Loss[]) => void;

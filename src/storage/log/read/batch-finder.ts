@@ -362,9 +362,11 @@ async function lastThat(
 }
 
 /**
- * Returns the entry index at which a read of a cold segment should stop, or `Infinity` unless the partition is
- * interleaved with others. Reads of interleaved partitions all stop at the same entries. This keeps their readers close
- * together, so that all of them use the downloaded entries before the cache evicts these.
+ * Returns the entry index at which a read of a cold segment should stop, or `Infinity` for no limit.
+ *
+ * The limit applies only if the partition's batches are interleaved with those of other partitions. Readers of these
+ * partitions need the same entries from the archive. Stopping at common boundaries keeps the readers close together, so
+ * that they can all use a downloaded entry before it is evicted from the cache.
  */
 async function coldWindowEnd(
   cold: ColdReads,

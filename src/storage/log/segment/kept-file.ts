@@ -114,7 +114,10 @@ export class KeptFile {
     });
   }
 
-  /** The file's frames, each with one batch; none if the file is missing or damaged. */
+  /**
+   * Reads all entries in the file. Each entry contains one batch of an internal topic. Returns an empty array if the
+   * file is missing or damaged.
+   */
   async entries(): Promise<Entry[]> {
     const entries: Entry[] = [];
     const take = (entry: Entry): void =>
