@@ -15,6 +15,7 @@ import { Endpoint } from "../../src/clients/browser/endpoint.ts";
 import { connect as connectHttp } from "../../src/clients/browser/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import { changeOrTimeout } from "../../src/cluster/replica/index.ts";
+import { PendingRejections } from "../../src/cluster/replica/appends/pending-rejections.ts";
 import { Jobs } from "../../src/groups/consumers/driver/jobs/jobs.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import type { TestCluster } from "../support/cluster.ts";
@@ -109,6 +110,28 @@ test("a stop of the leader fails no method of the table", async (t) => {
     for (const name of names) calls.push(...(await stage.callsOf(name, [stage.next])));
     await stage.during(stop, calls);
   }
+});
+
+test("a schema is registered although a transfer interrupts its conflict with another one", async (t) => {
+  const stage = await Stage.start(t);
+  const followers = stage.cluster.agents.filter((agent) => agent !== stage.leader);
+  const register = async (agent: Agent): Promise<void> => {
+    const request = await REQUESTS.CallSchemaRegistry(stage, stage.newId());
+    assert.equal((await stage.operator(agent).ask("CallSchemaRegistry", request)).status, 200);
+  };
+  await register(stage.leader);
+  // Without the quorum's confirmation, the offset mismatch is still pending when the leader steps down.
+  const confirmed = t.mock.method(PendingRejections.prototype, "confirmed", () => undefined);
+  const added = t.mock.method(PendingRejections.prototype, "add");
+  const hasConflict = (): boolean => added.mock.callCount() > 0;
+  const registered = Promise.all(
+    followers.map(async (agent) => {
+      for (let count = 0; count < 1_000 && !hasConflict(); count++) await register(agent);
+    }),
+  );
+  await until(hasConflict, "the registrations do not conflict");
+  stage.next.replica.onChange(() => confirmed.mock.restore());
+  await Promise.all([registered, transfer(stage)]);
 });
 
 for (const outcome of ["fails", "never completes"]) {

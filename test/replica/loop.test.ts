@@ -45,6 +45,10 @@ describe("appends", () => {
     cluster.isolate(leader.id);
     const refused = leader.running.appends.append({ value: null }, { expectedOffset: 7 });
     assert.equal(await outcome(cluster, refused), "UNAVAILABLE, not appended");
+    await assert.rejects(refused, {
+      message: /is not in the log$/,
+      details: { reason: "leader-changed" },
+    });
     cluster.heal();
     const next = await cluster.leader();
     const mismatch = next.running.appends.append({ value: null }, { expectedOffset: 7 });

@@ -137,8 +137,8 @@ export class RegistryStore {
   }
 
   /**
-   * Appends the rows as one batch. Resolves with false, without appending, if the topic has changed since `table` was
-   * read.
+   * Appends the rows as one batch. Resolves with false, without appending, if the topic or the leader has changed
+   * since `table` was read.
    */
   async #append(
     table: RegistryTable,
@@ -158,6 +158,10 @@ export class RegistryStore {
       await topics.appendBatch(batch, { to, expectedOffset: table.nextOffset });
     } catch (error) {
       if (hasCode(error, "OFFSET_MISMATCH") || hasCode(error, "UNKNOWN_LOG")) return false;
+      // A leader that steps down cannot confirm an offset mismatch, and reports this instead.
+      if (hasCode(error, "UNAVAILABLE") && error.details["reason"] === "leader-changed") {
+        return false;
+      }
       throw error;
     }
     observer.log("info", "schemas.changed", { request: title, subject: client || undefined });

@@ -552,7 +552,7 @@ export class Appends {
       this.#abandon(leadershipLost());
       return;
     }
-    this.#rejections.fail(notAppended(leadershipLost()));
+    this.#rejections.fail(leaderChanged("leadership was lost before the request was decided"));
     this.#hold();
     this.#rejectAll(this.notLeader());
   }
@@ -707,8 +707,14 @@ function leadershipLost(): ProglogError {
   return new ProglogError("UNAVAILABLE", message);
 }
 
+/** The error for an append that was certainly not stored, and that the next leader may accept. */
+function leaderChanged(cause: string): ProglogError {
+  return new ProglogError("UNAVAILABLE", `${cause}; the append is not in the log`, {
+    notAppended: true,
+    details: { reason: "leader-changed" },
+  });
+}
+
 function overwritten(): ProglogError {
-  const message =
-    "another leader was elected before the append was replicated to a majority; the append is not in the log";
-  return new ProglogError("UNAVAILABLE", message, { notAppended: true });
+  return leaderChanged("another leader was elected before the append was replicated to a majority");
 }
