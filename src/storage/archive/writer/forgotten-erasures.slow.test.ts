@@ -72,6 +72,26 @@ test("a backup that gets the entry of a forgotten erasure applies it, also to an
   assert.deepEqual(log.topics.erasures.within(DEFAULT_PARTITION, all), [{ from: 1, to: 2 }]);
 });
 
+test("forgetting a range that has since grown keeps the later records restorable", async () => {
+  const program = withSecret();
+  program.erase(DEFAULT_PARTITION, 1, 2);
+  const finished = [...program.erasures];
+  program.erase(DEFAULT_PARTITION, 2, 3);
+  const server = await serverOf(program);
+  const store = new MemoryStore();
+  await backUp(store, server);
+  program.append(DEFAULT_PARTITION);
+  const { lastIndex: index } = program;
+  program.removeBefore(DEFAULT_PARTITION, 4);
+  program.putRanges([], finished);
+  server.source().hold(index);
+  await (await server.follow(program)).trim();
+  await backUp(store, server);
+  assert.equal(server.log.topics.erasures.forgotten.all[0]?.index, program.lastIndex);
+  assert.equal((await planRestore({ store, target: { kind: "index", index } })).index, index);
+  assert.deepEqual(keysWith(store, SECRET), []);
+});
+
 test("a restore warns if a sparse pack after its target lacks a forgotten erasure", async () => {
   const program = withSecret();
   const server = await serverOf(program);

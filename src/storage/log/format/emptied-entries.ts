@@ -24,6 +24,8 @@ import type { PartitionId } from "./topic-entry.ts";
 export type IsRemoved = (
   id: PartitionId & { readonly origin?: PartitionId | undefined },
   endOffset: number,
+  /** The first offset of the batch in question, if the caller knows it. */
+  baseOffset?: number,
 ) => boolean | "compacted";
 
 /**
@@ -34,12 +36,15 @@ export type IsRemoved = (
 export function withoutRemoved(entry: Entry, isRemoved: IsRemoved): Entry {
   const { type, payload, baseOffset, recordCount } = entry;
   if (type === ENTRY_TYPE.records) {
-    const goes = !isEmptiedBatch(payload) && isRemoved(DEFAULT_PARTITION, baseOffset + recordCount);
+    const goes =
+      !isEmptiedBatch(payload) &&
+      isRemoved(DEFAULT_PARTITION, baseOffset + recordCount, baseOffset);
     return goes === false ? entry : withPayload(entry, emptyBatch(payload));
   }
   const parts = partsIn(entry);
   const left = parts.map((part) => {
-    const goes = !isEmptiedBatch(part.batch) && isRemoved(part, offsetsOf(part.batch).to);
+    const { from, to } = offsetsOf(part.batch);
+    const goes = !isEmptiedBatch(part.batch) && isRemoved(part, to, from);
     if (goes === false) return part;
     const { topicId, partition, formerBytes } = part;
     const batch = emptyBatch(part.batch, formerBytes, goes === "compacted");

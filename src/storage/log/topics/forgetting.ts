@@ -78,11 +78,14 @@ async function batchStart(records: ErasedRecords, offset: number): Promise<numbe
  */
 export function onlyForgotten(isRemoved: IsRemoved, table: RemovalTable, index: number): IsRemoved {
   const { forgotten } = table.erasures;
-  return (part, endOffset) => {
+  return (part, endOffset, baseOffset = 0) => {
     const id = part.origin ?? part;
     const isDeleted = id.topicId !== DEFAULT_TOPIC_ID && table.withId(id.topicId) === undefined;
+    // Keep the original batches after the span: they have no erased data, and may not be archived yet. Comparing indexes
+    // is not enough, because a span can get the index of the entry that forgets a range (see `Erasures.forget`).
+    const from = part.origin === undefined && !isDeleted ? baseOffset : 0;
     const mayHaveContent =
-      index < forgotten.lastIndexIn(id, { from: 0, to: endOffset }) ||
+      index < forgotten.lastIndexIn(id, { from, to: endOffset }) ||
       (isDeleted && index < forgotten.lastIndexIn(DELETED_TOPICS));
     return mayHaveContent && isRemoved(part, endOffset);
   };
