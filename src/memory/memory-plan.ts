@@ -174,7 +174,7 @@ export interface MemoryPlan extends Columns<
   /** The largest old generation that leaves enough memory for buffers, threads and the page cache. */
   readonly oldSpaceBytes: number;
   /**
-   * Thresholds for the process's memory use. Above `pressureBytes`, V8 is told to start incremental garbage collections
+   * Thresholds for the process's memory use. Above `pressureBytes`, V8 is configured to start incremental collections
    * sooner. Above `criticalBytes`, the server forces full collections.
    */
   readonly pressureBytes: number;

@@ -16,7 +16,7 @@ interface Tombstone {
  *
  * memberlist drops all state about such a member after 30 seconds, so a peer that missed the leave can later announce
  * the member as alive again. A tombstone prevents this: an `alive` message is rejected unless it has a higher
- * incarnation. A member that really rejoins with a low incarnation is told which incarnation it must exceed.
+ * incarnation. A member that really rejoins with a low incarnation receives the incarnation that it must exceed.
  */
 export class MemberTombstones {
   readonly #byName = new Map<string, Tombstone>();

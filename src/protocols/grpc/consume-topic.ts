@@ -50,7 +50,7 @@ class GatheringSink extends CallSink implements TopicSink {
   #count = 0;
   #sentCount = 0;
   /**
-   * True while the call's send buffer is full. The topic stream is told to pause only by the result of its next
+   * True while the call's send buffer is full. The topic stream pauses only on the result of its next
    * `write`, because it must be able to finish a read that it has already started.
    */
   #isFull = false;
