@@ -4,7 +4,7 @@ import type { Mistake } from "./bug.ts";
 export const SLOW_BUGS: readonly Mistake[] = [
   {
     name: "fixed-election-timeout",
-    file: "src/cluster/replica/consensus/consensus.ts",
+    file: "src/cluster/replica/consensus/core-options.ts",
     find: "adaptiveTimeout: true,",
     replace: "adaptiveTimeout: false,",
     why: "no election ends in time while the disks or the network are slow",

@@ -1,9 +1,7 @@
 import { isTest, type Source } from "../support/sources.ts";
 import { layerOf } from "./layer-rules.ts";
 
-/** Comments do not count, so that the limit is never a reason to shorten an explanation. */
 const LINES_MAX = 800;
-const COMMENT_LINE = /^\s*(\/\/|\/\*|\*[ /]|\*$)/;
 /** In two parts, so that the rule does not match this file. */
 const REMINDERS = new RegExp(
   `\\b(${["TO" + "DO", "FIX" + "ME", "XX" + "X", "HA" + "CK"].join("|")})\\b`,
@@ -20,8 +18,8 @@ type Rule = (source: Source) => string | undefined;
 /** The rules of style for single files. */
 const RULES: readonly Rule[] = [
   ({ text }) => {
-    const lines = text.split("\n").filter((line) => !COMMENT_LINE.test(line)).length - 1;
-    return lines > LINES_MAX ? `${lines} lines without comments; at most ${LINES_MAX}` : undefined;
+    const lines = text.split("\n").length - 1;
+    return lines > LINES_MAX ? `${lines} lines; at most ${LINES_MAX}` : undefined;
   },
   ({ text }) => {
     const line = text.split("\n").findIndex((content) => REMINDERS.test(content));

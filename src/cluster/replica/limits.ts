@@ -382,3 +382,16 @@ export const lossesLoggedMax = 1_000;
  * This applies only if a topic keeps records until its groups have finished them (`retention.unfinished=keep`).
  */
 export const progressReserveFraction: number = 1 / 2;
+
+/**
+ * The cost of creating a topic, in proposals. It counts toward a decision round's limit, because a round blocks the event
+ * loop.
+ */
+export const proposalsPerTopic = 32;
+/** How many later proposals of a stream are scanned, to create their topics together with the first proposal's. */
+export const topicsAheadMax = 127;
+/**
+ * The cost of creating a topic for one of those later proposals, relative to a normal creation. It is lower because all
+ * these topics are passed to the log in one call.
+ */
+export const topicAheadCost: number = 1 / 8;

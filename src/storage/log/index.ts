@@ -206,13 +206,8 @@ export {
 export { goneErasures } from "./topics/forgetting.ts";
 export { erasuresIn, forgottenIndexIn, topicsIn } from "./topics/log-state.ts";
 export { planChange, type TopicRequest } from "./topics/topic-changes.ts";
-export {
-  type Copy,
-  flagsOfTable,
-  type Partition,
-  type StoredTopic,
-  TopicTable,
-} from "./topics/topic-table.ts";
+export { flagsOfTable } from "./topics/table-layout.ts";
+export { type Copy, type Partition, type StoredTopic, TopicTable } from "./topics/topic-table.ts";
 export { encodeEnd, successorOf } from "./topics/transaction-end.ts";
 export {
   OPEN_BYTES,

@@ -117,19 +117,16 @@
 import {
   assert,
   BatchBuilder,
-  hasAppendTimes,
   isGapBatch,
   LARGE_RECORDS_LEVEL,
   ProglogError,
   putU32,
   reported,
-  stampAppendTime,
   stampBatch,
-  topicEpochOf,
   TRANSACTIONS_LEVEL,
   withDefaultTime,
 } from "#base";
-import type { AppendResponse, AppendedBatch, Observer, RecordInput } from "#base";
+import type { AppendedBatch, Observer } from "#base";
 import { encodeLogStart, encodeTopicChange, ENTRY_TYPE, offsetsOf } from "#storage/log";
 import type { Log, Partition, TopicChange, TopicPart } from "#storage/log";
 import type { Consensus } from "../consensus/consensus.ts";
@@ -165,19 +162,7 @@ import type { TopicCreators } from "./topic-creators.ts";
 import { levelOf, partitionCountRejection, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, NewTopics, OlderServers } from "./topic-rules.ts";
 import { missedValidation } from "./schema-validation.ts";
-
-/**
- * The cost of creating a topic, in proposals. It counts toward the round's limit, because a round blocks the event
- * loop.
- */
-const PROPOSALS_PER_TOPIC = 32;
-/** How many later proposals of a stream are scanned, to create their topics together with the first proposal's. */
-const TOPICS_AHEAD_MAX = 127;
-/**
- * The cost of creating a topic for one of those later proposals, relative to a normal creation. It is lower because all
- * these topics are passed to the log in one call.
- */
-const TOPIC_AHEAD_COST = 1 / 8;
+import { responseOf, timeOf, timed } from "./append-response.ts";
 
 export interface DeciderDeps {
   readonly log: Pick<Log, "control" | "topics">;
@@ -271,7 +256,7 @@ export class Decider {
       }
       const created = this.#createMissingTopics(head, round);
       if (created === undefined) return;
-      count += created * PROPOSALS_PER_TOPIC;
+      count += created * limits.proposalsPerTopic;
       const isLarge = head.bytes > baseLimits.recordBytesMax && needsLargeEntry(head.content);
       // Check again that all servers support large records. An older server may have joined while this proposal was
       // queued.
@@ -665,8 +650,8 @@ export class Decider {
     if (count === 0) return 0;
     // Also create the topics that the next appends on this stream need. Their batches can then share one entry.
     // Otherwise, each topic's creation entry would come between two batches and force them into separate entries.
-    for (const change of this.#topics.missingAhead(this.#queue.following(TOPICS_AHEAD_MAX))) {
-      count += TOPIC_AHEAD_COST;
+    for (const change of this.#topics.missingAhead(this.#queue.following(limits.topicsAheadMax))) {
+      count += limits.topicAheadCost;
       this.#appendTopic(change);
     }
     return this.#handOver() ? count : undefined;
@@ -804,38 +789,4 @@ export class Decider {
     if (proposal.waitIndex <= round.committedIndex) this.#queue.settle(proposal);
     else this.#responses.add(proposal);
   }
-}
-
-function responseOf(
-  { baseOffset, recordCount, term }: Pick<AppendResponse, "baseOffset" | "recordCount" | "term">,
-  timestampMs: number,
-  duplicate: boolean,
-  { topicId }: TargetPartition,
-): AppendResponse {
-  const topicEpoch = topicEpochOf(topicId);
-  return topicEpoch === undefined
-    ? { baseOffset, recordCount, term, timestampMs, duplicate }
-    : { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch };
-}
-
-/** Writes the append time into the batch if its topic is configured for that. Returns the same batch. */
-function timed(batch: Uint8Array, { topic }: TargetPartition, round: DecisionRound): Uint8Array {
-  if (hasAppendTimes(topic.settings) && !isGapBatch(batch)) {
-    stampAppendTime(batch, round.appendedAt);
-  }
-  return batch;
-}
-
-/**
- * The timestamp to report in an append response. For a single record, this is the timestamp that the log stores. For a
- * batch, `record` is undefined and the result is the append time, whatever timestamps its records have.
- */
-function timeOf(
-  record: RecordInput | undefined,
-  appendedAt: number,
-  { topic }: TargetPartition,
-): number {
-  // Check the settings last, because this runs for every record and most records have no timestamp.
-  if (!record?.timestampMs || hasAppendTimes(topic.settings)) return appendedAt;
-  return record.timestampMs;
 }

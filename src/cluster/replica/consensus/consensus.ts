@@ -1,5 +1,5 @@
 import { ENTRY_TYPE, membersOf, ProglogError } from "#base";
-import type { Configuration, Observer, Random } from "#base";
+import type { Configuration, Observer } from "#base";
 import { nextAppendedAt } from "#storage/log";
 import type { Exclusively, Log, PrefixMarker } from "#storage/log";
 import { Raft } from "#cluster/raft";
@@ -10,7 +10,6 @@ import type {
   NewEntry,
   PeerMessage,
   RaftEvent,
-  RaftOptions,
   ReadIndexResult,
   ReadState,
   Ready,
@@ -22,8 +21,6 @@ import type {
   StorageResponse,
 } from "#cluster/raft";
 import type { ReplicaPorts } from "../dependencies.ts";
-import * as baseLimits from "../../../base/limits.ts";
-import * as raftLimits from "../../raft/limits.ts";
 import * as limits from "../limits.ts";
 import type { ReplicaOptions, ReplicaTiming } from "../options.ts";
 import { Applier } from "./applier.ts";
@@ -45,6 +42,7 @@ import type { FetchSparseSnapshot, ReceivedMarker } from "./sparse-snapshot-rece
 import type { RaftStorage } from "./raft-storage.ts";
 import { Ticks } from "./ticks.ts";
 import { Trimmer } from "./trimmer.ts";
+import { coreOptions } from "./core-options.ts";
 
 export interface ConsensusDeps extends Omit<ReplicaPorts, "jobs"> {
   readonly log: Log;
@@ -759,35 +757,6 @@ interface ConsensusHandler {
   /** Whether new entries from the leader must be ignored for now, because the active segment awaits repair. */
   holdsAppends(): boolean;
   readonly fetchSparseSnapshot: FetchSparseSnapshot;
-}
-
-/** The options of the Raft core, each set to its safe value. */
-function coreOptions(parts: {
-  readonly replicaId: ReplicaId;
-  readonly random: Random;
-  readonly timing: ReplicaTiming;
-}): Omit<RaftOptions, "storage"> {
-  const { replicaId: id, random, timing } = parts;
-  const { electionTimeoutTicks, heartbeatTicks } = timing;
-  return {
-    id,
-    random,
-    electionTimeoutTicks,
-    heartbeatTicks,
-    asynchronousStorage: true,
-    preVote: true,
-    checkQuorum: true,
-    stepDownOnRemoval: true,
-    // `Forwarder` forwards appends instead of the core, because forwarding needs to know each append's caller.
-    forwardProposals: false,
-    messageBytesMax: baseLimits.raftMessageBytesMax,
-    committedBytesMax: limits.raftApplyBytesMax,
-    inflightMessagesMax: limits.raftInflightMessagesMax,
-    inflightBytesMax: limits.raftInflightBytesMax,
-    adaptiveTimeout: true,
-    storageTimeoutTicks: raftLimits.resignAfterTimeouts * electionTimeoutTicks,
-    commitTimeoutTicks: Math.ceil(raftLimits.commitTimeoutMs / timing.tickMs),
-  };
 }
 
 /** Core events that are logged, with their log names. */

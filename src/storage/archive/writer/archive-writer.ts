@@ -27,7 +27,7 @@ import { requestRetriesMsMax, writerLimits } from "./limits.ts";
 import type { WriterLimits } from "./limits.ts";
 import { PackAges } from "./pack-ages.ts";
 import { Session } from "./session.ts";
-import type { SessionTask } from "./session.ts";
+import type { SessionTask } from "./session-options.ts";
 import { startTask } from "./task.ts";
 
 const byTask = labelsBy("task");

@@ -95,13 +95,11 @@
  * - A rewrite, a merge, an expiry or a repair was under way: see `cleaner.ts` and `repair.ts`.
  */
 import { assert, labelsBy, ProglogError, SPARSE_LEVEL } from "#base";
-import type { BackgroundLoop, Clock, Fields, Observer, Random } from "#base";
+import type { BackgroundLoop, Fields } from "#base";
 import type { KnownErasure } from "#storage/log";
 import { isDeposed } from "../catalog/catalog.ts";
 import type { Catalog } from "../catalog/catalog.ts";
-import type { Claimed } from "../catalog/claim.ts";
 import { markOnlyCopy } from "../catalog/only-copy.ts";
-import type { Reliance } from "../catalog/only-copy.ts";
 import { respondToProbe } from "../catalog/presence.ts";
 import { sweepTail } from "../catalog/sweep.ts";
 import { erasureTable } from "../packs/cleanup.ts";
@@ -109,14 +107,11 @@ import { inThreadFor } from "../packs/pack.ts";
 import type { NamedPack } from "../packs/pack.ts";
 import { keyOf, objectBytes, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
-import type { PackSource } from "../packs/source.ts";
 import { putObject } from "../packs/upload-jobs.ts";
 import { isFrozen } from "../stores/object-store.ts";
 import { Cleaner, isLasting } from "./cleaner.ts";
 import { mergePassesPerRetentionMin } from "./limits.ts";
-import type { WriterLimits } from "./limits.ts";
-import type { PackAges } from "./pack-ages.ts";
-import { gapsAfter, PackRun, tailErasures } from "./pack-run.ts";
+import { GAP_REASON, gapsAfter, LOST_REASON, PackRun, tailErasures } from "./pack-run.ts";
 import type { Gap } from "./pack-run.ts";
 import { repair, repairsOf } from "./repair.ts";
 import type { Repair } from "./repair.ts";
@@ -124,44 +119,9 @@ import { salvageTail } from "./salvage-tail.ts";
 import { damageOf, neededFor, Scrubber } from "./scrubber.ts";
 import type { Loss, Needed } from "./scrubber.ts";
 import { startTask } from "./task.ts";
+import type { SessionOptions, SessionTask } from "./session-options.ts";
 
 const byObject = labelsBy("object");
-
-/**
- * The background tasks of a session:
- *
- * - `tail` uploads the new entries as a tail object, once per interval.
- * - `packs` uploads packs, adds them to `head`, and deletes the tail objects that they replace.
- * - `maintenance` repairs lost objects, applies erasures, expires and merges packs, and deletes unreferenced objects.
- * - `check` lists the store's objects, to find any that the archive needs but that are missing.
- * - `scrub` slowly reads all objects, to detect corruption.
- * - `verify` reads new packs back, so that servers may evict their entries from the local disk.
- * - `head` polls the `head` object, to detect that another leader has taken over the archive.
- */
-export type SessionTask = "tail" | "packs" | "maintenance" | "check" | "scrub" | "verify" | "head";
-
-export interface SessionOptions {
-  readonly claimed: Claimed;
-  readonly source: PackSource;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly observer: Observer;
-  readonly intervalMs: number;
-  readonly retentionMs: number;
-  readonly ages: PackAges;
-  readonly scrubBytesPerSecond: number;
-  readonly limits: WriterLimits;
-  readonly reliance: Reliance | undefined;
-  /** Whether to start tiered storage now, after which the archive may hold the only copy of older entries. */
-  readonly beginsTiering: (() => boolean) | undefined;
-  /** Aborting this ends the session. The catalog uses the same signal, so its requests are cancelled too. */
-  readonly stop: AbortController;
-  /** Called when the entries up to `index` are archived. `appendedAt` is the append time of the entry `index`. */
-  readonly onArchived: (index: number, appendedAt: number) => void;
-  /** Called with the current wall-clock time when every committed entry is found to be archived. */
-  readonly onCaughtUp: (atMs: number) => void;
-  readonly onOutcome: (task: SessionTask, error: ProglogError | undefined) => void;
-}
 
 /**
  * Runs the background tasks that write the archive. The tasks run concurrently, so that tail uploads never wait for a
@@ -835,9 +795,3 @@ export class Session {
     observer.count("archive_uploaded_bytes_total", objectBytes(row), byObject(row.kind));
   }
 }
-
-const LOST_REASON =
-  "the pack containing these entries is lost, and they have already been deleted from the log. The archive cannot be restored to a point in this range";
-const GAP_REASON =
-  "these entries were deleted from the log before they were archived in a pack. The archive cannot be restored to a point in this range. " +
-  "If the entries included erasures, the erased records may remain in older packs until those packs expire";

@@ -10,7 +10,8 @@ import { retryAfterEdits } from "../segment/segment-changed.ts";
 import { damagedFile } from "../segment/segment-files.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { topicsIn } from "../topics/log-state.ts";
-import { flagsOfTable, type TopicTable } from "../topics/topic-table.ts";
+import { flagsOfTable } from "../topics/table-layout.ts";
+import type { TopicTable } from "../topics/topic-table.ts";
 import type { CommittedEntries } from "./committed-entries.ts";
 
 export interface ConfigurationAt {

@@ -11,7 +11,7 @@ import type { PartRow } from "../segment/parts-index.ts";
 import { retryAfterEdits } from "../segment/segment-changed.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
-import type { TopicRow } from "../topics/topic-table.ts";
+import type { TopicRow } from "../topics/table-layout.ts";
 import { AWAITS, missingCopy } from "./awaited.ts";
 import { type FoundBatch, FoundBatches, type TopicReadOptions } from "./found-batches.ts";
 import { batchesIn, GROUPS_MAX, groupsOf, INDEX_ROWS_MAX } from "./indexed-reads.ts";

@@ -1,7 +1,7 @@
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { RowHint } from "../segment/side-search.ts";
-import type { TopicRow } from "../topics/topic-table.ts";
+import type { TopicRow } from "../topics/table-layout.ts";
 
 /**
  * The maximum number of cached values, which take about 2 MB. A binary search over 65,536 segments takes 16 steps, so

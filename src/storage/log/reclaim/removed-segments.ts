@@ -4,7 +4,8 @@ import * as limits from "../limits.ts";
 import { type LogParts, removedFor } from "../parts.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
-import { flagsOfTable, type Partition } from "../topics/topic-table.ts";
+import { flagsOfTable } from "../topics/table-layout.ts";
+import type { Partition } from "../topics/topic-table.ts";
 import { fractionBelow, removedBytesIn } from "./removed-bytes.ts";
 
 /** Describes how much space a rewrite of a sealed segment would free by dropping its removed records. */

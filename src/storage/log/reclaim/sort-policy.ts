@@ -8,7 +8,7 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
 import type { Segment } from "../segment/segment.ts";
-import type { TopicRow } from "../topics/topic-table.ts";
+import type { TopicRow } from "../topics/table-layout.ts";
 import { CommittedLevel } from "./committed-level.ts";
 
 /** The number of index rows sampled per partition to decide whether sorting pays off. */

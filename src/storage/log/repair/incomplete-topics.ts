@@ -17,7 +17,8 @@ import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import { withTopics } from "../topics/log-state.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
-import { flagsOfTable, TopicTable } from "../topics/topic-table.ts";
+import { flagsOfTable } from "../topics/table-layout.ts";
+import { TopicTable } from "../topics/topic-table.ts";
 
 export interface IncompleteTopicsDeps extends LogParts {
   readonly appended: Pick<AppendedState, "topics">;

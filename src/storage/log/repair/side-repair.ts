@@ -19,7 +19,8 @@ import { headOnly, type Segment } from "../segment/segment.ts";
 import { markAsFollowingSparse } from "../sparse/install.ts";
 import type { MergeDeps } from "../sparse/merge.ts";
 import { withTopics } from "../topics/log-state.ts";
-import { asPlaceholder, TopicTable } from "../topics/topic-table.ts";
+import { asPlaceholder } from "../topics/table-layout.ts";
+import { TopicTable } from "../topics/topic-table.ts";
 
 export interface SideRepairDeps extends MergeDeps {
   /** A function, because `CommittedEntries` also reads cold segments, and so is constructed later. */

@@ -12,7 +12,7 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { SortedFile } from "../sorted/sorted-file.ts";
 import { topicsIn } from "../topics/log-state.ts";
-import { flagsOfTable, type TopicRow } from "../topics/topic-table.ts";
+import { flagsOfTable, type TopicRow } from "../topics/table-layout.ts";
 import type { AbortedRanges } from "./aborted-ranges.ts";
 import { Indexes, writeChunks } from "./indexes.ts";
 import { KeptFile } from "./kept-file.ts";

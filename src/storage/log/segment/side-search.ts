@@ -4,8 +4,8 @@ import { decodeSideHead, SIDE_HEAD_BYTES } from "../format/side-file.ts";
 import { comparePartitions } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import { hasTopics, STATE_HEAD_BYTES } from "../topics/log-state.ts";
-import { readTopicRow, TOPIC_ROWS, topicRowCount, transactionsIn } from "../topics/topic-table.ts";
-import type { TopicRow } from "../topics/topic-table.ts";
+import { readTopicRow, TOPIC_ROWS, topicRowCount, transactionsIn } from "../topics/table-layout.ts";
+import type { TopicRow } from "../topics/table-layout.ts";
 import type { TransactionSummary } from "../topics/transaction-table.ts";
 
 /** The bytes that one step of the search reads. */

@@ -52,7 +52,7 @@ import { sizesOf } from "../segment/segment-sizes.ts";
 import { headOnly, Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import type { RemovalRules } from "../topics/removed.ts";
-import { flagsOfTable } from "../topics/topic-table.ts";
+import { flagsOfTable } from "../topics/table-layout.ts";
 import { commitInstallation, finishInstallation, type StagedFiles } from "./install.ts";
 import { SegmentCopy, showsBehind } from "./segment-copy.ts";
 import { SparseWriter } from "./sparse-writer.ts";

@@ -5,7 +5,8 @@ import type { LostEnd } from "../format/topic-entry.ts";
 import { isAboutTopics } from "./committed-topics.ts";
 import { Erasures } from "./erasures.ts";
 import type { KnownErasure } from "./erasures.ts";
-import { flagsOfTable, TopicTable } from "./topic-table.ts";
+import { flagsOfTable } from "./table-layout.ts";
+import { TopicTable } from "./topic-table.ts";
 
 /**
  * The state that every `.side` file stores: the topic table, and the state of the layer that uses the log (`above`).

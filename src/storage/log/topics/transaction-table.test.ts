@@ -20,7 +20,8 @@ import {
 } from "../format/transaction-entry.ts";
 import type { TransactionChange } from "../format/transaction-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
-import { TopicTable, transactionsIn } from "./topic-table.ts";
+import { transactionsIn } from "./table-layout.ts";
+import { TopicTable } from "./topic-table.ts";
 import { encodeEnd, successorOf } from "./transaction-end.ts";
 import type { TransactionRow } from "./transaction-table.ts";
 

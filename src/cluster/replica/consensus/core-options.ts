@@ -1,0 +1,35 @@
+import type { Random } from "#base";
+import type { RaftOptions, ReplicaId } from "#cluster/raft";
+import * as baseLimits from "../../../base/limits.ts";
+import * as raftLimits from "../../raft/limits.ts";
+import * as limits from "../limits.ts";
+import type { ReplicaTiming } from "../options.ts";
+
+/** The options of the Raft core, each set to its safe value. */
+export function coreOptions(parts: {
+  readonly replicaId: ReplicaId;
+  readonly random: Random;
+  readonly timing: ReplicaTiming;
+}): Omit<RaftOptions, "storage"> {
+  const { replicaId: id, random, timing } = parts;
+  const { electionTimeoutTicks, heartbeatTicks } = timing;
+  return {
+    id,
+    random,
+    electionTimeoutTicks,
+    heartbeatTicks,
+    asynchronousStorage: true,
+    preVote: true,
+    checkQuorum: true,
+    stepDownOnRemoval: true,
+    // `Forwarder` forwards appends instead of the core, because forwarding needs to know each append's caller.
+    forwardProposals: false,
+    messageBytesMax: baseLimits.raftMessageBytesMax,
+    committedBytesMax: limits.raftApplyBytesMax,
+    inflightMessagesMax: limits.raftInflightMessagesMax,
+    inflightBytesMax: limits.raftInflightBytesMax,
+    adaptiveTimeout: true,
+    storageTimeoutTicks: raftLimits.resignAfterTimeouts * electionTimeoutTicks,
+    commitTimeoutTicks: Math.ceil(raftLimits.commitTimeoutMs / timing.tickMs),
+  };
+}
