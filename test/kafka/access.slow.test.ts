@@ -33,6 +33,7 @@ import { scramIterations } from "../../src/server/auth/limits.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { freePort } from "../system/support/ports.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
+import { watchReadAhead } from "../support/read-ahead.ts";
 import { makeFolder } from "../support/program.ts";
 import { startServer } from "../support/server.ts";
 
@@ -312,6 +313,7 @@ describe("a connection with SASL", () => {
   });
 
   test("does not get records that were read ahead before its permission was revoked", async (t) => {
+    const prefetched = watchReadAhead(t);
     const server = await secured(t);
     // More than the log keeps in memory.
     const value = Buffer.alloc(900_000);
@@ -331,12 +333,11 @@ describe("a connection with SASL", () => {
     };
     await fetch(0);
     await fetch(1);
+    await prefetched(2);
     writeFileSync(server.files.aclPolicyFile, "p, root, *, produce\n");
     await server.logged("policy.reloaded");
     assert.deepEqual(await fetch(2), [DENIED, 0]);
-    // A read that still runs holds more than the batch.
-    const { aheadBytes } = processKafkaMemory();
-    assert.ok(aheadBytes === 0 || aheadBytes > 4 * value.length);
+    assert.equal(processKafkaMemory().aheadBytes, 0);
   });
 
   test("owns its producers by the name of its user", async (t) => {

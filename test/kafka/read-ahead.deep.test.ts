@@ -1,7 +1,6 @@
 /** What a server reads ahead for a consumer that catches up. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { batchEndOffset, encodeBatch } from "../../src/base/index.ts";
 import { ClusterClient } from "../../src/clients/node/index.ts";
 import { KAFKA_ERROR } from "../../src/protocols/kafka/errors.ts";
@@ -14,7 +13,9 @@ import {
 } from "../../src/protocols/kafka/messages/index.ts";
 import { processKafkaMemory } from "../../src/protocols/kafka/request-memory.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
+import { watchReadAhead } from "../support/read-ahead.ts";
 import { startServer } from "../support/server.ts";
+import { until } from "../support/until.ts";
 
 const memory = processKafkaMemory();
 /** More than the log keeps in memory. */
@@ -22,12 +23,8 @@ const BATCHES = 24;
 const VALUE_BYTES = 900_000;
 const timeoutMs = 30_000;
 
-async function until(holds: () => boolean): Promise<void> {
-  const patience = AbortSignal.timeout(timeoutMs);
-  while (!holds()) await nextTurn(undefined, { signal: patience });
-}
-
 test("a consumer gets every batch, and none that was removed after it was read ahead", async (t) => {
+  const prefetched = watchReadAhead(t);
   const agent = await startServer(t, { kafkaPort: "auto" });
   using client = await KafkaClient.open(agent.kafkaAddress ?? "");
   await using operator = new ClusterClient(agent.rpcAddress);
@@ -45,11 +42,11 @@ test("a consumer gets every batch, and none that was removed after it was read a
     const { errorCode, records } = responses[0]?.partitions[0] ?? assert.fail("no partition");
     return { errorCode, records: Buffer.from(records ?? []) };
   };
-  /** Resolves when the batch at the offset is read ahead. A running read holds more. */
+  /** Resolves when the batch at the offset is read ahead. */
   const approach = async (offset: number, by = client): Promise<void> => {
     await fetch(offset - 2, by);
     await fetch(offset - 1, by);
-    await until(() => memory.aheadBytes > VALUE_BYTES && memory.aheadBytes < 4 * VALUE_BYTES);
+    await prefetched(offset);
   };
 
   for (let offset = 0; offset < BATCHES; offset++) {
@@ -81,7 +78,8 @@ test("a consumer gets every batch, and none that was removed after it was read a
   assert.equal(memory.aheadBytes, 0);
 });
 
-test("an answer leaves out a partition if only a part of what was read ahead would fit", async (t) => {
+test("a response leaves out a partition if only a part of what was read ahead would fit", async (t) => {
+  const prefetched = watchReadAhead(t);
   const agent = await startServer(t, { kafkaPort: "auto" });
   using client = await KafkaClient.open(agent.kafkaAddress ?? "");
   const topics = [{ name: "t", numPartitions: 2, replicationFactor: -1 }];
@@ -110,7 +108,7 @@ test("an answer leaves out a partition if only a part of what was read ahead wou
     );
   };
   for (const offset of [0, 2]) assert.deepEqual(await fetch([offset, offset], 4), [2, 2]);
-  await until(() => memory.aheadBytes > 2 * VALUE_BYTES && memory.aheadBytes < 4 * VALUE_BYTES);
+  for (const partition of [0, 1]) await prefetched(4, partition);
   assert.deepEqual(await fetch([4, 4], 3), [2, 0]);
   assert.deepEqual(await fetch([6, 4], 2), [0, 2]);
 });
