@@ -270,8 +270,13 @@ export const scrubBusySteps = 20;
 export const overlayBytesMax: number = 256 * MiB;
 /** The maximum size of `meta.json`, which holds only a few names and numbers. */
 export const metaBytesMax: number = 64 * KiB;
-/** A process that does not respond on its lock socket within this time counts as the holder of the data directory. */
+/** How long to wait for a response on a lock socket. */
 export const lockResponseTimeoutMs = 250;
+/**
+ * A process that misses this many responses in a row counts as the holder of the data directory. One miss is not
+ * enough: on a busy machine, two starting processes could each mistake the other for the holder, and both would fail.
+ */
+export const lockResponseAttemptsMax = 4;
 /** The size of a response on a lock socket, which contains a pid and a host name. */
 export const lockResponseBytesMax = 1_024;
 /**

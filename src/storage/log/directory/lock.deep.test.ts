@@ -186,6 +186,21 @@ test("of many simultaneous candidates, exactly one gets the lock", () =>
     }
   }));
 
+test("a candidate that misses one response is not mistaken for the holder", () =>
+  withDirectory(async (directory) => {
+    let connections = 0;
+    const server = createServer((socket) => {
+      socket.resume();
+      if (++connections === 1) return;
+      socket.end("proglog 77 asks elsewhere\n");
+      server.close();
+    }).unref();
+    server.listen(join(directory, "LOCK.99999999999.0000000000000000.sock"));
+    await once(server, "listening");
+    await using _lock = await lockDirectory(directory);
+    assert.equal(connections, 2);
+  }));
+
 test("of many processes that find a dead claim, exactly one gets the lock", () =>
   withDirectory(async (directory) => {
     const dead = await startHolder(directory);

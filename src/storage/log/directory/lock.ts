@@ -146,7 +146,12 @@ async function settle(claim: Claim, folder: LockFolder): Promise<void> {
  */
 async function ask(folder: LockFolder, name: string): Promise<Rival | undefined> {
   try {
-    return rivalFrom(name, await readResponse(folder.socketPath(name)));
+    for (let attempt = 1; ; attempt++) {
+      const response = await readResponse(folder.socketPath(name));
+      if (response.inTime || attempt === limits.lockResponseAttemptsMax) {
+        return rivalFrom(name, response);
+      }
+    }
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === "ENOENT") return undefined;
