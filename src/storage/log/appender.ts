@@ -16,7 +16,7 @@ import type { Cursor } from "./segment/scan.ts";
 import type { SegmentEditor } from "./segment/segment-editor.ts";
 import type { SegmentList } from "./segment/segment-list.ts";
 import { defaultBytesOf } from "./segment/segment-sizes.ts";
-import { createSegment } from "./segment/segment.ts";
+import { createSegment } from "./segment/create-segment.ts";
 import { ZerosAhead } from "./zeros-ahead.ts";
 import type { ZerosAheadDeps } from "./zeros-ahead.ts";
 

@@ -149,3 +149,16 @@ export function isMissingFile(error: unknown): boolean {
 export function ignoreMissing(error: unknown): undefined {
   if (!isMissingFile(error)) throw error;
 }
+
+/** Prepares a file that was just opened. Closes it if that fails, because no caller will receive it. */
+export async function closeOnError<T>(
+  file: { close(): Promise<void> },
+  prepare: () => Promise<T>,
+): Promise<T> {
+  try {
+    return await prepare();
+  } catch (error) {
+    await file.close().catch(() => undefined);
+    throw error;
+  }
+}

@@ -10,7 +10,7 @@ import {
   scheduled,
   WRITE_FLOW,
 } from "#threads";
-import { symbolicLinkError } from "./disk-errors.ts";
+import { closeOnError, symbolicLinkError } from "./disk-errors.ts";
 import type { Disk, DiskFile, DurableWriter } from "./disk.ts";
 import { ReadMerger, type ReadVector } from "./read-merger.ts";
 import { withPosixRules } from "./windows-disk.ts";
@@ -83,7 +83,9 @@ export const ownersDisk: Disk = withPosixRules({
   async open(path, mode, flow) {
     const file = await systemDisk.open(path, mode, flow);
     const isNew = mode === "create" || mode === "replace";
-    if (isNew) await giveToOwner(file.descriptor as number, dirname(path));
+    if (isNew) {
+      await closeOnError(file, () => giveToOwner(file.descriptor as number, dirname(path)));
+    }
     return file;
   },
   makeDirectory: (directory) => makeDirectory(directory, isRoot() ? giveFolderToOwner : undefined),

@@ -11,6 +11,7 @@ import {
   unsupportedFormat,
 } from "#base";
 import type { Configuration } from "#base";
+import { closeOnError } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import * as limits from "../limits.ts";
 import type { Cursor } from "./cursor.ts";
@@ -123,12 +124,14 @@ export class StateFile {
   ): Promise<StateFile> {
     const temporary = `${path}.tmp`;
     const file = await disk.open(temporary, "replace");
-    await file.write(new Uint8Array(STATE_FILE_BYTES), 0);
-    const bytes = encodeCopy(hard, 1);
-    for (const at of COPY_AT) await file.write(bytes, at);
-    await file.sync();
-    await disk.rename(temporary, path);
-    await disk.syncDirectory(options.directory);
+    await closeOnError(file, async () => {
+      await file.write(new Uint8Array(STATE_FILE_BYTES), 0);
+      const bytes = encodeCopy(hard, 1);
+      for (const at of COPY_AT) await file.write(bytes, at);
+      await file.sync();
+      await disk.rename(temporary, path);
+      await disk.syncDirectory(options.directory);
+    });
     return new StateFile(file, options.fsync, { sequence: 1, hard, mark: undefined });
   }
 
@@ -139,7 +142,7 @@ export class StateFile {
   static async open(disk: Disk, path: string, fsync: boolean): Promise<StateFile | undefined> {
     const file = await disk.open(path, "write");
     const bytes = new Uint8Array(STATE_FILE_BYTES);
-    await file.read(bytes, 0);
+    await closeOnError(file, () => file.read(bytes, 0));
     const copies = COPY_AT.map((at) => decodeCopy(bytes.subarray(at, at + SLOT_BYTES)));
     const best = copies.reduce((a, b) => ((b?.sequence ?? 0) > (a?.sequence ?? 0) ? b : a));
     if (best === undefined) {
@@ -149,8 +152,10 @@ export class StateFile {
     const whole = encodeCopy(best.hard, best.sequence);
     for (const [i, at] of COPY_AT.entries()) {
       if (copies[i]?.sequence === best.sequence) continue;
-      await file.write(whole, at);
-      await file.sync();
+      await closeOnError(file, async () => {
+        await file.write(whole, at);
+        await file.sync();
+      });
     }
     const mark = decodeMark(bytes.subarray(MARK_AT, MARK_AT + MARK_BYTES));
     return new StateFile(file, fsync, { ...best, mark });

@@ -3,6 +3,7 @@ import { hasCode, NO_MEMBERS, ProglogError, SPARSE_LEVEL } from "#base";
 import type { Observer } from "#base";
 import { findCold, findLeadingCold, storeRebuiltList } from "../cold/list-file.ts";
 import { durably } from "../disk/disk-errors.ts";
+import type { DiskFile } from "../disk/disk.ts";
 import type { Hole } from "../disk/file-window.ts";
 import type { Control } from "../format/control-entries.ts";
 import { logStartInitial } from "../format/log-start.ts";
@@ -25,7 +26,8 @@ import {
   sweep,
 } from "../segment/segment-files.ts";
 import type { ChainLink, FoundFiles, FoundSegment } from "../segment/segment-files.ts";
-import { createSegment, type Segment } from "../segment/segment.ts";
+import { createSegment } from "../segment/create-segment.ts";
+import type { Segment } from "../segment/segment.ts";
 import { finishInstallation, interruptedIn } from "../sparse/install.ts";
 import { provenCommitIndex } from "./history.ts";
 import { forgetEmptyActive, replaceActiveFile, replaceSealedFiles } from "./missing-files.ts";
@@ -71,22 +73,30 @@ export async function recover(options: ResolvedLogOptions): Promise<Recovered> {
 
 async function recoverOnce(options: ResolvedLogOptions): Promise<Recovered> {
   const found = await listFiles(options.disk, options.directory);
-  const opened = found.hasState ? await openState(options) : undefined;
+  const openFiles: OpenFiles = {};
   try {
-    return await recoverFrom(options, found, opened);
+    return await recoverFrom(options, found, openFiles);
   } catch (error) {
-    await opened?.close();
+    await Promise.allSettled([openFiles.active?.close(), openFiles.state?.close()]);
     throw error;
   }
+}
+
+/** The files that recovery has opened so far. If it succeeds, the log takes them over. */
+interface OpenFiles {
+  state?: StateFile | undefined;
+  active?: DiskFile;
 }
 
 async function recoverFrom(
   options: ResolvedLogOptions,
   files: FoundFiles,
-  opened: StateFile | undefined,
+  openFiles: OpenFiles,
 ): Promise<Recovered> {
   const { disk, directory, ifMissing } = options;
   let found = files;
+  const opened = found.hasState ? await openState(options) : undefined;
+  openFiles.state = opened;
   const isMissing = opened === undefined && found.firstIndexes.length === 0;
   if (isMissing && ifMissing === "refuse") throw lostLog(directory);
   const isLost = isMissing && ifMissing === "damaged";
@@ -111,6 +121,7 @@ async function recoverFrom(
     isFresh || isLost
       ? await createState(options, isLost ? emptiedHardState(options) : freshHardState(options))
       : opened;
+  openFiles.state = stateFile;
   const isActiveReplaced =
     opened !== undefined && (await replaceActiveFile(options, opened, found));
   if (isActiveReplaced) found = await listFiles(disk, directory);
@@ -122,17 +133,18 @@ async function recoverFrom(
     configuration,
     loseTail: (hole) => loseTail(stateFile, hole),
   });
+  openFiles.active = active.file;
   const [first] = chain as [ChainLink];
   if (isPredecessorMissing(first, active)) {
     chain.unshift(...(await findLeadingCold(options, first.head, active.control.logStart.index)));
   }
   if (isPredecessorMissing(chain[0] as ChainLink, active)) {
-    await active.file.close();
     const { firstIndex, previousFirstIndex } = (chain[0] as ChainLink).head;
     throw new MissingSegment(directory, firstIndex, previousFirstIndex);
   }
   const hard = lostHardState(active.control, active.segment.end.term);
   const kept = stateFile ?? (await createState(options, hard));
+  openFiles.state = kept;
   const cold = chain.filter((each) => each.cold !== undefined).map((each) => each.firstIndex);
   // Only committed segments are evicted to the archive, so all entries before `afterCold` are committed. This gives a
   // lower bound for the commit index, in case the fence that stored it was lost.

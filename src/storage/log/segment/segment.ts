@@ -1,7 +1,7 @@
 import { assert, ProglogError, putU32, TOPICS_LEVEL } from "#base";
 import type { Random } from "#base";
 import { BACKGROUND_FLOW, type IoFlow, WRITE_FLOW } from "#threads";
-import { atomically, durably, isDiskFull, isIoError, isMissingFile } from "../disk/disk-errors.ts";
+import { atomically, durably, isIoError, isMissingFile } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
 import type { ColdRow } from "../format/cold-list.ts";
@@ -764,34 +764,4 @@ export function newSalt(random: Random): Uint8Array {
   putU32(salt, 0, random.u32());
   putU32(salt, 4, random.u32());
   return salt;
-}
-
-/**
- * Creates a segment: first a durable `.side` file, then the empty `.log` file, then an fsync of the
- * directory, so that no entry is acknowledged in a file whose name may be lost. On a full disk,
- * everything is undone.
- */
-export async function createSegment(
-  options: ResolvedLogOptions,
-  side: Omit<Side, "salt">,
-): Promise<{ readonly segment: Segment; readonly file: DiskFile }> {
-  const { disk, directory } = options;
-  const head = { ...side, salt: newSalt(options.random) };
-  const sidePath = segmentPath(directory, side.firstIndex, "side");
-  const logPath = segmentPath(directory, side.firstIndex, "log");
-  try {
-    await writeSide(disk, sidePath, head);
-    const file = await disk.open(logPath, "replace");
-    await durably(disk.syncDirectory(directory));
-    return { segment: emptySegment(options, head), file };
-  } catch (error) {
-    if (!isDiskFull(error)) throw error;
-    await unlinkIfThere(disk, logPath);
-    await unlinkIfThere(disk, sidePath);
-    await unlinkIfThere(disk, `${sidePath}.tmp`);
-    // Make the deletions durable. Appends may continue in the previous segment, and if these files reappeared after a
-    // power failure, recovery would take their first index as the end of that segment.
-    await durably(disk.syncDirectory(directory));
-    throw error;
-  }
 }
