@@ -111,6 +111,28 @@ describe("the continuous writer", () => {
     });
   }
 
+  test("deletes an obsolete tail object that arrives during a sweep", async (t) => {
+    const rig = await leader(t);
+    const { time, store } = rig;
+    await time.pass(2_000);
+    const order: string[] = [];
+    store.intercept = async ({ method, key }, carryOut) => {
+      if (!key.startsWith("tail/")) return carryOut();
+      if (method === "put") await time.sleep(4_000);
+      const result = carryOut();
+      order.push(method);
+      if (method === "list") await time.sleep(5_000);
+      return result;
+    };
+    await rig.append(1);
+    await time.pass(1_100);
+    await rig.append(20);
+    await time.pass(20_000);
+    assert.deepEqual(order.slice(0, 2), ["list", "put"]);
+    store.intercept = undefined;
+    await assertSwept(store);
+  });
+
   test("while the store is down, reports it, holds the log, and then catches up by packs", async (t) => {
     const rig = await leader(t);
     const { time, writer, store, program, server } = rig;

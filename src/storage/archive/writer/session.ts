@@ -497,8 +497,11 @@ export class Session {
       }
     }
     if (this.#isTailSweepDue) {
-      await sweepTail(catalog);
       this.#isTailSweepDue = false;
+      await sweepTail(catalog).catch((error: unknown) => {
+        this.#isTailSweepDue = true;
+        throw error;
+      });
     }
     return limits.packIntervalMs;
   }
