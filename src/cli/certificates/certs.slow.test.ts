@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
-import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { hasFileModes } from "../../../test/support/capabilities.ts";
@@ -207,6 +207,19 @@ describe("certs", () => {
 });
 
 describe("dev --secure", () => {
+  test("leaves no keys behind after a configuration error", async (t) => {
+    const folder = makeFolder(t);
+    const { TMPDIR } = process.env;
+    process.env["TMPDIR"] = folder;
+    try {
+      assert.equal((await runCli(["dev", "--secure", "--rpc-port", "none"])).code, 78);
+    } finally {
+      if (TMPDIR === undefined) delete process.env["TMPDIR"];
+      else process.env["TMPDIR"] = TMPDIR;
+    }
+    assert.deepEqual(readdirSync(folder), []);
+  });
+
   test("a client with the printed variables is root, and one without a certificate is rejected", async () => {
     const run = beginCli(["dev", "--secure", "--http-port", "0"], FREE_PORTS);
     const env = await rootEnvironmentOf(run);

@@ -49,25 +49,24 @@ export function define(command: Command, run: Run): void {
       run(options, async (context) => {
         const count = countOf(options.replicas);
         const throwAway = path.join(tmpdir(), `proglog-dev-${randomBytes(6).toString("hex")}`);
-        const security =
-          options.secure === true
-            ? await makeDevSecurity(
-                `${throwAway}-certs`,
-                Array.from({ length: count }, (_, at) => devName(at)),
-              )
-            : undefined;
-        const config = await configOf(context, options, {
-          dataDir: throwAway,
-          ...DEFAULTS,
-          ...security?.settings,
-        });
-        const isThrownAway = config.dataDir === throwAway;
-        if (isThrownAway) {
-          context.terminal.say(
-            `the data in ${throwAway} is deleted on exit; to keep it, set --data-dir`,
-          );
-        }
         try {
+          const security =
+            options.secure === true
+              ? await makeDevSecurity(
+                  `${throwAway}-certs`,
+                  Array.from({ length: count }, (_, at) => devName(at)),
+                )
+              : undefined;
+          const config = await configOf(context, options, {
+            dataDir: throwAway,
+            ...DEFAULTS,
+            ...security?.settings,
+          });
+          if (config.dataDir === throwAway) {
+            context.terminal.say(
+              `the data in ${throwAway} is deleted on exit; to keep it, set --data-dir`,
+            );
+          }
           await untilSignal(context, () =>
             count === 1
               ? serve(context, config, security)
@@ -75,7 +74,7 @@ export function define(command: Command, run: Run): void {
           );
         } finally {
           const whole = { recursive: true, force: true, maxRetries: folderRemovalRetries };
-          if (isThrownAway) await rm(throwAway, whole);
+          await rm(throwAway, whole);
           await rm(`${throwAway}-certs`, whole);
         }
       }),
