@@ -1,8 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keepAlive, SPARSE_LEVEL } from "#base";
-import { erasedRangesMax } from "#storage/log";
+import { logSource, planRestore, runBackup } from "#storage/archive";
+import { encodeRemovals, erasedRangesMax } from "#storage/log";
 import type { Erasure } from "#storage/log";
+import { MemoryStore } from "../../storage/archive/testing/memory-store.ts";
+import { ProducerTable } from "./producers/producers.ts";
 import type { Replica } from "./replica.ts";
 import { withReplica } from "./testing/sole-voter.ts";
 
@@ -70,3 +73,65 @@ test("below the level, nothing is forgotten, and the error says why", () =>
         level < SPARSE_LEVEL ? [] : [{ name: "old-one", hasAnswered: true }],
     },
   ));
+
+/** The entries that change a range, and whether the table has a range in its place afterwards. */
+const CHANGES: Record<string, { entries: (range: Erasure) => Uint8Array[]; stays: boolean }> = {
+  grows: {
+    entries: (range) => [encodeRemovals([], [{ ...range, to: range.to + 1 }])],
+    stays: true,
+  },
+  "is dropped": { entries: (range) => [encodeRemovals([], [], [range])], stays: false },
+  "is dropped and erased again": {
+    entries: (range) => [encodeRemovals([], [], [range]), encodeRemovals([], [range])],
+    stays: true,
+  },
+};
+
+for (const [change, { entries, stays }] of Object.entries(CHANGES)) {
+  test(`no restore point is lost if a range ${change} just before it would be forgotten`, () =>
+    withReplica(async (replica, log) => {
+      const { appends, eraser, forgetter } = replica;
+      const store = new MemoryStore();
+      const source = logSource(log, {
+        clusterId: () => "ab".repeat(16),
+        barrier: () => replica.readBarrier(),
+        newState: () => new ProducerTable(),
+      });
+      const ranges = await rangesIn(replica, "clicks", 2);
+      const changed = ranges[1] ?? assert.fail();
+      await eraser.eraseAll(ranges);
+      const erasureIndex = log.lastIndex;
+      await deleteClicks(replica);
+      await runBackup({ store, source });
+      source.hold(log.lastIndex + 1);
+
+      // This record is never erased, and its topic is deleted before the next backup.
+      await appends.changeTopic({ kind: "create", name: "orders" });
+      await appends.append({ value: Uint8Array.of(1) }, { to: { topic: "orders", partition: 0 } });
+      const index = log.lastIndex;
+      await appends.changeTopic({ kind: "delete", name: "orders" });
+
+      let proposals: Promise<unknown>[] | undefined;
+      forgetter.archive = {
+        // The forgetter calls this after it has read the table, so these entries are queued just ahead of its own.
+        finishedErasures: () => {
+          proposals ??= entries(changed).map((payload) =>
+            appends.propose({ kind: "removal", payload }, {}),
+          );
+          return (erasure) => erasure.index <= erasureIndex;
+        },
+        hurryErasures: () => undefined,
+      };
+      await forgetter.ensureCapacity(() => eraser.checkCapacity(erasedRangesMax - 1));
+      await Promise.all(proposals ?? assert.fail());
+
+      await runBackup({ store, source });
+      assert.equal((await planRestore({ store, target: { kind: "index", index } })).index, index);
+      const { all, forgotten } = log.topics.erasures;
+      assert.equal(forgotten.all[0]?.index, erasureIndex);
+      assert.deepEqual(
+        all.map(({ from }) => from),
+        stays ? [changed.from] : [],
+      );
+    }));
+}

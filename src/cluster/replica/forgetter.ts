@@ -17,7 +17,7 @@ export interface ErasingArchive {
 }
 
 export interface ForgetterDeps {
-  readonly log: Pick<Log, "committedTopics">;
+  readonly log: Pick<Log, "committedTopics" | "topics">;
   readonly partitions: Partitions;
   readonly appends: Pick<Appends, "isLeading" | "propose">;
   readonly levels: Pick<FeatureLevels, "raise" | "rejection">;
@@ -26,9 +26,9 @@ export interface ForgetterDeps {
 }
 
 /**
- * The result of one attempt to shrink the erasure table. `forgotten` is the number of erasure ranges dropped. `waiting`
- * is the number of ranges whose records are gone from the log, but which cannot be dropped yet. `waitsFor` is the
- * reason.
+ * The result of one attempt to shrink the erasure table. `forgotten` is the number of erasure ranges dropped. It includes
+ * ranges that another entry replaced or dropped first, because a new attempt may then find more room. `waiting` is the
+ * number of ranges whose records are gone from the log, but which cannot be dropped yet. `waitsFor` is the reason.
  */
 interface Outcome {
   readonly forgotten: number;
@@ -140,11 +140,35 @@ export class Forgetter {
     if (finished.length < gone.length) this.archive?.hurryErasures();
     const due = finished.length < countMin ? [] : finished;
     for (let at = 0; at < due.length; at += REMOVALS_MAX) {
-      const payload = encodeRemovals([], [], due.slice(at, at + REMOVALS_MAX));
-      await appends.propose({ kind: "removal", payload }, {});
+      await this.#forgetUnchanged(due.slice(at, at + REMOVALS_MAX));
     }
     const waiting = gone.length - due.length;
     return { forgotten: due.length, waiting, ...(waiting > 0 && { waitsFor: "archive" }) };
+  }
+
+  /**
+   * Appends an entry that forgets those of `ranges` that are unchanged at the entry's position in the log.
+   *
+   * Forgetting a changed range would give its span an index that the archive may not have reached (see
+   * `Erasures.forget`). Servers would then drop removed batches that a point-in-time restore needs.
+   */
+  async #forgetUnchanged(ranges: readonly KnownErasure[]): Promise<void> {
+    const { log, appends } = this.#deps;
+    let unchanged = ranges;
+    const verify = (): void => {
+      unchanged = ranges.filter((range) => log.topics.erasures.has(range));
+      if (unchanged.length === ranges.length) return;
+      const message = "an erasure range changed while the entry that forgets it was pending";
+      throw new ProglogError("UNAVAILABLE", message, { notAppended: true });
+    };
+    const payload = encodeRemovals([], [], ranges);
+    try {
+      await appends.propose({ kind: "removal", payload, verify }, {});
+    } catch (error) {
+      if (unchanged.length === ranges.length) throw error;
+      // Retry here, so that a range that keeps growing cannot hold up the others. Each retry has fewer ranges.
+      if (unchanged.length > 0) await this.#forgetUnchanged(unchanged);
+    }
   }
 }
 

@@ -105,6 +105,18 @@ export class Erasures {
     this.#all.splice(touched.start, touched.end - touched.start, merged);
   }
 
+  /** Whether the list has exactly this range, with the same entry index. */
+  has(range: KnownErasure): boolean {
+    return this.#findExact(range)?.index === range.index;
+  }
+
+  #findExact(range: Erasure): KnownErasure | undefined {
+    const known = this.#all[this.#firstEndingAt(range, range.from + 1)];
+    const isSame =
+      known?.from === range.from && known.to === range.to && comparePartitions(known, range) === 0;
+    return isSame ? known : undefined;
+  }
+
   /** The number of ranges that there would be after adding `erasure`. */
   countWith(erasure: Erasure): number {
     const { start, end } = this.#touching(erasure);
@@ -126,16 +138,12 @@ export class Erasures {
     for (const span of this.forgotten.all) widen(span, span.index);
     const gone = new Set<KnownErasure>();
     for (const range of ranges) {
-      const known = this.#all[this.#firstEndingAt(range, range.from + 1)];
-      const isKnown =
-        known?.from === range.from &&
-        known.to === range.to &&
-        comparePartitions(known, range) === 0;
-      if (isKnown) gone.add(known);
+      const known = this.#findExact(range);
+      if (known !== undefined) gone.add(known);
       // If the range is not in `#all`, its erasure's index is unknown, so use the current entry's index. This happens
       // after a truncation of an embedded log, which appends the summary in `forgotten` again, but not the original
-      // erasure ranges.
-      widen(range, isKnown ? known.index : index);
+      // erasure ranges. Leaders up to release 0.6.0 also append such entries, if a range changes while they forget it.
+      widen(range, known?.index ?? index);
     }
     this.#all = this.#all.filter((each) => !gone.has(each));
     this.#forgotten = new Erasures([...spans].sort(comparePartitions));
