@@ -1,9 +1,10 @@
 /** An application can retry opening an embedded log, so a failed attempt must not leak descriptors. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { crc32 } from "node:zlib";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { seededRandom } from "../../src/base/index.ts";
-import { appendBatch, openOn, prepare } from "./workload.ts";
+import { appendBatch, DIRECTORY, openOn, prepare } from "./workload.ts";
 
 async function diskWith(state: "new" | "closed" | "killed"): Promise<FaultDisk> {
   const disk = new FaultDisk({ random: seededRandom(1) });
@@ -39,3 +40,16 @@ for (const state of ["new", "closed", "killed"] as const) {
     assert.ok(failures > 0);
   });
 }
+
+test("a state file of a later version is closed when it is rejected", async () => {
+  const disk = await diskWith("closed");
+  const header = Buffer.alloc(56);
+  header.write("PLRS");
+  header.writeUInt32LE(99, 4);
+  header.writeUInt32LE(crc32(header.subarray(12), crc32(header.subarray(4, 8))), 8);
+  const file = await disk.open(`${DIRECTORY}/raft.state`, "write");
+  await file.write(header, 0);
+  await file.close();
+  await assert.rejects(openOn(disk), { code: "UNSUPPORTED_FORMAT", message: /version 99/ });
+  assert.deepEqual(disk.openFiles, []);
+});

@@ -26,12 +26,12 @@ export interface ForgetterDeps {
 }
 
 /**
- * The result of one attempt to shrink the erasure table. `forgotten` is the number of erasure ranges dropped. It includes
+ * The result of one attempt to shrink the erasure table. `processed` is the number of erasure ranges dropped. It includes
  * ranges that another entry replaced or dropped first, because a new attempt may then find more room. `waiting` is the
  * number of ranges whose records are gone from the log, but which cannot be dropped yet. `waitsFor` is the reason.
  */
 interface Outcome {
-  readonly forgotten: number;
+  readonly processed: number;
   readonly waiting: number;
   readonly waitsFor?: "archive" | "level";
 }
@@ -95,10 +95,10 @@ export class Forgetter {
       rejection = rejectionOf(check)
     ) {
       const isLate = clock.monotonic() >= untilMs || this.#loop.signal.aborted;
-      if (last !== undefined && (isLate || (last.forgotten === 0 && last.waitsFor !== "archive"))) {
+      if (last !== undefined && (isLate || (last.processed === 0 && last.waitsFor !== "archive"))) {
         throw withReason(rejection, last, this.#deps.levels.rejection(SPARSE_LEVEL));
       }
-      if (last?.forgotten === 0) await this.#loop.pause(logLimits.forgettingBusyPauseMs);
+      if (last?.processed === 0) await this.#loop.pause(logLimits.forgettingBusyPauseMs);
       last = await this.#loop.run(() => this.#pass(1));
     }
   }
@@ -132,9 +132,9 @@ export class Forgetter {
     const gone = isKnown
       ? await goneErasures(committedTopics.table, (id) => partitions.recordsOf(id))
       : [];
-    if (gone.length < countMin) return { forgotten: 0, waiting: 0 };
+    if (gone.length < countMin) return { processed: 0, waiting: 0 };
     if (!(await levels.raise(SPARSE_LEVEL))) {
-      return { forgotten: 0, waiting: gone.length, waitsFor: "level" };
+      return { processed: 0, waiting: gone.length, waitsFor: "level" };
     }
     const finished = gone.filter(this.archive?.finishedErasures() ?? (() => true));
     if (finished.length < gone.length) this.archive?.hurryErasures();
@@ -143,7 +143,7 @@ export class Forgetter {
       await this.#forgetUnchanged(due.slice(at, at + REMOVALS_MAX));
     }
     const waiting = gone.length - due.length;
-    return { forgotten: due.length, waiting, ...(waiting > 0 && { waitsFor: "archive" }) };
+    return { processed: due.length, waiting, ...(waiting > 0 && { waitsFor: "archive" }) };
   }
 
   /**

@@ -148,7 +148,8 @@ async function ask(folder: LockFolder, name: string): Promise<Rival | undefined>
   try {
     for (let attempt = 1; ; attempt++) {
       const response = await readResponse(folder.socketPath(name));
-      if (response.inTime || attempt === limits.lockResponseAttemptsMax) {
+      const isSilent = !response.inTime && response.text === "";
+      if (!isSilent || attempt === limits.lockResponseAttemptsMax) {
         return rivalFrom(name, response);
       }
     }

@@ -141,8 +141,12 @@ export class StateFile {
    */
   static async open(disk: Disk, path: string, fsync: boolean): Promise<StateFile | undefined> {
     const file = await disk.open(path, "write");
+    return closeOnError(file, () => StateFile.#load(file, fsync));
+  }
+
+  static async #load(file: DiskFile, fsync: boolean): Promise<StateFile | undefined> {
     const bytes = new Uint8Array(STATE_FILE_BYTES);
-    await closeOnError(file, () => file.read(bytes, 0));
+    await file.read(bytes, 0);
     const copies = COPY_AT.map((at) => decodeCopy(bytes.subarray(at, at + SLOT_BYTES)));
     const best = copies.reduce((a, b) => ((b?.sequence ?? 0) > (a?.sequence ?? 0) ? b : a));
     if (best === undefined) {
@@ -152,10 +156,8 @@ export class StateFile {
     const whole = encodeCopy(best.hard, best.sequence);
     for (const [i, at] of COPY_AT.entries()) {
       if (copies[i]?.sequence === best.sequence) continue;
-      await closeOnError(file, async () => {
-        await file.write(whole, at);
-        await file.sync();
-      });
+      await file.write(whole, at);
+      await file.sync();
     }
     const mark = decodeMark(bytes.subarray(MARK_AT, MARK_AT + MARK_BYTES));
     return new StateFile(file, fsync, { ...best, mark });
