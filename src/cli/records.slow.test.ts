@@ -146,3 +146,10 @@ test("the help has a command's own options first, and no former spellings", asyn
     assert.doesNotMatch(stdout, /ndjson|"lines"/);
   }
 });
+
+test("produce warns that --format does not apply to --value", async (t) => {
+  const cli = await withOrders(t);
+  const { stderr } = await cli("produce --format base64 --value aGk=");
+  assert.match(stderr, /--format base64 applies only to standard input/);
+  assert.equal((await cli("consume --last 1")).stdout, "aGk=\n");
+});

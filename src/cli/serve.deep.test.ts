@@ -233,6 +233,19 @@ describe("dev", () => {
     assert.doesNotMatch(stderr, /ends-soon/);
   });
 
+  test("warns if a change of --replicas leaves earlier data unused", async (t) => {
+    const dataDir = makeFolder(t);
+    const messagesWith = async (replicas: string): Promise<string> => {
+      const run = beginCli(["dev", "--replicas", replicas, "--data-dir", dataDir], FREE_PORTS);
+      await run.says(/ready: /);
+      run.signal("SIGTERM");
+      return (await run.ended).stderr;
+    };
+    assert.doesNotMatch(await messagesWith("1"), /does not use/);
+    assert.match(await messagesWith("3"), /data of a single server.*remove --replicas/);
+    assert.match(await messagesWith("1"), /data of a cluster.*set --replicas/);
+  });
+
   test("--replicas 3 has no Kafka port if another program uses the first one", async (t) => {
     pretendTaken(t, 9092);
     const run = beginCli(["dev", "--replicas", "3"], { ...FREE_PORTS, PROGLOG_KAFKA_PORT: "" });

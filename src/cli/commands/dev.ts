@@ -1,4 +1,5 @@
 import { randomBytes } from "node:crypto";
+import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import * as path from "node:path";
@@ -7,7 +8,8 @@ import { misconfigured } from "#base";
 import { folderRemovalRetries } from "../../base/limits.ts";
 import { addAgentOptions, configOf, type ServerOptions } from "../agent-options.ts";
 import { makeDevSecurity } from "../certificates/dev-security.ts";
-import type { Run } from "../run.ts";
+import { notice } from "../output/notice.ts";
+import type { Context, Run } from "../run.ts";
 import { devName, serveCluster } from "../serve-cluster.ts";
 import { serve, untilSignal } from "../serve.ts";
 import * as limits from "../limits.ts";
@@ -67,6 +69,7 @@ export function define(command: Command, run: Run): void {
               `the data in ${throwAway} is deleted on exit; to keep it, set --data-dir`,
             );
           }
+          warnOfUnusedData(context, config.dataDir, count);
           await untilSignal(context, () =>
             count === 1
               ? serve(context, config, security)
@@ -79,6 +82,18 @@ export function define(command: Command, run: Run): void {
         }
       }),
     );
+}
+
+/** A single server uses the data directory itself, but the servers of a cluster each use a subdirectory. */
+function warnOfUnusedData(context: Context, dataDir: string, count: number): void {
+  const unused = count === 1 ? path.join(dataDir, devName(0)) : dataDir;
+  if (!existsSync(path.join(unused, "meta.json"))) return;
+  const owner = count === 1 ? "a cluster" : "a single server";
+  const remedy = count === 1 ? "set --replicas to the size of that cluster" : "remove --replicas";
+  notice(
+    context,
+    `${dataDir} contains the data of ${owner}, which this run does not use; to use it, ${remedy}`,
+  );
 }
 
 function countOf(replicas: string): number {

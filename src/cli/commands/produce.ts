@@ -197,6 +197,12 @@ async function* recordsOf(
     return;
   }
   if (options.value !== undefined) {
+    if (options.format !== "value") {
+      notice(
+        context,
+        `--format ${options.format} applies only to standard input, so each --value is appended as plain text`,
+      );
+    }
     const readValue = readerOf(context, "value", options.keySeparator);
     for (const [at, value] of options.value.entries()) {
       const record = readValue(Buffer.from(value), `--value number ${at + 1}`);
@@ -267,7 +273,7 @@ function readerOf(context: Context, format: Format, keySeparator: string | undef
     const at = Buffer.from(line.buffer, line.byteOffset, line.length).indexOf(separator);
     if (at < 0) {
       warn(
-        `${where} has no key separator: such lines are appended as values without a key of their own`,
+        `${where} has no key separator, so all of it is used as the value. This warning is not repeated`,
       );
       return { value: decode(line, where) };
     }

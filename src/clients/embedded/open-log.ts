@@ -2,7 +2,10 @@ import {
   ALL_PARTITIONS,
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
+  describeType,
+  describeValue,
   ENTRY_TYPE,
+  invalid,
   isUnlimited,
   membersOf,
   offsetOutOfRange,
@@ -47,12 +50,12 @@ export interface OpenLogOptions extends Omit<
   | "sortedChunkBytes"
 > {
   /**
-   * Deletes the oldest segments, but keeps at least this many bytes. 0 means `"unlimited"`.
+   * Deletes the oldest records of the topic `default`, but keeps at least this many bytes. 0 means `"unlimited"`.
    * @defaultValue `"unlimited"`
    */
   readonly retentionBytes?: RetentionLimit;
   /**
-   * Deletes segments whose last record is older than this. 0 means `"unlimited"`.
+   * Deletes records of the topic `default` that are older than this. 0 means `"unlimited"`.
    * @defaultValue `"unlimited"`
    */
   readonly retentionMs?: RetentionLimit;
@@ -94,6 +97,11 @@ export async function openLog(
   directory: string,
   options: OpenLogOptions = {},
 ): Promise<EmbeddedLog> {
+  if (typeof directory !== "string") {
+    throw invalid(
+      `openLog() needs the path of a directory, as in openLog("./data"), not ${describeType(directory)}`,
+    );
+  }
   warnings.ofOptions("openLog()", options, OPTIONS);
   const data = await openDataDirectory(directory, {
     ...(options.disk === undefined ? {} : { disk: options.disk }),
@@ -154,7 +162,13 @@ function isOwn({ hardState }: Log, replicaId: number): boolean {
 function limitOf(options: OpenLogOptions, name: "retentionBytes" | "retentionMs"): number {
   const limit = options[name];
   if (limit === 0) warnings.once(zeroKeepsAll(`the option ${name} of openLog()`));
-  return limit === undefined || isUnlimited(limit) ? 0 : Number(limit);
+  if (limit === undefined || isUnlimited(limit)) return 0;
+  if (!Number.isNaN(Number(limit))) return Number(limit);
+  const unit = name === "retentionMs" ? "milliseconds" : "bytes";
+  warnings.once(
+    `the option ${name} of openLog() is ignored: it must be a number of ${unit} or "unlimited", not ${describeValue(limit)}`,
+  );
+  return 0;
 }
 
 /**

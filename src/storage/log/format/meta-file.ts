@@ -59,7 +59,12 @@ export function decodeMeta(bytes: Uint8Array, path: string): Meta {
   const record = recordFrom(bytes, path);
   const { formatVersion, clusterName, clusterId, name, replicaId, coldArchive } = record;
   const isCold = formatVersion === COLD_FORMAT_VERSION && typeof coldArchive === "string";
-  if (!Number.isSafeInteger(formatVersion)) throw unsupported(path, "it has no formatVersion");
+  if (!Number.isSafeInteger(formatVersion)) {
+    throw unsupported(
+      path,
+      "it has no formatVersion. If this file belongs to another program, choose another data directory",
+    );
+  }
   if (formatVersion !== FORMAT_VERSION && !isCold) {
     const found = `it has format ${String(formatVersion)}`;
     throw unsupported(
