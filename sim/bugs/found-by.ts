@@ -81,7 +81,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "late-answer-for-any-round": { rule: "I9", by: "scenario", name: "read-after-a-pause" },
   "barrier-before-applying": { rule: "I9", by: "scenario", name: "read-over-a-divergent-log" },
   "close-overtakes-read": { rule: "I10", by: "sim", subject: "replica", minutes: 0.3, seed: 1, replicas: 3 },
-  "unlisted-is-empty": { rule: "I6", by: "sim", subject: "replica", minutes: 0.3, seed: 1, replicas: 5 },
+  "unlisted-is-empty": { rule: "I6", by: "sim", subject: "replica", minutes: 0.3, seed: 31, replicas: 3 },
   "active-repair-needs-restart": { rule: "I11", by: "sim", subject: "replica", minutes: 0.3, seed: 1, replicas: 3 },
   "closed-too-soon": { rule: "X3", by: "sim", subject: "replica", minutes: 0.3, seed: 1, replicas: 3 },
   "uncommitted-topic-is-served": { rule: "T3", by: "sim", subject: "replica", minutes: 1, seed: 1, replicas: 3 },
