@@ -40,6 +40,8 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
   /** The number of replicas at the start. */
   readonly #replicas: number;
   readonly #companionOf: ((machine: ReplicaMachine) => Companion) | undefined;
+  /** The number of voters after the last completed membership change. */
+  #voterCount: number;
   #lastId: number;
   #sparesLeft = SPARES;
   #isChanging = false;
@@ -53,6 +55,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
     super(world, swarm);
     this.#companionOf = companionOf;
     this.#replicas = replicas;
+    this.#voterCount = replicas;
     this.#lastId = replicas;
     this.topicLog = this.swarm.topics ? new TopicLog(this.report) : undefined;
     if (this.topicLog !== undefined) this.#replayInto(this.topicLog);
@@ -129,7 +132,9 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
 
   override mayLoseDisk(machine: ReplicaMachine): boolean {
     const damaged = this.machines.filter(({ wasDamaged }) => wasDamaged).length;
-    const isMinority = damaged + 1 <= Math.floor((this.#replicas - 1) / 2);
+    // A removal lowers the fault limit: four voters have no quorum after the loss of two disks.
+    const voterCount = Math.min(this.#replicas, this.#voterCount);
+    const isMinority = damaged + 1 <= Math.floor((voterCount - 1) / 2);
     return !machine.wasDamaged && isMinority && !this.#isChanging;
   }
 
@@ -209,6 +214,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
         const { voters, votersOutgoing } = replica.status.configuration;
         const isSettled = votersOutgoing.length === 0;
         if (isSettled && isDone(voters.map((voter) => voter.replicaId))) {
+          this.#voterCount = voters.length;
           this.#isChanging = false;
         } else if (isSettled) {
           request(replica.members).catch((error: unknown) => {
