@@ -98,7 +98,7 @@ export class Readers {
   }
 
   /** Reads all partitions of a server from its disk, to their end. */
-  async readAll(broker: Broker): Promise<true> {
+  async readAll(broker: Broker, onProgress: () => void): Promise<true> {
     for (const target of TARGETS) {
       const reader = broker.served?.topics.partition(target);
       if (reader === undefined) continue;
@@ -106,6 +106,7 @@ export class Readers {
         const end = await this.#read(broker, reader, next, 64 * 1_024, undefined, false);
         if (end <= next) throw new Error(`a read at ${broker.machine.name} ends at ${end}`);
         next = Math.max(end, reader.lowestOffset);
+        onProgress();
       }
     }
     return true;

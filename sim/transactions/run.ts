@@ -20,6 +20,8 @@ const FETCHES_PER_MINUTE = 120;
 const RESTART_MS_MAX = 1_500;
 const SETTLE_MS = 30_000;
 const LOOK_MS = 250;
+/** A scan is restarted after an interval of this length in which none of its reads completes. */
+const SCAN_STALL_MS = 2_000;
 /** The last late request has arrived by then, and may have opened a transaction. */
 const LATE_MS = 2_500;
 /** For the interval of the leader's checks, and the commit of an abort. */
@@ -147,10 +149,26 @@ export class TransactionsRun {
     const { cluster, brokers } = stage;
     await play.until("all members agree", () => cluster.hasConverged(), SETTLE_MS);
     for (const { number, name } of cluster.members()) {
-      await this.#repeat(`${name} is read`, () =>
-        play.answer(this.readers.readAll(brokers[number - 1] as Broker), 8 * LOOK_MS),
-      );
+      await this.#repeat(`${name} is read`, () => this.#scan(brokers[number - 1] as Broker));
     }
+  }
+
+  /**
+   * Reads everything at one server. Resolves with undefined if the scan fails, stalls or exceeds `SETTLE_MS`. Hundreds
+   * of tiny segments take seconds on a slow disk, so a scan that makes progress must not be restarted.
+   */
+  async #scan(broker: Broker): Promise<true | undefined> {
+    const { play, stage } = this;
+    const endMs = stage.world.nowMs + SETTLE_MS;
+    const progress = { reads: 0, hasFailed: false };
+    const scan = this.readers.readAll(broker, () => (progress.reads += 1));
+    scan.catch(() => (progress.hasFailed = true));
+    while (stage.world.nowMs < endMs) {
+      const readsBefore = progress.reads;
+      if (await play.answer(scan, SCAN_STALL_MS)) return true;
+      if (progress.hasFailed || progress.reads === readsBefore) break;
+    }
+    return undefined;
   }
 
   /** K5. After an election, the wait begins again. */

@@ -11,7 +11,7 @@ import { TransactionsRun } from "./run.ts";
 import { NO_ANSWER, Session, type Dialect } from "./session.ts";
 import { Stage, type Mixture } from "./stage.ts";
 
-const CALM: Mixture = {
+export const CALM: Mixture = {
   swarm: { ...QUIET, tickMs: 50 },
   timeoutMs: 60_000,
   lateShare: 0,
