@@ -3,10 +3,11 @@
  * before most of that load. A limit that refuses or drops something must report it, for `alice` alone.
  */
 import assert from "node:assert/strict";
-import { PassThrough } from "node:stream";
-import { describe, test } from "node:test";
+import { PassThrough, Transform } from "node:stream";
+import { describe, mock, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { gzipSync } from "node:zlib";
+import { createGunzip, gzipSync } from "node:zlib";
+import type { Gunzip } from "node:zlib";
 import { CommandSender } from "../../src/agent/methods/command-sender.ts";
 import { ConnectionShares } from "../../src/agent/connection-shares.ts";
 import * as agentLimits from "../../src/agent/limits.ts";
@@ -144,6 +145,21 @@ async function compressed(size: number) {
   const offsets = { lowestOffset: 0, stableOffset: 4, highWatermark: 4, erasures: 0 };
   const log = { ...offsets, read: () => Promise.resolve([batch]) } as unknown as PartitionReader;
   return { batch, log };
+}
+
+/**
+ * Makes decompressions finish in the order in which they start. The server controls only the start order: while the
+ * kernel suspends the thread with bob's job, another thread can finish any number of alice's jobs.
+ */
+function gunzipInStartOrder(): Disposable {
+  let previous: Promise<unknown> = Promise.resolve();
+  const prototype = Object.getPrototypeOf(createGunzip().destroy()) as Gunzip;
+  const end = mock.method(prototype, "end", function (this: Gunzip, block: Uint8Array) {
+    void previous.then(() => Transform.prototype.end.call(this, block, "binary"));
+    previous = new Promise((resolve) => this.once("close", resolve));
+    return this;
+  });
+  return { [Symbol.dispose]: () => end.mock.restore() };
 }
 
 /** Resolves with the first record of a stream. */
@@ -293,11 +309,12 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
   },
   "threads that decompress appends": {
     run: async () => {
+      using _ordered = gunzipInStartOrder();
       const block = gzipSync("x");
       const order = await new Order().race(20, (subject) =>
         inflateInChunks(block, { bytesMax: 1, take: ignore, subject }),
       );
-      order.bobFollowsAtMost(10);
+      order.bobFollowsAtMost(3);
     },
   },
   "idempotent producers": {
@@ -417,14 +434,16 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
   },
   "threads that decompress for readers": {
     run: async () => {
+      using _ordered = gunzipInStartOrder();
       const { batch } = await compressed(512 * KiB);
-      (await new Order().race(12, (subject) => inflateRun([batch], subject))).bobFollowsAtMost(6);
+      (await new Order().race(12, (subject) => inflateRun([batch], subject))).bobFollowsAtMost(3);
     },
   },
   "large batches that are cut for a stream": {
     run: async () => {
+      using _ordered = gunzipInStartOrder();
       const { batch } = await compressed(2 * MiB + 2 * KiB);
-      (await new Order().race(10, (subject) => cutRun([batch], 0, subject))).bobFollowsAtMost(6);
+      (await new Order().race(10, (subject) => cutRun([batch], 0, subject))).bobFollowsAtMost(3);
     },
   },
   "memory for a large batch, which the meter takes back": {
