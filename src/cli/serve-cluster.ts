@@ -1,7 +1,7 @@
 import * as path from "node:path";
 import { parseAddress, startAgent } from "#agent";
 import type { Agent, AgentConfig, AgentOptions } from "#agent";
-import { formatAddress, unlessAborted, untilAborted } from "#base";
+import { formatAddress, misconfigured, unlessAborted, untilAborted } from "#base";
 import type { ProglogError } from "#base";
 import type { DevSecurity } from "./certificates/dev-security.ts";
 import type { Context } from "./run.ts";
@@ -10,6 +10,7 @@ import { version } from "./version.ts";
 
 /** Difference between the ports of one server and those of the next. */
 const PORT_STEP = 10;
+const PORT_MAX = 65_535;
 
 /** Names of the servers; `at` begins at 0. */
 export function devName(at: number): string {
@@ -27,6 +28,9 @@ export async function serveCluster(
   access?: DevSecurity,
 ): Promise<void> {
   const { signal, terminal } = context;
+  // Validate the last server's ports before the first server creates any data.
+  shiftedPorts(config, count - 1);
+  if (typeof config.kafkaPort === "number") shiftedPort(config.kafkaPort, count - 1);
   const agents: Agent[] = [];
   try {
     for (let at = 0; at < count; at++) {
@@ -56,7 +60,21 @@ function nextSettings(
   before: readonly Agent[],
 ): Partial<AgentConfig> {
   const at = before.length;
-  const shifted = (given: number): number => (given === 0 ? 0 : given + at * PORT_STEP);
+  return {
+    ...config,
+    ...shiftedPorts(config, at),
+    kafkaPort: kafkaPortOf(config.kafkaPort, before),
+    nodeName: devName(at),
+    dataDir: path.join(config.dataDir, devName(at)),
+    bootstrap: at === 0,
+    startJoinAddrs: before.map(({ gossipAddress }) => gossipAddress),
+    ...(json ? { logFormat: "json" as const } : {}),
+  };
+}
+
+/** Returns the ports and addresses of the server with the index `at`. Throws if a port is out of range. */
+function shiftedPorts(config: AgentConfig, at: number): Partial<AgentConfig> {
+  const shifted = (given: number): number => shiftedPort(given, at);
   const shiftedOptional = (given: number | "auto"): number | "auto" =>
     given === "auto" ? given : shifted(given);
   const shiftedAddress = (given: string): string => {
@@ -64,24 +82,27 @@ function nextSettings(
     return address === undefined ? given : formatAddress(address.host, shifted(address.port));
   };
   return {
-    ...config,
-    nodeName: devName(at),
-    dataDir: path.join(config.dataDir, devName(at)),
     bindAddr: shiftedAddress(config.bindAddr),
     rpcPort: shifted(config.rpcPort),
     httpPort: shiftedOptional(config.httpPort),
     healthPort: shiftedOptional(config.healthPort),
-    kafkaPort: kafkaPortOf(config.kafkaPort, before),
     advertiseKafkaAddr: shiftedAddress(config.advertiseKafkaAddr),
     externalPort: shiftedOptional(config.externalPort),
     advertiseExternalAddr: shiftedAddress(config.advertiseExternalAddr),
     kafkaExternalPort: shiftedOptional(config.kafkaExternalPort),
     advertiseKafkaExternalAddr: shiftedAddress(config.advertiseKafkaExternalAddr),
     serfRpcAddr: shiftedAddress(config.serfRpcAddr),
-    bootstrap: at === 0,
-    startJoinAddrs: before.map(({ gossipAddress }) => gossipAddress),
-    ...(json ? { logFormat: "json" as const } : {}),
   };
+}
+
+/** Returns the port of the server with the index `at`, given the first server's port. */
+function shiftedPort(first: number, at: number): number {
+  const port = first === 0 ? 0 : first + at * PORT_STEP;
+  if (port <= PORT_MAX) return port;
+  throw misconfigured(
+    `port ${first} is too high for --replicas: ports increase by ${PORT_STEP} per server, so ${devName(at)} ` +
+      `would need port ${port}, but the maximum is ${PORT_MAX}. Choose a lower port`,
+  );
 }
 
 /**
@@ -96,7 +117,7 @@ function kafkaPortOf(
   before: readonly Agent[],
 ): AgentConfig["kafkaPort"] {
   const [first] = before;
-  if (typeof given === "number") return given === 0 ? 0 : given + before.length * PORT_STEP;
+  if (typeof given === "number") return shiftedPort(given, before.length);
   if (first === undefined) return given;
   return first.kafkaAddress === undefined ? 0 : "auto";
 }

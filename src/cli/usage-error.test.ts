@@ -24,6 +24,8 @@ test("Kafka's flags, settings and tools get a hint that fits the command", async
     "mirror --consumer.config a": /use --from and --to/,
     "agent --override num.partitions=3": /use --kafka-topic-partitions/,
     "agent server.properties": /use --config-file/,
+    "dev ./data": /--data-dir DIRECTORY/,
+    serve: /proglog dev/,
     "dev --log-dirs a": /use --data-dir/,
     "kafka-consumer-groups.sh": /use proglog group/,
     "--data-dir a": /use proglog agent --data-dir/,

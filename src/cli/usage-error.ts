@@ -57,6 +57,9 @@ export function usageError(
 function extraArgumentHint(sentence: string, program: Command): string | undefined {
   const [name = ""] = program.args;
   if (!sentence.startsWith("proglog: too many arguments")) return undefined;
+  if (SERVER_COMMANDS.includes(name)) {
+    return "(Settings are flags, such as --data-dir DIRECTORY or --config-file FILE)";
+  }
   if (COMMANDS_WITH_SECRETS.includes(name)) return undefined;
   const command = invokedCommand(program);
   const extra = command.args[command.registeredArguments.length];

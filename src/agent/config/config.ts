@@ -163,7 +163,11 @@ async function readConfigFile(file: string): Promise<unknown> {
     }
     content = await readFile(file);
   } catch (cause) {
-    throw misconfigured(`${name}: ${ProglogError.from(cause).message}`, cause);
+    const problem =
+      (cause as NodeJS.ErrnoException).code === "ENOENT"
+        ? "does not exist (ENOENT): check the path in --config-file or PROGLOG_CONFIG_FILE"
+        : `cannot be read: ${ProglogError.from(cause).message}`;
+    throw misconfigured(`${name} ${problem}`, cause);
   }
   const text = decodeText(content, name, "CONFIGURATION");
   if (isProperties(text)) return text;

@@ -316,6 +316,7 @@ export const KAFKA_HINTS: KafkaHints = {
     ["consumer-groups groups", "use proglog group"],
     ["transactions", "use proglog transaction"],
     ["server-start broker", "use proglog agent"],
+    ["serve start run", "to start a server, use proglog dev or proglog agent", ""],
     ["delete-records", "use proglog cluster delete-before"],
     ["leader-election", "use proglog cluster transfer-leader"],
     ["metadata-quorum log-dirs features", "use proglog cluster status"],

@@ -1,5 +1,5 @@
 import { rejected } from "../errors.ts";
-import { describeType } from "../input/describe-value.ts";
+import { describeType, describeValue } from "../input/describe-value.ts";
 import type { RecordInput } from "../field-types.ts";
 import type { ProducerRecord } from "./append.ts";
 import { isBytes } from "./batch-write.ts";
@@ -19,23 +19,30 @@ export function encodeTexts(record: ProducerRecord, utf8: Utf8): RecordInput {
   const hasText =
     isText(value, "value") ||
     (key !== undefined && isText(key, "key")) ||
-    headers?.some((header) => isText(header.value, "header"));
+    headers?.some((header) => isText(header.value, header));
   if (hasText !== true && headers === record.headers) return record as RecordInput;
   return {
     value: toBytes(value, "value", utf8),
     key: key === undefined ? undefined : toBytes(key, "key", utf8),
     headers: headers?.map((header) => ({
       key: header.key,
-      value: toBytes(header.value, "header", utf8),
+      value: toBytes(header.value, header, utf8),
     })),
     timestampMs,
   };
 }
 
-function isText(field: string | Uint8Array | null, name: string): field is string {
+/** Identifies a record field in an error message. A header is identified by its key. */
+type FieldName = "key" | "value" | { readonly key: string };
+
+function describeField(name: FieldName): string {
+  return `a record's ${typeof name === "string" ? name : `header ${describeValue(name.key)}`}`;
+}
+
+function isText(field: string | Uint8Array | null, name: FieldName): field is string {
   if (typeof field === "string") return true;
   if (isBytes(field)) return false;
-  const message = `a record's ${name} must be a string, a Uint8Array or null, not ${kindOf(field)}`;
+  const message = `${describeField(name)} must be a string, a Uint8Array or null, not ${kindOf(field)}`;
   throw rejected(message);
 }
 
@@ -55,11 +62,15 @@ function kindOf(field: unknown): string {
 /** UTF-8 cannot encode an unpaired surrogate: it would be stored as U+FFFD. */
 const LONE_SURROGATE = /\p{Surrogate}/u;
 
-function toBytes(field: string | Uint8Array | null, name: string, utf8: Utf8): Uint8Array | null {
+function toBytes(
+  field: string | Uint8Array | null,
+  name: FieldName,
+  utf8: Utf8,
+): Uint8Array | null {
   if (!isText(field, name)) return field;
   const bytes = utf8(field);
   if (bytes.length === field.length || !LONE_SURROGATE.test(field)) return bytes;
-  const message = `a record's ${name} has an unpaired surrogate: the text was cut in the middle of a character`;
+  const message = `${describeField(name)} has an unpaired surrogate: the text was cut in the middle of a character`;
   throw rejected(message);
 }
 

@@ -59,7 +59,7 @@ describe("strings", () => {
         [{ value: "😀".slice(0, 1) }, /value has an unpaired surrogate/],
         [
           { value: null, headers: [{ key: "h", value: "\udc00" }] },
-          /header has an unpaired surrogate/,
+          /header "\w+" has an unpaired surrogate/,
         ],
         [
           { value: { id: 1 } },

@@ -72,11 +72,27 @@ export const JSON_OPTIONS: Readonly<Record<keyof JsonOptions, true>> = {
  */
 export function codecOf(given: Codec<never, unknown>): Codec<never, unknown> {
   const vendor = (given as Partial<StandardSchema> | null)?.["~standard"]?.vendor;
-  if (vendor === undefined) return given;
+  if (vendor === undefined) return hasCodecMethod(given) ? given : failingCodec(given);
   const isCodec = vendor === "zod" ? takesBytes(given as ZodSchema) : vendor !== "arktype";
   return isCodec && typeof given.decode === "function"
     ? given
     : json(given as unknown as StandardSchema);
+}
+
+/** A program that only produces or only consumes may define just one of the two methods. */
+function hasCodecMethod(given: Partial<Codec<never, unknown>> | null): boolean {
+  return typeof given?.encode === "function" || typeof given?.decode === "function";
+}
+
+/** Reports an argument that is not a codec on first use, because released versions accept it in `typed()` itself. */
+function failingCodec(given: unknown): Codec<never, unknown> {
+  const remedy = given === json ? "call it, as in typed(json())" : "for JSON, use typed(json())";
+  const fail = (): never => {
+    throw invalid(
+      `typed() expects a codec with encode and decode methods, not ${describeValue(given)}: ${remedy}`,
+    );
+  };
+  return { encode: fail, decode: fail };
 }
 
 interface ZodSchema {

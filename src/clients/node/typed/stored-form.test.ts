@@ -215,6 +215,11 @@ test("a schema in place of a codec means its JSON, unless it is a codec of bytes
   assert.equal(codecOf(hex as never), hex);
 });
 
+test("an argument of typed() that is not a codec is described in the error", () => {
+  assert.throws(() => codecOf(json as never).encode(1 as never), /not a function: call it/);
+  assert.throws(() => codecOf("json" as never).decode(Buffer.of()), /not "json": for JSON, use/);
+});
+
 test("an asynchronous function of zod that fails for a changed copy leaves no unhandled rejection", async () => {
   const schema = z.object({ user: z.coerce.string() }).transform(async ({ user }) => {
     await Promise.resolve();
