@@ -144,7 +144,13 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
       onEvent,
       signal,
     });
-    const clients = Promise.all(parts.map(async (part) => part.run?.()));
+    const running = new Set(FEATURES.map(({ name }) => name));
+    const clients = Promise.all(
+      FEATURES.map(async ({ name }, at) => {
+        await parts[at]?.run?.();
+        running.delete(name);
+      }),
+    );
     void keepTime(waits, watch, signal);
     await Promise.race([warmedUp(waits, journal), clients]);
     void untilEnough(runMs, lacks, tell, signal).then(() => faultsOver.abort());
@@ -156,7 +162,10 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
     healedMs = await heal(lab, watch, journal);
     loadOver.abort();
     await within(WRITERS_PATIENCE_MS, clients, () =>
-      journal.violate("unanswered", "clients still wait for answers after the end of all faults"),
+      journal.violate(
+        "unanswered",
+        `all faults have ended, but the clients of these features still wait: ${[...running].join(", ")}`,
+      ),
     );
     tell("the clients have ended");
     for (const [at, part] of parts.entries()) {

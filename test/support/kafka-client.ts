@@ -12,6 +12,8 @@ import {
 import { takeFrames } from "../../src/protocols/kafka/testing/take-frames.ts";
 import { WireReader, WireWriter } from "../../src/protocols/kafka/wire.ts";
 
+const KEEPALIVE_MS = 3_000;
+
 /** A connection to the port for Kafka's clients that sends any request, in any order. */
 export class KafkaClient implements Disposable {
   readonly closed: Promise<unknown>;
@@ -35,6 +37,9 @@ export class KafkaClient implements Disposable {
     const socket = ca === undefined ? connect(at) : connectTls({ ...at, ca, ...pair });
     socket.on("error", () => undefined);
     await once(socket, ca === undefined ? "connect" : "secureConnect");
+    // A killed server resets the connection with a single packet. If a congested link drops that packet, only a
+    // keepalive probe can end the wait for a response.
+    socket.setKeepAlive(true, KEEPALIVE_MS);
     return new KafkaClient(socket);
   }
 
