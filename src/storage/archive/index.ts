@@ -1,8 +1,9 @@
 /**
  * # storage/archive: backups, the continuous archive, and restoring from both
  *
- * An archive is one more copy of the committed entries, with segment boundaries of its own. Its
- * objects never change, except `head`, which is replaced by compare-and-swap.
+ * An archive is a copy of the log's committed entries in an object store. It groups the entries into packs, whose
+ * boundaries need not match the log's segments. Objects are immutable, except for `head`, the root of the catalog,
+ * which is updated by compare-and-swap.
  */
 export * as limits from "./limits.ts";
 export {

@@ -13,7 +13,7 @@ export const listedErasuresMax = 20_000;
 export const headBytesMax: number = 4 * MiB;
 /** The number of rows (one per pack) in a catalog page. `head` stores the newest rows until they fill a page. */
 export const pageRowsMax = 4_096;
-/** The maximum number of concurrent reads of pages or tail object rows. */
+/** The maximum number of concurrent requests when reading catalog pages or object footers. */
 export const catalogReadsMax = 16;
 /** The maximum number of attempts to read an archive. A read restarts if the writer concurrently deletes an object. */
 export const viewAttemptsMax = 32;
@@ -48,7 +48,7 @@ export const packBytesMax: number = 129 * MiB;
 export const spoolMemoryBytesMax: number = MiB;
 /** The size of one read or write of a spool file. */
 export const spoolBlockBytes: number = MiB / 2;
-/** The free space that a disk needs to hold spool files. A backup uses two of them at a time. */
+/** A spool file is created only on a disk with this much free space. A backup uses two spool files at a time. */
 export const spoolFreeBytesMin: number = 3 * packBytesMax;
 /**
  * Each read of the log is sized to fit this many entries, estimated from the size of the previous entry. The read size
@@ -57,7 +57,10 @@ export const spoolFreeBytesMin: number = 3 * packBytesMax;
  */
 export const readEntriesMin = 16;
 export const readBytesMax: number = 2 * MiB;
-/** A pack is rewritten, or merged on its own, if removed records are at least this fraction of its entries. */
+/**
+ * Rewriting a single pack to drop its removed records is worthwhile if that saves at least this fraction of its bytes.
+ * The same threshold applies to a merge with only one input pack.
+ */
 export const rewrittenFractionMin = 0.5;
 /**
  * The maximum total size of the live batches in packs that are merged together. It leaves enough room for framing and
@@ -65,8 +68,8 @@ export const rewrittenFractionMin = 0.5;
  */
 export const mergedPackBytesMax: number = 32 * MiB;
 /**
- * A pack with at most this many bytes of live records may be merged with any adjacent pack. That is cheap, because
- * downloading so little takes about one request.
+ * A pack with at most this many bytes of live records may be merged with any adjacent pack. Including such a small pack
+ * in a merge is cheap, because its live records can be downloaded with about one request.
  */
 export const smallPackBytesMax: number = 64 * 1024;
 /** A restore starts an fsync after this many bytes, so up to twice as many may be appended but not yet durable. */
@@ -83,16 +86,16 @@ export const readAheadObjectsMax = 16;
 export const emptiedEntryBytes = 144;
 export const packedEntryBytes = 8;
 /**
- * A restore rewrites its segments once the emptied entries that it has added reach both this size and this fraction of
- * the log.
+ * A restore rewrites segments to free the disk space taken by emptied entries (entries whose records were removed). It
+ * does so when the emptied entries appended since the last rewrite reach both this size and this fraction of the log.
  */
 export const restoreReclaimBytesMin: number = MiB;
 export const restoreReclaimFractionMin: number = 1 / 8;
 /** How many times an archive reader reloads `head` without making progress before it gives up. */
 export const rereadsMax = 8;
 /**
- * The approximate memory overhead of an entry. Each entry counts towards `restoreSyncBytes` with this plus its payload
- * size.
+ * The approximate memory overhead of an entry. A restore adds this overhead to each entry's payload size when it counts
+ * bytes towards `restoreSyncBytes`.
  */
 export const restoredEntryBytes = 256;
 /**
@@ -143,8 +146,8 @@ export const coldHeadAgeMsMax = 500;
 export const entryDownloadsMax = 8;
 
 /**
- * The capacity of the `ArchivedBatches` cache. Each object counts as one item, as does each topic or compaction copy in
- * it.
+ * The maximum number of items in the `ArchivedBatches` cache, which lists the topics and compaction copies that each
+ * archive object contains. An object counts as one item, plus one for each element of its list.
  */
 export const searchRememberedMax = 500_000;
 
@@ -180,7 +183,7 @@ export const sortedPacksMax = 16;
  */
 export const decodedDirectoryBytesMax: number = MiB / 4;
 /**
- * Sorting a chunk does not yield, so the event loop uses smaller chunks than a worker thread. A chunk of this size
- * takes about 10 ms.
+ * The maximum chunk size when a pack is sorted on the main thread. Sorting a chunk blocks the event loop, for about 10
+ * ms at this size. Worker threads can use larger chunks.
  */
 export const eventLoopChunkBytes: number = 1 * MiB;

@@ -47,7 +47,7 @@ export interface ClaimRequest {
   readonly kind: ArchiveKind;
   /** The id of the cluster that is claiming the archive. */
   readonly owner: string;
-  /** Absent if the log will be restored from the archive. */
+  /** The log to compare with the archive. Absent if the log will be restored from the archive after the claim. */
   readonly log?: ComparedLog | undefined;
   /** Allows the claim even if the log has already deleted entries that were never archived, which leaves a gap. */
   readonly allowsGap: boolean;
@@ -55,7 +55,7 @@ export interface ClaimRequest {
   readonly isTakeOver?: boolean;
   /** Allows a take-over even if the archive holds the only copy of some of the current owner's records. */
   readonly isForced?: boolean | undefined;
-  /** See `HeadSummary`. */
+  /** Whether to protect the archive from automatic take-over by a starting server (see `HeadSummary.isReserved`). */
   readonly isReserved?: boolean | undefined;
   /**
    * Set for a take-over at startup. `vacantEpoch` is the archive's epoch when the server found that the archive was not
@@ -77,7 +77,7 @@ export interface Claimed {
   readonly catalog: Catalog;
   /** The tail objects that previous writers uploaded. The sequence can have a gap where an object is missing. */
   readonly chain: TailChain;
-  /** The position after the last entry that could be read; undefined in an archive without any. */
+  /** The position after the archive's last readable entry. Undefined if the archive has no readable entries. */
   readonly end: Cursor | undefined;
 }
 
@@ -173,8 +173,8 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
   const previousEpoch = first.listing ? 0 : (request.beginsAnew?.previous?.head.epoch ?? 0);
   const epoch = Math.max(state.head.epoch, first.usedEpoch ?? 0, previousEpoch) + 1;
   const own = kind === "continuous" ? [{ epoch, end: Infinity }] : [];
-  // A take-over for a restore has no log. It keeps the previous `goalIndex`, so that the restore still sees that the
-  // previous owner had entries which the archive lacks.
+  // If the archive is taken over in order to restore it, the new owner has no log and no commit index yet. Keep the
+  // previous `goalIndex`, so that the restore can still detect that some committed entries were never archived.
   const goalIndex = request.log === undefined ? state.head.goalIndex : first.commitIndex;
   await catalog.update(({ head }) => {
     const tails = [...head.tails, ...own];
@@ -224,7 +224,10 @@ export function firstUploadUnfinished(
   );
 }
 
-/** Throws `CONFIGURATION` if the archive is of another kind, or of another cluster. */
+/**
+ * Throws `CONFIGURATION` if the request may not claim this archive, because the archive is of the wrong kind (backup or
+ * continuous) or belongs to another cluster.
+ */
 export function checkOwner(store: NamedStore, head: HeadSummary, request: ClaimRequest): void {
   const { location } = store;
   if (request.start !== undefined && head.isReserved) {

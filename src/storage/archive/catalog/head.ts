@@ -1,4 +1,7 @@
-/** The object `head`: the only one that is ever replaced. `docs/internals/format.md` describes its bytes. */
+/**
+ * Encodes and decodes `head`, the root object of an archive's catalog. Unlike packs, pages and tail objects, `head` is
+ * overwritten when the archive changes. `docs/internals/format.md` describes its binary format.
+ */
 import { crc32 } from "node:zlib";
 import {
   assert,
@@ -32,13 +35,19 @@ export const NO_OWNER = "";
 
 export type ArchiveKind = "backup" | "continuous";
 
-/** The first bytes of `head`. They have their own checksum, because servers read them often. */
+/**
+ * The fields at the start of `head`. Servers poll them often, so they have a separate checksum and can be read without
+ * downloading the rest of `head`.
+ */
 export interface HeadSummary {
   /** A random id that distinguishes this archive from an earlier one in the same location. */
   readonly archiveId: number;
-  /** Random for each write, so that a writer can tell whether a write without a response took effect. */
+  /**
+   * A random value that changes with each write of `head`. If the response to a write is lost, the writer reads this
+   * value back to find out whether the write took effect.
+   */
   readonly token: number;
-  /** Raised by each claim. Only the writer of this epoch may change the archive. */
+  /** A fencing token that increases whenever a writer claims the archive. Only that writer may make changes. */
   readonly epoch: number;
   /** The index after the last pack; 0 if there is none. */
   readonly packsEnd: number;
@@ -64,7 +73,10 @@ export interface HeadSummary {
 }
 
 export interface Head extends HeadSummary {
-  /** The log's commit index at the last claim. If the archive ends before it, a backup or upload is unfinished. */
+  /**
+   * The log's commit index when a writer last claimed the archive. Until the archive reaches this index, that writer's
+   * backup or upload counts as unfinished.
+   */
   readonly goalIndex: number;
   /**
    * Whether the initial upload of the log was still unfinished at the last claim. The initial upload is finished once
@@ -91,12 +103,12 @@ export interface Head extends HeadSummary {
    * uploaded in any other epoch.
    */
   readonly tails: readonly TailEpoch[];
-  /** Erasures whose records can still be in packs. */
+  /** The pending erasures. Packs may still contain the records that they erase. */
   readonly erasures: readonly KnownErasure[];
 }
 
 export interface PageLink extends RowName {
-  /** The index of the first entry in its first pack. */
+  /** The index of the first entry in the page's first pack. */
   readonly firstIndex: number;
   readonly rowCount: number;
   /** CRC-32 of the page. */

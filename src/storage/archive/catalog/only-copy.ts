@@ -16,7 +16,7 @@ import type { HeadSummary } from "./head.ts";
  * or servers would reject the archive.
  */
 const ID_KEY = "tiering";
-/** Sixteen digits, plus a line ending if an operator wrote the object by hand. */
+/** The maximum size of the `ID_KEY` object: 16 digits, plus a line ending in case an operator wrote it by hand. */
 const ID_BYTES_MAX = 18;
 
 /** Describes how a server with cold segments depends on its archive. */
@@ -56,8 +56,8 @@ export function peekHead(options: CommandOptions): Promise<HeadSummary | undefin
 }
 
 /**
- * Returns an error if the store does not contain the archive with the id `archiveId`. Returns undefined if it does, or
- * if `archiveId` is undefined because the server has no cold segments.
+ * Checks that the store contains the archive `archiveId`, which holds this server's cold segments. Returns an error if
+ * that archive is not there. A server without cold segments has no `archiveId`, and always passes the check.
  */
 export function wrongArchive(
   store: NamedStore,

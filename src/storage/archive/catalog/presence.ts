@@ -17,7 +17,7 @@ import { PROBE_PREFIX } from "../stores/conditions.ts";
 import type { CatalogPorts } from "./catalog.ts";
 import type { HeadSummary } from "./head.ts";
 
-/** No release treats an object with this prefix as part of the archive. */
+/** The key of the probe object. Every proglog version ignores keys with `PROBE_PREFIX` when it reads an archive. */
 const QUESTION_KEY = `${PROBE_PREFIX}owner`;
 const QUESTION = Uint8Array.of(1);
 
@@ -27,11 +27,12 @@ export async function respondToProbe(ports: CatalogPorts): Promise<void> {
   if (await isAsked(ports)) await retry(() => store.delete([QUESTION_KEY], { signal }));
 }
 
-/** Whether the owner responds within `ownerResponseMsMax`. */
+/** Uploads a probe object, and returns whether the archive's owner deletes it within `ownerResponseMsMax`. */
 export async function isOwnerRunning(ports: CatalogPorts, clock: Clock): Promise<boolean> {
   const { store, signal, retry } = ports;
   await retry(() => store.put(QUESTION_KEY, bodyOf(QUESTION), { signal }));
-  // Count only the time spent sleeping: while the store is failing, the owner cannot respond either.
+  // Only the sleeps between polls count towards the timeout. Time spent retrying store requests must not count, because
+  // the owner cannot delete the probe object during a store outage.
   for (
     let waitedMs = 0;
     waitedMs < limits.ownerResponseMsMax;

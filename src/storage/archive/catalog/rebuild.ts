@@ -178,9 +178,10 @@ async function erasuresOf(
   const { all } = erasureTable(found.flat());
   const last = packs.at(-1);
   if (all.length <= limits.headErasuresMax || last === undefined) return all;
-  // The packs contain more erasures than fit into `head`. They cannot all have been pending in the lost `head`, so some
-  // have already been applied. Keep those that may still be pending: the newest erasures, and those in the log state
-  // stored in the last pack. That is sufficient because the log delays dropping a pending erasure from its state.
+  // The packs contain more erasures than fit into `head`. All pending erasures did fit into the lost `head`, so some of
+  // these must already have been applied. Keep those that may still be pending: the erasures in the last pack's stored
+  // log state, plus as many of the newest as fit. The stored state covers the older pending erasures, because the log
+  // postpones discarding an erasure while it is pending.
   const side = await unlessDamaged(keyOf(last), () => readSide(ports, last));
   const remembered = side === undefined ? [] : erasuresIn(side.state);
   const newest = all.toSorted((a, b) => b.index - a.index);

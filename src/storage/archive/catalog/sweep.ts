@@ -167,8 +167,8 @@ export async function erasuresInKept(
   const first = firstIndexOfPack(key);
   const sought = erasures.filter(({ index }) => index > first);
   const later = packs.filter(({ before }) => before.index > first);
-  // The kept pack's end index is unknown. It may overlap several packs in the catalog and reach into a later gap, so
-  // assume that it extends to the end of the last gap.
+  // The key gives the pack's first index, but not its end index. The pack may overlap several packs in the catalog and
+  // reach into a later gap between them. To be safe, assume that it extends to the end of the catalog's last gap.
   const next = later.findLast(({ before }, at) => before.index !== later[at - 1]?.after.index);
   return next === undefined ? sought : erasuresBefore(ports, next, sought);
 }

@@ -22,11 +22,11 @@ export type ListableStore = Pick<ObjectStore, "get" | "list" | "location" | "com
 /** A snapshot of an archive's contents. It includes everything that was archived before the read began. */
 export interface ArchiveView {
   readonly head: Head;
-  /** In the order of their indexes. There can be gaps between them. */
+  /** The packs, sorted by first entry index. There can be gaps between their index ranges. */
   readonly packs: readonly Row[];
   /** The tail objects, which continue the last pack without a gap. The first one can begin inside that pack. */
   readonly tail: readonly Row[];
-  /** The erasures in `head` and in the whole tail. Every restore applies all of them. */
+  /** The pending erasures in `head`, plus the erasures in all tail objects. Every restore applies all of them. */
   readonly erasures: readonly KnownErasure[];
   /** The index after the last entry; 0 if there is none. */
   readonly nextIndex: number;
@@ -50,8 +50,9 @@ export function noArchive({ location }: ListableStore): ProglogError {
 }
 
 /**
- * Undefined only if the store has confirmed that the location is empty. Throws `DATA_LOSS` if `head`,
- * a page or a tail object is missing or damaged, and `CONFIGURATION` if the location has other files.
+ * Reads a snapshot of the archive's contents. Returns undefined only if the store confirms that the location is empty.
+ * Throws `DATA_LOSS` if `head`, a catalog page or a tail object is missing or damaged. Throws `CONFIGURATION` if the
+ * location contains unrelated files instead of an archive.
  */
 export async function readArchive(
   store: ListableStore,

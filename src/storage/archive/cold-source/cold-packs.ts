@@ -1,6 +1,6 @@
 /**
- * The archive's side of tiering: it tells the log which packs exist, and reads entries from them.
- * `storage/log/tiering/tiering.ts` explains tiering, and does the evictions.
+ * Connects tiered storage to the archive: reports to the log which entries are in packs, and reads entries from those
+ * packs. For an overview of tiering and for the code that evicts segments, see `storage/log/tiering/tiering.ts`.
  */
 import {
   assert,
@@ -105,7 +105,8 @@ export class ColdPacks implements ColdSource {
     const rows = listed?.verified(from.index, to.index) ?? [];
     const end = rows.at(-1)?.after;
     if (listed === undefined || end === undefined) return false;
-    // Evictions require ownership. Reads need only the archive's id, so that they keep working after `cluster recover`.
+    // Allow eviction only if this cluster owns the archive. Reads are less strict and check only the archive id, so
+    // that they keep working after `cluster recover` has changed the cluster id.
     if (listed.head.owner !== this.#options.log.clusterId) return false;
     try {
       // A matching cluster id does not prove that the packs hold this log's entries: a server started from a copied
@@ -318,8 +319,9 @@ export class ColdPacks implements ColdSource {
     const head = (await readHead(store, { signal }))?.head;
     const wrong = wrongArchive(store, head, reliance.archiveId);
     if (head === undefined) throw await this.#withoutHead(wrong);
-    // A rebuild can assign a new archive id, so the packs may be this server's own despite the mismatch. Do not mark
-    // the error as `absent`, which would let an operator give up their records as lost.
+    // A `head` without an owner was rebuilt, and a rebuild can assign a new archive id. The packs may therefore still
+    // hold this server's records although the id differs. Do not mark the error as `absent`, because that would allow
+    // an operator to declare those records lost.
     if (wrong !== undefined && head.owner === NO_OWNER) throw wrong;
     if (wrong !== undefined && head.owner !== this.#options.log.clusterId) throw absent(wrong);
     const known = previous?.head.archiveId === head.archiveId ? previous.pages : [];
@@ -351,8 +353,8 @@ export class ColdPacks implements ColdSource {
   }
 
   /**
-   * Adds the `absent` detail to the error if the store has no pack that starts at or after `index`. If there is such a
-   * pack, the error is returned unchanged, because rebuilding `head` would add that pack to the catalog.
+   * Marks the error as `absent` (the data is not in this location) if no stored pack starts at or after `index`. If
+   * such a pack exists, returns the error unchanged, because rebuilding `head` would make that pack readable again.
    */
   async #absentFrom(index: number, error: ProglogError): Promise<ProglogError> {
     try {

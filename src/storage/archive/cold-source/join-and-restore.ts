@@ -80,11 +80,11 @@ export interface ColdHistory {
   readonly lacksFirst?: boolean | undefined;
   /** The log state after the last of `packs`. */
   readonly marker: PrefixMarker;
-  /** Creates an empty producer table, the state that the layer above the log keeps in side files. */
+  /** Creates an empty producer table (the log's `SideState`), into which entries can be replayed. */
   readonly newState: () => SideState;
-  /** The packs that are known to be unreadable, by their first index. */
+  /** Maps the first entry index of each pack that is already known to be unreadable to the reason. */
   readonly known?: ReadonlyMap<number, Unreadable> | undefined;
-  /** Classifies the error of a pack that may be skipped, and rethrows any other error. */
+  /** Called when reading a pack fails. Return the reason to skip the pack, or throw to abort `resetCold`. */
   readonly passes: (error: unknown) => Unreadable;
   readonly onPassed?: ((passed: Passed) => void) | undefined;
 }
@@ -228,7 +228,7 @@ export interface JoinPlan {
  */
 export async function planJoin(options: ReadOptions): Promise<JoinPlan | undefined> {
   const { store, signal, retry } = commandPorts(options);
-  // Leave out the tail, which can have thousands of objects.
+  // Build a view of the packs only. The join does not need the tail objects, and there can be thousands to read.
   const view = await retry(() =>
     withListing(store, { signal }, ({ head, packs }) =>
       Promise.resolve({ head, packs, tail: [], erasures: head.erasures, nextIndex: head.packsEnd }),
@@ -264,7 +264,7 @@ function lacksFirstPack({ head, packs }: ArchiveView): boolean {
 
 export interface JoinOptions extends Omit<ReadOptions, "view">, JoinPlan {
   readonly log: Log;
-  /** Creates an empty producer table, the state that the layer above the log keeps in side files. */
+  /** Creates an empty producer table (the log's `SideState`), into which entries can be replayed. */
   readonly newState: () => SideState;
 }
 

@@ -50,7 +50,7 @@ export class ListedPacks {
     return ranges;
   }
 
-  /** The pack with this entry, or else the first one after it. */
+  /** Returns the pack that contains entry `index`. If no pack does, returns the first pack after that index. */
   from(index: number): Row | undefined {
     const { rows } = this;
     return rows[firstIndexWhere(rows.length, (at) => (rows[at] as Row).after.index > index)];
@@ -74,7 +74,7 @@ export class ListedPacks {
     return bytes;
   }
 
-  /** The end of the last verified pack that has no entries after `index`. */
+  /** Returns the end position of the newest verified pack whose last entry is at or before `index`. */
   verifiedEndUpTo(index: number): Cursor | undefined {
     const endIndex = Math.min(index + 1, this.head.verifiedEnd);
     return this.rows.findLast(({ after }) => after.index <= endIndex)?.after;

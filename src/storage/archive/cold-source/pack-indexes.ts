@@ -8,7 +8,7 @@ import { readOffsetIndex } from "../packs/stored.ts";
 import type { ReadAccess } from "../packs/stored.ts";
 import type { ByteRange } from "../stores/object-store.ts";
 
-/** The offset indexes of the packs that were read last. Concurrent reads share one download. */
+/** Caches the offset indexes of recently read packs. Concurrent requests for the same index share one download. */
 export class PackIndexes {
   readonly #access: ReadAccess;
   /** An LRU cache by object key, least recently used first. */

@@ -1,7 +1,7 @@
 import { concatBytes } from "#base";
 import type { ProglogError } from "#base";
 
-/** Reads given numbers of bytes from chunks of any size. */
+/** Reads exact byte counts from a stream, regardless of how the stream is split into chunks. */
 export class ChunkReader {
   readonly #chunks: AsyncIterator<Uint8Array>;
   readonly #cutOff: () => ProglogError;

@@ -64,7 +64,7 @@ export async function stateAfter(
   const state = new ReplayedState(await (isPassed ? readSideAfter : readSide)(access, pack), above);
   const frames = ({ entries }: Frames): void => {
     for (const entry of entries) {
-      // A tail object can begin inside the last pack.
+      // Do not apply an entry twice: the first tail object can overlap the last pack.
       if (entry.index === state.cursor.index && entry.index <= index) state.apply(entry);
     }
   };
@@ -173,7 +173,7 @@ export async function originalsIn(
     const halves = await inParallel(spans, async ({ from, to, parts }) => {
       const first = packs[from];
       if (first === undefined) return [];
-      // An erasure's entry always follows the records that it erases.
+      // Ignore erasures that were appended before these packs, because an erasure affects only earlier records.
       const sought = parts.filter(({ erasure }) => erasure.index > first.before.index);
       if (sought.length === 0) return [];
       if (to - from === 1) {
@@ -251,7 +251,10 @@ export async function reliableTopicsBefore(
   return flagsOfTable(topics).isIncomplete ? undefined : new TopicRows(topics);
 }
 
-/** For `catch`: one damaged or frozen pack must not stop the cleaner from processing the others. */
+/**
+ * A `catch` handler that returns undefined if a pack is damaged or in an offline storage class, and rethrows other
+ * errors. This keeps one unreadable pack from stopping the cleanup of the other packs.
+ */
 export function undefinedIfUnreadable(error: unknown): undefined {
   if (!isFrozen(error)) undefinedIfDamaged(error);
 }

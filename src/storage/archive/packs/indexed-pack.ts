@@ -100,7 +100,8 @@ export class IndexedPack {
   }
 
   /**
-   * Calls `take` for the entries with batches in these ranges and for some neighbours, in any order and possibly twice.
+   * Calls `take` for every entry that has a batch in one of these offset ranges. `take` may also receive neighbouring
+   * entries. Entries can arrive in any order, and more than once.
    */
   async readRanges(ranges: readonly Erasure[], take: TakeEntry): Promise<void> {
     const wanted = new Erasures();
@@ -122,7 +123,9 @@ export class IndexedPack {
     await this.#read(lookups, take);
   }
 
-  /** Calls `take` for all entries, and checks every byte. This needs no index, so it also reads a tail object. */
+  /**
+   * Calls `take` for every entry, and verifies the whole object. Also works for tail objects, which have no indexes.
+   */
   readAll(take: TakeEntry): Promise<void> {
     const frames = async ({ entries }: Frames): Promise<void> => {
       for (const entry of entries) await take(entry);
@@ -164,9 +167,9 @@ export class IndexedPack {
   }
 
   /**
-   * Returns the end position of the first download for the lookup at `position`. The lookup's last entry may be large
-   * and belong to another partition, so the download is capped, and `#readRun` fetches the rest only if needed. The cap
-   * does not apply if the large entry is the lookup's first entry.
+   * Returns the byte position at which the initial download for the lookup at `position` ends. The download is capped,
+   * because the lookup may end with a large entry of an unrelated partition. `#readRun` fetches the rest only if
+   * needed. If the lookup begins with a large entry, however, that entry is downloaded in full.
    */
   #firstEnd(offsets: OffsetIndex, position: number): number {
     const end = this.#endOf(offsets, position);
@@ -178,7 +181,10 @@ export class IndexedPack {
     return Math.max(ownEnd, Math.min(end, position + 2 * baseLimits.indexIntervalBytes));
   }
 
-  /** Returns a frame boundary in the `log` section by which all entries of the lookup at `position` have ended. */
+  /**
+   * Returns an upper bound on the byte position in the `log` section where the entries of the lookup at `position` end.
+   * The bound is always a frame boundary.
+   */
   #endOf(offsets: OffsetIndex, position: number): number {
     const later = offsets.row(firstRowFrom(offsets, position + baseLimits.indexIntervalBytes));
     return later?.position ?? this.#row.sectionBytes.log;

@@ -17,7 +17,7 @@ import type { ReadAccess } from "./stored.ts";
  */
 const NEAR_BYTES = baseLimits.indexIntervalBytes + logLimits.emptiedRunBytesWanted + 1024;
 
-/** The part of a pack's section `log` that has the frames of these entries. */
+/** Returns a byte range of the pack's `log` section that contains the entries from `fromIndex` to `toIndex`. */
 export function framesOf(
   offsets: OffsetIndex,
   row: Row,
@@ -25,8 +25,9 @@ export function framesOf(
   toIndex: number,
 ): ByteRange {
   const later = firstIndexWhere(offsets.rows, (at) => (offsets.row(at)?.index ?? 0) > toIndex);
-  // The next index row can be far away, because the last entry before it can be very large. But if entry `toIndex + 1`
-  // has no index row, it starts within `NEAR_BYTES` of the previous row, so the range can end there.
+  // The offset index lists only some entries. Ending the range at the next listed entry could download a very large
+  // entry that is not needed. If entry `toIndex + 1` is not listed, there is a tighter bound: that entry starts at most
+  // `NEAR_BYTES` after the previous listed entry.
   const isNextNear = toIndex + 1 < (offsets.row(later)?.index ?? row.after.index);
   const nearEnd = (offsets.row(later - 1)?.position ?? 0) + NEAR_BYTES;
   return {
@@ -93,7 +94,10 @@ export class PackSegment implements Indexed {
     return (await parts.aborted(file)) ?? this.#invalid();
   }
 
-  /** Reads entries from `fromIndex` with one request, which ends at the first index row after `maxBytes`. */
+  /**
+   * Reads about `maxBytes` of entries, starting at `fromIndex`, with one request. The byte range is rounded up to the
+   * next entry listed in the offset index.
+   */
   async entries(
     fromIndex: number,
     { maxBytes, toIndex = Infinity }: ReadEntriesOptions,

@@ -17,7 +17,7 @@ import { RUNS_BYTES_MAX } from "./row.ts";
  */
 export const CHUNK_ROW_BYTES = 20;
 
-/** A sorted chunk in the section `log`. */
+/** The byte range of a sorted chunk within a pack's `log` section. */
 export interface ChunkRange {
   readonly position: number;
   readonly sizeBytes: number;
@@ -37,7 +37,10 @@ export class PackSorter {
   #fromIndex = 0;
   #nextIndex = 0;
 
-  /** `onStored` gets the bytes of the section in order. They are valid only during the call. */
+  /**
+   * `onStored` is called with successive pieces of the `log` section, after sorting. It must not keep a reference to
+   * the bytes, because their buffer is reused.
+   */
   constructor(chunkBytes: number, onStored: (bytes: Uint8Array) => void) {
     this.#chunkBytes = Math.min(chunkBytes, isMainThread ? limits.eventLoopChunkBytes : Infinity);
     this.#onStored = onStored;
@@ -52,7 +55,7 @@ export class PackSorter {
     }
   }
 
-  /** Returns the section `runs`, which is empty if no chunk is sorted. */
+  /** Flushes the last chunk, and returns the pack's `runs` section. That section is empty if no chunk was sorted. */
   end(): Uint8Array {
     this.#flush();
     if (this.#buffer !== undefined) freeBuffer(this.#buffer.buffer);
@@ -77,7 +80,8 @@ export class PackSorter {
   #flush(): void {
     const bytes = this.#buffer?.subarray(0, this.#length);
     if (bytes === undefined || bytes.length === 0) return;
-    // A directory is smaller than its chunk, so the chunk's size is a safe upper bound.
+    // Sort the chunk only if its directory will fit into the `runs` section. The directory's size is not known yet, but
+    // it is always smaller than the chunk, so use the chunk's size as an upper bound.
     const hasCapacity = this.#sectionBytes + CHUNK_ROW_BYTES + bytes.length < RUNS_BYTES_MAX - 4;
     if (hasCapacity && sortInPlace(bytes) === "sorted") {
       const row = new Uint8Array(CHUNK_ROW_BYTES);
@@ -99,7 +103,10 @@ export class PackSorter {
   }
 }
 
-/** The second pass. Takes the same frames, split at any boundaries, and sorts the chunks that the first pass chose. */
+/**
+ * The second sorting pass, which produces the bytes to upload. Sorts the byte ranges `chunks` that `PackSorter` chose
+ * in the first pass. `frames` must yield the same bytes as in the first pass, but may split them differently.
+ */
 export async function* sortedAgain(
   frames: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   chunks: readonly ChunkRange[],

@@ -40,7 +40,7 @@ import type { PackSpool, SpoolOptions } from "./spool.ts";
 /** A pack or tail object that has been built but has no object key yet. `named` assigns the key for the upload. */
 export interface Pack {
   readonly facts: RowFacts;
-  /** The erasures in the pack's entries, including entries that skips have replaced. */
+  /** The erasures appended within the pack's index range, even if skip entries have since replaced their entries. */
   readonly erasures: readonly KnownErasure[];
   /**
    * The erasures in the log state before the pack. If the archive has a gap before this pack, the writer uses them to
@@ -48,9 +48,9 @@ export interface Pack {
    */
   readonly earlierErasures: readonly KnownErasure[];
   /**
-   * The log eventually discards the offset ranges of old erasures. This is the entry index of the newest such erasure,
-   * or 0 if there is none. If that entry was never archived, the writer can no longer apply the erasure to the archive.
-   * The value comes from the log state before the pack or, for a sparse pack, after it.
+   * The entry index of the newest erasure whose offset ranges the log has discarded from its state, or 0 if none. If
+   * that erasure's entry was never archived, the writer can no longer tell which records to erase from the archive. A
+   * normal pack takes this value from its initial log state, and a sparse pack from its final log state.
    */
   readonly forgottenIndex: number;
   /**
@@ -73,7 +73,10 @@ export interface NamedPack {
   readonly body: ObjectBody;
   /** Set if a worker thread can upload the object straight from the log's files. */
   readonly inFiles?: BodyInFiles;
-  /** Set instead of `inFiles` if a worker thread holds the body. Resolves with true if the object is stored. */
+  /**
+   * Uploads the object from the worker thread that holds its body, and resolves with true on success. An object that
+   * has this function has no `inFiles`.
+   */
   readonly putInThread?: (signal: AbortSignal | undefined) => Promise<boolean | undefined>;
   /** Frees the memory that holds a tail object's frames. Must not be called while the object is being uploaded. */
   readonly free?: () => void;
@@ -112,7 +115,7 @@ export interface PackOptions extends SpoolOptions {
   /** Whether to compute the body's MD5 digest while building the pack. Set this if the store requires the digest. */
   readonly needsMd5?: boolean | undefined;
   readonly inThread?: InThread | undefined;
-  /** Sorts the pack by partition, in chunks of this size. That needs `SORTED_LEVEL`. */
+  /** If set, the pack is sorted by partition, in chunks of this size. Requires the feature level `SORTED_LEVEL`. */
   readonly sortedChunkBytes?: number | undefined;
   /**
    * Fetches the log state before entry `index` from the archive, if it is stored there. The local log cannot compute
@@ -152,7 +155,7 @@ export function nextStateIndex({ details }: ProglogError): number | undefined {
 
 type Chunks = ObjectBody["chunks"];
 
-/** Accumulates the statistics about entries that are stored in an object's row. */
+/** Accumulates statistics over the entries of a pack or tail object. They are written to the object's footer. */
 export class EntryFacts {
   readonly erasures: Erasures = new Erasures();
   readonly copied: CopiedRanges = new CopiedRanges();
@@ -180,8 +183,9 @@ export class EntryFacts {
   }
 
   /**
-   * Adds the erasures with an entry index of at least `firstIndex` from `end`, the log state after a sparse pack. Their
-   * removal entries may have been replaced by skip entries, so scanning the pack's entries would miss them.
+   * Copies erasures from `end`, the log state after a sparse pack, if they were appended at or after `firstIndex`.
+   * Scanning the pack's entries could miss these erasures, because skip entries may have replaced their removal
+   * entries.
    */
   addErasuresOf(end: PrefixMarker, firstIndex: number): void {
     for (const erasure of erasuresIn(end.state)) {
@@ -218,7 +222,7 @@ export class EntryFacts {
   }
 }
 
-/** Computes the row and the indexes of a pack. It does not keep the entries. */
+/** Computes a pack's footer and indexes as entries are added. The builder does not keep the entries in memory. */
 export class PackBuilder {
   readonly entries: EntryFacts;
   readonly #start: PrefixMarker;

@@ -31,8 +31,8 @@ export interface RowFacts {
   readonly before: Cursor;
   readonly after: Cursor;
   /**
-   * The index of the log start before and after the entries. In a tail object, `logStartBefore` is 0, and so is
-   * `logStartAfter` unless one of its entries sets the log start.
+   * The log start index before the object's first entry, and after its last entry. In a tail object, `logStartBefore`
+   * is always 0, and `logStartAfter` is nonzero only if one of the object's entries sets the log start.
    */
   readonly logStartBefore: number;
   readonly logStartAfter: number;
@@ -53,7 +53,7 @@ export interface RowFacts {
   readonly featureLevel: number;
   /** The number of offset ranges that are erased by the removal entries in this object. */
   readonly erasureCount: number;
-  /** The size of the batches that are not emptied. */
+  /** The total size of the object's batches, excluding batches that were emptied because their records were removed. */
   readonly batchBytes: number;
   /** The original size of the `default` topic's batches, including records that have since been removed. */
   readonly defaultBytes: number;

@@ -1,4 +1,7 @@
-/** Reads parts of a sorted pack through its section `runs`, which has the directories of all its chunks. */
+/**
+ * Reads parts of a sorted pack. The pack's `runs` section has one directory per chunk, which tells where each
+ * partition's batches are stored in that chunk.
+ */
 import { crc32 } from "node:zlib";
 import { type Clock, getU32, getU64, Semaphore } from "#base";
 import { CHUNK_HEAD_BYTES, ChunkCache, decodeDirectory, readChunkHead } from "#storage/log";
@@ -55,7 +58,7 @@ export class SortedPack {
     return this.#chunks.reduce((sum, { directoryBytes }) => sum + directoryBytes, 0);
   }
 
-  /** Frees the decoded directories. `runsOf` decodes them again on demand. */
+  /** Frees each chunk's decoded directory (its list of runs). `runsOf` decodes the directories again on demand. */
   dropRuns(): void {
     for (const chunk of this.#chunks) chunk.runs = undefined;
   }
@@ -79,7 +82,7 @@ export class SortedPack {
     });
   }
 
-  /** A range of the section `log`, as it would be without sorting. */
+  /** Reads a byte range of the `log` section. Both the range and the result are in the original, unsorted order. */
   async frames(download: Download, { from, to }: ByteRange): Promise<Uint8Array> {
     const read = async (into: Uint8Array, position: number): Promise<number> => {
       const start = this.#logPosition + position;

@@ -47,19 +47,19 @@ export interface SourceState {
   readonly featureLevel: number;
   /** The first entry that the log still has. */
   readonly firstIndex: number;
-  /** At least the index of every entry that was acknowledged before the read barrier began. */
+  /** The commit index. It covers every entry that was acknowledged before the read barrier began. */
   readonly commitIndex: number;
 }
 
 /**
- * What a backup run needs of a log. Reads throw `OFFSET_OUT_OF_RANGE` if retention has deleted
- * their entries meanwhile, and `DATA_LOSS` if those are damaged.
+ * The interface through which a backup reads a log. A read throws `OFFSET_OUT_OF_RANGE` if retention has already
+ * deleted the requested entries, and `DATA_LOSS` if the entries are damaged.
  */
 export interface BackupSource {
   barrier(signal?: AbortSignal): Promise<SourceState>;
   /**
-   * The position before the entry `index`, with the term and the time of the entry before it.
-   * Undefined unless `index` is between the first index and the commit index + 1.
+   * Returns the log position just before entry `index`, which includes the term and timestamp of entry `index - 1`.
+   * Returns undefined if `index` is below the log's first index or above the commit index + 1.
    */
   cursorAt(index: number, signal?: AbortSignal): Promise<KnownCursor | undefined>;
   /**
@@ -145,8 +145,8 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * Keeps the records from entry `index` on available to the archive writer, even if they are deleted for clients. This
-   * applies only while the disk has space. Pass `Infinity` to release all records.
+   * Keeps entry `index` and all later entries on disk so that they can still be archived, even if clients can no longer
+   * read their records. This protection lasts only while the disk has free space. Pass `Infinity` to lift it.
    */
   hold(index: number): void {
     this.#entries.hold(index);
@@ -156,7 +156,7 @@ export class PackSource implements BackupSource {
     return this.#options.newState();
   }
 
-  /** The last index of each closed, committed segment from `fromIndex` on: where packs can end. */
+  /** Returns the last index of each closed, committed segment from `fromIndex` on. A pack can end at any of them. */
   segmentEnds(fromIndex: number): readonly number[] {
     return this.#entries.segmentEnds(fromIndex);
   }
@@ -253,7 +253,8 @@ export class PackSource implements BackupSource {
     if (sparse !== undefined && !isSamePlace(after, cursorOfMarker(sparse.end))) {
       throw otherEntries(after.index - 1);
     }
-    // The upload must repeat the same reads to produce the same bytes.
+    // The upload reads the entries again, and must get the same bytes. So reuse the end position that the first read
+    // found, instead of checking again whether the segment is sparse.
     const sameEnd: EndOf = (index) =>
       Promise.resolve(index === sparse?.fromIndex ? sparse.end : undefined);
     const again = () =>
@@ -416,9 +417,11 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * Reads the entries of one object and yields their frames. A segment merge can make the segment sparse at any time,
-   * so `endOf` checks each read. Once it returns a log state, reading continues to exactly that state's position,
-   * ignoring `toIndex` and `bytesMax`. A sparse pack must store its final state, so it cannot end anywhere else.
+   * Reads the entries for one pack or tail object from the log, and yields their frames.
+   *
+   * A concurrent merge can make the segment sparse at any time, so `endOf` checks the result of each read. For a sparse
+   * segment, `endOf` returns a log state. Reading then ends exactly at that state's position, regardless of `toIndex`
+   * and `bytesMax`, because a sparse pack must store the log state after its last entry.
    */
   async *#reads(read: Read): AsyncGenerator<readonly Frames[]> {
     const { endOf, signal, erased } = read;

@@ -158,11 +158,14 @@ export interface ObjectVisitor {
    * Called with each group of decoded frames. Their checksums have been verified, but the pack's digest has not yet.
    */
   readonly frames: (frames: Frames) => Promise<void> | void;
-  /** Called last, for a sparse pack that is intact: the state after its entries. */
+  /** Called with the log state after a sparse pack's last entry, once the whole pack has been verified. */
   readonly after?: ((side: PrefixMarker) => Promise<void> | void) | undefined;
 }
 
-/** Reads and checks every byte of an object. It is intact only if this resolves. */
+/**
+ * Reads and verifies a whole object, passing its content to `visitor`. The object is known to be intact only once this
+ * resolves, because damage can still be found after `visitor` has been called.
+ */
 export async function readObject(
   access: ReadAccess,
   row: Row,
@@ -204,7 +207,7 @@ export async function readObject(
       throw damaged("its footer does not match the catalog");
     }
     if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");
-    // Reading to the end lets a store use the connection again.
+    // Read the body to its end, so that the store can reuse the connection.
     await reader.isAtEnd();
     if (end !== undefined) await visitor.after?.(end);
   } finally {
@@ -383,7 +386,7 @@ export async function* entriesAt(
         if (entries.length === 0) continue;
         yield entries;
         if (next <= lastIndex) continue;
-        // Reading to the end lets a store use the connection again.
+        // If little of the body is left, read it to its end, so that the store can reuse the connection.
         if (leftBytes <= logLimits.copyStepBytes) {
           await reader.bytes(leftBytes).then(() => reader.isAtEnd());
         }
@@ -420,7 +423,7 @@ export const framesJob: Job<
           bytes.set(chunk, received);
           received += chunk.length;
         }
-        // Reading to the end lets a store use the connection again.
+        // Read the body to its end, so that the store can reuse the connection.
         await reader.isAtEnd();
       } finally {
         await reader.close();

@@ -1,6 +1,7 @@
 /**
- * Builds and uploads packs and tail objects in another thread, which reads the log's files itself. The objects have the
- * same bytes as those of `PackSource`, which also handles every case that the jobs reject (see `stores/threads.ts`).
+ * Builds and uploads packs and tail objects in a worker thread, which reads the log's files directly. If the thread
+ * cannot build an object, `PackSource` builds it on the main thread instead (see `stores/threads.ts`). Both paths
+ * produce identical bytes.
  */
 import { assert, concatBytes, freeChunk, NOT_RETRYABLE, ProglogError } from "#base";
 import type { Job } from "#base";
@@ -30,7 +31,7 @@ export interface Built {
 }
 
 interface BuiltTail extends Built {
-  /** Each element has its own buffer. */
+  /** The encoded entries. No two elements share an underlying buffer. */
   readonly frames: Uint8Array[];
 }
 
@@ -149,8 +150,8 @@ type PutInput = StoreInput & Omit<ObjectBody, "chunks"> & { key: string; inFiles
 export const putJob: Job<PutInput, boolean> = {
   name: "archive.put",
   async run({ store, key, sizeBytes, md5, inFiles }, signal) {
-    // The S3 store sends each chunk before it takes the next, so the buffer can be reused. The directory store collects
-    // several chunks.
+    // Reuse the read buffer only for S3, which sends each chunk before it requests the next. The directory store
+    // gathers several chunks into one write, so reusing the buffer would overwrite chunks that are not written yet.
     const how = { signal, reusesMemory: store.kind === "s3" };
     const body = { sizeBytes, md5, chunks: () => chunksOf(inFiles, sizeBytes, how) };
     await storeAt(store).put(key, body, { signal });
@@ -194,7 +195,10 @@ async function* framesOf(
   if (leftBytes > 0 || found !== checksum) throw changed();
 }
 
-/** Wraps a job's result as a `Pack`. `frames` yields its frames on the event loop. */
+/**
+ * Wraps an object that a worker thread has built as a `Pack`. `frames` supplies the encoded entries in case the main
+ * thread has to read the object's body.
+ */
 export function packOf(
   { row, md5, inFiles }: Built,
   frames: ObjectBody["chunks"],

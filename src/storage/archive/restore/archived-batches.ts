@@ -46,8 +46,9 @@ export interface BatchSearch {
 interface Content {
   readonly id: number;
   /**
-   * The partition that the records belong to. For records that compaction copied, this is the partition that they came
-   * from. A pack has only one `Content` per topic, whose `origin` is the topic's first partition.
+   * The partition that the records belong to. For records that compaction copied, this is the partition that they were
+   * copied from. In a pack, a single `Content` stands for all partitions of a topic, and `origin` is then the first
+   * one.
    */
   readonly origin: PartitionId;
   /** The topic name for `origin`. Undefined for a tail object, which stores no topic state to look it up in. */
@@ -150,8 +151,8 @@ export class ArchivedBatches {
           : (this.#contents.get(keyOf(row)) ??
             this.#remember(row, await contentsOf(pass, row, pack)));
       const ranges = contents.flatMap((content) => wantedOf(pass, content));
-      // Bound each range by the partition's end offset. Otherwise the read must also fetch the entry after the last
-      // batch.
+      // Clamp each range to the offset at which its partition ends in this pack. The reader can then recognise the last
+      // batch, and need not download the following entry to look for more.
       const ends = ranges.length > 0 && next ? await reliableTopicsBefore(access, next) : undefined;
       const ended = ranges.flatMap((range) => {
         const to = Math.min(range.to, ends?.find(range)?.nextOffset ?? Infinity);

@@ -54,8 +54,8 @@ export interface LossReport {
   readonly frozenPacks: readonly string[];
   readonly ranges: readonly LostRange[];
   /**
-   * Set only if entries of the last pack are lost, along with their topic changes. Topics created in that pack get
-   * substitute names, which `renamedTopics` lists.
+   * Set only if the log state had to be guessed, because entries of the last pack are lost. The names of the topics
+   * that those entries created are then unknown. `renamedTopics` lists the substitute names that the restore gave them.
    */
   readonly guessed?: { readonly renamedTopics: readonly string[] };
 }
@@ -83,8 +83,8 @@ export async function restoreBehindLosses(options: BehindLossesOptions): Promise
       const intactCount = rows
         .filter((row) => faults.get(row)?.hasEntries === true)
         .reduce((count, { before, after }) => count + after.index - before.index, 0);
-      // If only the packs' other sections are damaged, no records are lost: the log can download all of the segment's
-      // entries without using the packs' indexes.
+      // Report no loss if all entries in this range are intact, and only the packs' metadata sections are damaged. The
+      // log can still download these entries in full, which does not need the packs' indexes.
       if (intactCount === next.firstIndex - start.index) return;
       const kind = stretches.some(({ why }) => why === "lost") ? "lost" : "frozen";
       unread.push({ kind, start, side, next });

@@ -72,7 +72,7 @@ export class Chain {
     this.links = links;
   }
 
-  /** The link with this entry, or else the first one after it. */
+  /** Returns the link that contains entry `index`. If no link does, returns the first link after that index. */
   from(index: number): Link | undefined {
     const { links } = this;
     return links[firstIndexWhere(links.length, (at) => (links[at] as Link).lastIndex >= index)];
@@ -126,7 +126,10 @@ export class Chain {
     return ranges;
   }
 
-  /** The link's first exact index. The log start never decreases, so all later entries of the link are exact too. */
+  /**
+   * Returns the first index in `link` at which a restore reproduces the log exactly. The same then holds for all later
+   * indexes in `link`, because the log start never decreases.
+   */
   async #firstExactIn(link: Link): Promise<number> {
     if (isSparse(link.row)) return link.lastIndex;
     const before = Math.max(link.firstIndex, exactFrom(link, link.logStartBefore));

@@ -64,8 +64,9 @@ export function skipPacksAdvice({ view, store }: Reading): string {
 }
 
 /**
- * Returns `skipPacksAdvice` if skipping the object in the error would help, and otherwise an empty string. The last
- * pack cannot be skipped while it is in an offline storage class, because the restore needs the log state in it.
+ * Returns advice on restoring without the unreadable object that `error` reports, or an empty string if that would not
+ * help. The last pack cannot be skipped while it is in an offline storage class, because the restore needs the log
+ * state stored in that pack.
  */
 function adviceToSkip(reading: Reading, error: unknown): string {
   if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) return "";
@@ -78,7 +79,10 @@ function adviceToSkip(reading: Reading, error: unknown): string {
   return `${canGiveUp ? `${GIVE_UP}. ` : ""}${skipPacksAdvice(reading)}`;
 }
 
-/** Runs `work`, and adds advice to its `DATA_LOSS`: the last target before the damage, and how to restore past it. */
+/**
+ * Runs `work`. If it fails on an unreadable object, adds advice to the error message: the last restorable point before
+ * that object, and how to restore without the object.
+ */
 export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): Promise<T> {
   try {
     return await work();

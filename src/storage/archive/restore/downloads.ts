@@ -36,7 +36,7 @@ export class Downloads extends ForwardingStore {
   readonly #suspectKeys = new Set<string>();
   #keptBytes = 0;
 
-  /** Wraps the store of the options, unless it is a `Downloads` already. */
+  /** Wraps `options.store` in a download cache. Returns the store unchanged if it is already wrapped. */
   static of(options: CommandOptions): Downloads {
     const { store } = options;
     return store instanceof Downloads ? store : new Downloads(commandPorts(options).store);
@@ -104,7 +104,7 @@ export class Downloads extends ForwardingStore {
     return true;
   }
 
-  /** Resolves when no download runs. */
+  /** Waits until the downloads of all cached objects have succeeded or failed. */
   async settled(): Promise<void> {
     await Promise.allSettled([...this.#kept.values()].map(({ whole }) => whole));
   }

@@ -41,7 +41,7 @@ const SKIPPED_OFFSETS_MAX = 2 ** 48;
 
 export interface Guess {
   readonly marker: PrefixMarker;
-  /** The lost entries that the guess replaces. */
+  /** The index range of the lost entries. It must stay a gap in the catalog, even if the lost pack reappears. */
   readonly withdrawn: Withdrawn;
   /** The substitute names of topics that have records in the tail, but were created in the lost entries. */
   readonly renamed: readonly string[];
@@ -52,7 +52,7 @@ export interface Guess {
   readonly copies: readonly number[];
 }
 
-/** The constraints that the tail's entries place on the state before them. */
+/** What the entries in the tail objects reveal about the lost log state. The guessed state must agree with this. */
 interface Traces {
   /** The offset of each partition's first batch in the tail, by topic id and then by partition. */
   readonly firstOffsets: Map<number, Map<number, number>>;
@@ -184,8 +184,8 @@ function skipOffsets(topics: TopicTable, { firstOffsets }: Traces, count: number
 }
 
 /**
- * Adds the tail's transactional producers to the transaction table, if they were registered in the lost entries.
- * Otherwise the records of their unfinished transactions would be treated as committed.
+ * Registers each transactional producer that has batches in the tail objects but whose registration entry is lost.
+ * Otherwise the records of that producer's unfinished transaction would be treated as committed.
  */
 function addProducers(topics: TopicTable, { producers }: Traces, firstIndex: number): void {
   for (const producer of producers.values()) {
@@ -198,8 +198,9 @@ function addProducers(topics: TopicTable, { producers }: Traces, firstIndex: num
 }
 
 /**
- * Marks all records before the first pack as removed in the guessed state. The log start has advanced past these
- * records, which happens only after their removal. Any removal that the state lacks must have been in the lost entries.
+ * Updates the guessed state so that all records before the pack `first` count as removed. The log start has advanced
+ * past these records, so they must have been removed. The guessed state may not reflect that yet, because the removal
+ * entries may be among the lost entries.
  */
 async function removeBefore(reading: Reading, topics: TopicTable, first: Row): Promise<void> {
   const side = await sideBefore(reading, first).catch(
@@ -208,8 +209,8 @@ async function removeBefore(reading: Reading, topics: TopicTable, first: Row): P
   const rows = new TopicRows(topicsIn(side?.state ?? new Uint8Array(0)));
   for (let at = 0; at < rows.count; at++) {
     const { nextOffset: offset, appendedBytes: removedBytes, ...id } = rows.at(at);
-    // Offsets below `ownLowestOffset` are already removed or compacted. Applying a removal there would delete records
-    // that survived compaction from the partition's compacted copy.
+    // Skip the partition if the records below `offset` are already removed or compacted. A removal also applies to the
+    // partition's compacted copy, so it would wrongly delete the records that survived compaction.
     if (offset <= (topics.partition(id)?.ownLowestOffset ?? Infinity)) continue;
     topics.apply(entryOf(0, ENTRY_TYPE.removal, encodeRemovals([{ ...id, offset, removedBytes }])));
   }

@@ -109,9 +109,9 @@ async function erasuresAfter(
 }
 
 /**
- * Whether this pack may have lost track of erasures appended at or after `fromIndex`. If a merge has dropped an
- * erasure's entry, the erasure is recorded only in the log state at the end of the sparse pack. That state omits
- * finished erasure ranges that the log had already discarded.
+ * Whether erasures appended at or after `fromIndex` may be missing from this pack. That can happen only in a sparse
+ * pack, where a merge may have dropped an erasure's entry. The erasure is then recorded only in the pack's final log
+ * state. But the log eventually discards finished erasures from its state, so it may be missing there too.
  */
 async function lacksErasures(reading: Reading, { row }: Link, fromIndex: number): Promise<boolean> {
   return isSparse(row) && forgottenIndexIn((await readSideAfter(reading, row)).state) >= fromIndex;

@@ -72,7 +72,7 @@ export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): Los
   return ranges.filter(({ from, to }) => from < to);
 }
 
-/** The offsets from the first to the last record that open transactions have in a partition. */
+/** Returns the offset range that spans all records of open transactions in a partition, or undefined if none. */
 function openRangeOf(
   topics: TopicTable | undefined,
   partition: Partition,

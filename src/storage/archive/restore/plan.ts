@@ -23,13 +23,13 @@ import { Downloads } from "./downloads.ts";
 import { Reading, readView, sizeOf } from "./reading.ts";
 import type { ReadOptions } from "./reading.ts";
 
-/** A time target selects the last entry that was appended at or before it. */
+/** The point to restore to. A `time` target selects the last entry that was appended at or before `timeMs`. */
 export type RestoreTarget =
   | { readonly kind: "end" }
   | { readonly kind: "time"; readonly timeMs: number }
   | { readonly kind: "index"; readonly index: number };
 
-/** Every entry from `first` to `last` is an exact target. */
+/** A range of restore targets. The log can be restored exactly as it was at any entry from `first` to `last`. */
 export interface RestorableRange {
   readonly first: ArchivePoint;
   readonly last: ArchivePoint;

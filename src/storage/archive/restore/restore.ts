@@ -46,9 +46,9 @@ export interface RestoreOptions extends ReadOptions {
   /**
    * Whether the restored server may continue writing to this archive. Default: true.
    *
-   * If true, the restore copies all records from the tail objects, even records that had been removed by the target.
-   * The restored server will later replace those tail objects with a pack built from its own log. If that pack lacked
-   * the removed records, the archive could no longer be restored to a point before their removal.
+   * If true, the restore copies all records from the tail objects, even records that were already removed at the
+   * restore target. The restored server will later replace those tail objects with a pack built from its own log. If
+   * that pack lacked the removed records, the archive could no longer be restored to a point before their removal.
    */
   readonly continuesArchive?: boolean | undefined;
   /**
@@ -78,7 +78,10 @@ export interface RestoreSizes {
   readonly reserveBytes: number;
 }
 
-/** Which records a restore omits: those in `removed`, unless their entry is at or after `keepRemovedFromIndex`. */
+/**
+ * Tells a restore which records to omit. The records in `removed` are omitted, but only from entries before
+ * `keepRemovedFromIndex`.
+ */
 interface LeftOut {
   readonly removed?: Removed;
   readonly keepRemovedFromIndex: number;
@@ -184,7 +187,7 @@ class Restore {
   #erasuresFrom: ArchiveView | undefined;
   /** The index of the next entry to append. Undefined until the log is initialised with the first pack's state. */
   #next: number | undefined;
-  /** The sparse snapshot that is being written. It continues the log at `#next`. */
+  /** The sparse snapshot that is being written, if any. Its first entry has the index `#next`. */
   #open: OpenSparseSnapshot | undefined;
   #doneBytes = 0;
   #unsyncedBytes = 0;
@@ -405,7 +408,8 @@ function bytesWithout({ topics, lowestOffset }: Removed, rows: readonly Row[]): 
   const batchBytes = sum((row) => row.batchBytes);
   const totalBytes = sizeOf(rows);
   const keptFraction = keptBytes >= batchBytes ? 1 : keptBytes / batchBytes;
-  // An entry whose records are left out still takes up about one header on disk, until its segment is rewritten.
+  // Account for emptied entries, which are restored without their removed records. Each still needs disk space for its
+  // header, and shrinks only when its segment is rewritten.
   const emptied =
     sum((row) => (isSparse(row) ? 0 : row.after.index - row.before.index)) * (1 - keptFraction);
   const emptiedBytes = Math.min(

@@ -12,7 +12,7 @@ import type { RestorePlan } from "./plan.ts";
 import { sizeOf } from "./reading.ts";
 import type { Progress, ReadOptions } from "./reading.ts";
 
-/** What is wrong with a pack, and which of its parts are intact all the same. */
+/** Describes why a pack is unreadable, and whether its log state (`hasSide`) or its entries are still intact. */
 export interface Fault {
   readonly why: Unreadable;
   readonly error: ProglogError;

@@ -91,7 +91,8 @@ export async function checkPacksListed(options: ReadOptions, fromIndex = 0): Pro
     for (const row of reading.view.packs) {
       const pack = objectOf(row);
       if (row.after.index <= fromIndex) continue;
-      // A listing can lag, and a pack can have been put back, so confirm by reading the object.
+      // Read a suspect pack before reporting it. The store's listing may be stale, and an operator may have put back a
+      // pack that `head` still marks as lost.
       if (sizes.get(pack.key) !== pack.sizeBytes) await readRow(reading, pack);
       if (!lost.has(row.before.index)) continue;
       await readObject(reading, row, { frames: () => undefined }).catch((error: unknown) => {

@@ -1,11 +1,11 @@
-/** The commands that messages suggest. Each can be pasted into a shell. */
+/** Formats the commands that error messages suggest, quoted so that an operator can paste them into a shell. */
 import { shellWord } from "#base";
 import type { ObjectStore } from "./object-store.ts";
 
 /** The fields of a store that messages need. */
 export type NamedStore = Pick<ObjectStore, "location" | "commandWords">;
 
-/** The settings of an S3 store that have a flag. */
+/** The S3 settings that can be passed as command-line flags. */
 export interface S3Flags {
   readonly endpoint?: string | undefined;
   readonly region?: string | undefined;

@@ -1,6 +1,7 @@
 /**
- * A directory store names `head` as `head.<n>`, while other stores use the plain key. Copying an archive between stores
- * preserves the name, and copying over an older archive leaves both names. Every store therefore reads both forms.
+ * Finds `head` in an archive that was copied between different kinds of store. A directory store saves `head` in a file
+ * named `head.<n>`, while other stores use the plain key `head`. A copied archive keeps the source's naming, and
+ * copying over an older archive can leave both names. Every store must therefore be able to read both.
  */
 import { concatBytes } from "#base";
 import { epochOfHead, HEAD_KEY } from "../catalog/head.ts";
@@ -35,10 +36,12 @@ export function numbered(name: string): Numbered {
 }
 
 /**
- * Whether the `head` in `copied` takes precedence over the one in `own`. This compares their epochs, which every writer
- * increments before it changes the archive. The numbers in the file names are unsuitable, because they restart in each
- * new directory. A damaged `head` counts as the newest, so that the reader reports the damage instead of silently using
- * a backup that may be older.
+ * Compares two encoded `head` objects, and returns true if `copied` is newer than `own`. The higher epoch wins, because
+ * every writer increments the epoch before it changes the archive. The `<n>` in `head.<n>` cannot be used, because the
+ * numbering restarts in each new directory.
+ *
+ * A damaged `head` counts as the newest. The reader then reports the damage instead of silently using the other `head`,
+ * which may belong to an older backup.
  */
 export function isCopyNewer(copied: Uint8Array, own: Uint8Array): boolean {
   return (epochOfHead(copied) ?? Infinity) > (epochOfHead(own) ?? Infinity);

@@ -187,7 +187,10 @@ export class DirectoryStore implements ObjectStore {
     }
   }
 
-  /** Keys can come from a stored `head`, so they must not lead out of the directory. */
+  /**
+   * Returns the file path for a key. Rejects keys that could escape the archive directory, because a key may have been
+   * read from a stored `head` and cannot be trusted.
+   */
   #pathOf(key: string): string {
     if (key.split("/").some((part) => !/^\w[\w.-]*$/.test(part))) {
       throw new ProglogError("DATA_LOSS", `"${printable(key)}" is not a valid object key`);
@@ -342,7 +345,10 @@ export class DirectoryStore implements ObjectStore {
   }
 }
 
-/** File numbers restart after a deletion, so the version includes a hash of the content. */
+/**
+ * Returns the object version of the file `<key>.<number>`. The number alone would be ambiguous, because numbering
+ * restarts if the object is deleted and recreated. So the version also includes a hash of the content.
+ */
 function versionOf(number: number, bytes: Uint8Array): string {
   return `${number}-${createHash("sha256").update(bytes).digest("hex")}`;
 }

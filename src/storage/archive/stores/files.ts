@@ -23,8 +23,8 @@ const NEEDS_OPERATOR: Readonly<Record<string, string>> = {
 };
 
 /**
- * Runs one file system call in the scheduler's `archive` lane, because an archive may be on a network file system that
- * hangs.
+ * Runs one file system call through the I/O scheduler. Archive calls are scheduled separately from other I/O, because
+ * the archive may be on a network file system where calls can hang.
  */
 export function inPool<T>(call: () => Promise<T>): Promise<T> {
   return scheduled({ kind: "archive" }, call);
@@ -66,7 +66,10 @@ export function rangeIn(sizeBytes: number, { range }: GetOptions): ByteRange {
   return { from: Math.min(range?.from ?? 0, to), to };
 }
 
-/** Opens the file at the first read, so that chunks that are never read hold no descriptor. */
+/**
+ * Yields a byte range of a file in chunks. The file is opened only when iteration begins, so an unused iterator does
+ * not leak a file descriptor.
+ */
 export async function* fileChunks(
   location: string,
   path: string,

@@ -11,7 +11,7 @@ export const fileChunkBytes: number = MiB;
 export const fileWriteBytes: number = MiB;
 /** The bytes that are hashed in one turn of the event loop. */
 export const hashStepBytes: number = 256 * KiB;
-/** A partial file that has not changed for this long belongs to a process that has exited. */
+/** A temporary upload file that has not changed for this long is deleted, because its writer is presumed dead. */
 export const partialFileAgeMsMax: number = 60 * 60 * 1000;
 /** The maximum number of attempts to read an object whose file keeps being replaced before it can be opened. */
 export const replacedReadsMax = 16;
@@ -39,5 +39,5 @@ export const continueWaitMs = 1000;
 export const signingKeysMax = 8;
 /** The maximum number of objects in a tar file. With packs of 128 MiB, this allows 128 TiB. */
 export const tarObjectsMax: number = 2 ** 20;
-/** Downloads let other work run after this many bytes. */
+/** Downloads yield to the event loop after delivering this many bytes in total. */
 export const downloadTurnBytes: number = 128 * 1024;

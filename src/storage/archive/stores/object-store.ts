@@ -23,9 +23,9 @@ export interface ObjectStore {
    * to hash it, and once to upload it.
    */
   readonly needsMd5?: boolean;
-  /** Set if jobs can use the store in other threads. See `threads.ts`. */
+  /** Set if worker threads can access this store too. See `threads.ts`. */
   readonly threads?: StoreThreads | undefined;
-  /** Undefined if there is no such object. A range that ends after the object is truncated. */
+  /** Reads an object, or returns undefined if it does not exist. A requested range is clamped to the object's size. */
   get(key: string, options?: GetOptions): Promise<StoredObject | undefined>;
   /** Resolves when the object is durable. It exists whole, or not at all. */
   put(key: string, body: ObjectBody, options?: CallOptions): Promise<void>;
@@ -90,7 +90,10 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** How `If-Match` spells an ETag. Ceph RGW and DigitalOcean Spaces return it in quotes, but can reject those on PUT. */
+/**
+ * Whether the `If-Match` header contains the ETag as received, or without its quotes. Ceph RGW and DigitalOcean Spaces
+ * return quoted ETags, but may reject a PUT whose `If-Match` includes the quotes.
+ */
 export type EtagForm = "verbatim" | "unquoted";
 
 export interface SwapOptions extends CallOptions {

@@ -35,8 +35,8 @@ export function storeKind(location: string): "s3" | "tar" | "directory" {
 }
 
 /**
- * The store at `s3://bucket/prefix`, in a directory, or, for reading only, in `FILE.tar`. It does no
- * I/O yet, and needs no closing. Throws `CONFIGURATION` for an invalid location or missing keys.
+ * Creates the store for a location: `s3://bucket/prefix`, a directory, or a tar file (read-only). This does no I/O, and
+ * the store need not be closed. Throws `CONFIGURATION` if the location is invalid or the S3 credentials are missing.
  */
 export function openStore(location: string, options: StoreOptions): ObjectStore {
   const clock = options.clock ?? systemClock;

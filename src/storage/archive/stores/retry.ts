@@ -35,8 +35,8 @@ export function retryDelayMs(failures: number, random: Random): number {
 }
 
 /**
- * Repeats a call while it fails with `UNAVAILABLE`, and throws its last error when the time is up.
- * Throws `CANCELLED` if the signal ends a wait.
+ * Retries `call` with backoff while it fails with a retryable `UNAVAILABLE`. Rethrows the last error after
+ * `giveUpAfterMs`. Throws `CANCELLED` if the signal is aborted between attempts.
  */
 export async function retrying<T>(call: () => Promise<T>, options: RetryOptions): Promise<T> {
   const { clock, random, signal } = options;

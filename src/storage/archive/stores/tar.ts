@@ -181,9 +181,9 @@ export class TarReader implements ObjectStore {
 /** Where the bytes of a tar file go. */
 export interface TarOutput {
   readonly location: string;
-  /** Resolves when more may be written. */
+  /** Appends bytes to the output. Resolves when the output is ready for the next write. */
   write(bytes: Uint8Array): Promise<void>;
-  /** Makes the complete file durable, and gives it its name. */
+  /** Makes the finished file durable, and renames it from its temporary name to its final name. */
   commit(): Promise<void>;
   /** Closes the output. If `commit` has not succeeded, this deletes the partial file where possible. */
   close(): Promise<void>;

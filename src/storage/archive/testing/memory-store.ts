@@ -43,7 +43,7 @@ export class MemoryStore implements ObjectStore {
   /** Determines the listing order. It must return a distinct value for each key. */
   sortKeyOf: (key: string) => string = (key) => key;
 
-  /** Stores with the same `objects` are clients of one bucket, each with faults of its own. */
+  /** Pass the same `objects` to several stores to simulate clients of one bucket. Faults are injected per client. */
   constructor(objects: Map<string, Uint8Array> = new Map()) {
     this.objects = objects;
   }
@@ -150,7 +150,7 @@ function md5Of(bytes: Uint8Array): Buffer {
   return createHash("md5").update(bytes).digest();
 }
 
-/** Like an ETag, it depends only on the content. */
+/** Computes an object's version. Like an S3 ETag, the version depends only on the content. */
 function versionOf(bytes: Uint8Array): string {
   return md5Of(bytes).toString("hex");
 }

@@ -26,7 +26,7 @@ export interface S3Server extends AsyncDisposable {
 
 export interface S3Program {
   readonly program: string;
-  /** The program runs in a new folder, which has these files and the empty directory `data`. */
+  /** The program's arguments. It runs in a new directory that contains `files` and an empty `data` subdirectory. */
   readonly args: readonly string[];
   readonly files?: Readonly<Record<string, string>>;
   readonly variables?: Readonly<Record<string, string>>;

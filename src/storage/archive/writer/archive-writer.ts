@@ -44,14 +44,14 @@ export interface ArchiveWriterOptions extends SpoolOptions {
   readonly intervalMs: number;
   /** How far into the past a point-in-time restore must remain possible; 0 means forever. */
   readonly retentionMs: number;
-  /** The rate at which a leader reads its objects back. Scrubbing is off by default. */
+  /** The rate at which the leader scrubs the archive (rereads objects to detect damage). Default: no scrubbing. */
   readonly scrubBytesPerSecond?: number | undefined;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
   readonly observer?: Observer | undefined;
   /**
-   * Called when a leader finds that another cluster owns the archive, or that another log has continued it. Called only
-   * once while the condition persists.
+   * Called when a leader finds that another cluster owns the archive, or that the archive contains entries from a
+   * diverged log. It is not called again while the same condition persists.
    */
   readonly onLost?: ((error: ProglogError) => void) | undefined;
   /**
@@ -90,7 +90,7 @@ export class ArchiveWriter implements AsyncDisposable {
   readonly #closing = new AbortController();
   readonly #running = new Set<Promise<void>>();
   readonly #problems = new Map<TaskName, ProglogError>();
-  /** Listeners of the pending `flush` calls, called at each state change. */
+  /** One callback per pending `flush` call. Each is called whenever the writer's state changes. */
   readonly #flushes = new Set<() => void>();
   #lead: Lead | undefined;
   #session: Session | undefined;
@@ -250,7 +250,7 @@ export class ArchiveWriter implements AsyncDisposable {
     }
   }
 
-  /** Cancels all requests. It uploads nothing more: call `flush` first. */
+  /** Stops the writer and cancels its requests. To upload the remaining entries, call `flush` before `close`. */
   async close(): Promise<void> {
     this.setLeading(false);
     this.#closing.abort();
@@ -284,7 +284,8 @@ export class ArchiveWriter implements AsyncDisposable {
 
   #start(name: TaskName, signal: AbortSignal, step: () => Promise<number>): BackgroundLoop {
     const onOutcome = (error: ProglogError | undefined): undefined => {
-      // During a session, the session's own `head` task reports the outcome instead.
+      // Ignore the outcome of `#pollHead` during an upload session. The session polls `head` itself, and reports its
+      // outcome under the same task name.
       if (name !== "head" || this.#session === undefined) this.#note(name, error);
     };
     // Cap the backoff between attempts to claim the archive. A rejected claim is how this server learns that another
@@ -300,8 +301,9 @@ export class ArchiveWriter implements AsyncDisposable {
   }
 
   /**
-   * Reads from `head` how far the log has been packed, and allows retention to delete entries up to there. Does nothing
-   * during an upload session, which does this itself. Polling backs off while the cluster is idle.
+   * Reads `head` to learn which entries are in packs, and allows retention to delete those entries from the local log.
+   * Does nothing during an upload session, because the session tracks the packed entries itself. Polls less often while
+   * the cluster is idle.
    */
   async #pollHead(): Promise<number> {
     const { store, source } = this.#options;
@@ -338,7 +340,8 @@ export class ArchiveWriter implements AsyncDisposable {
     const release = onAbort(leading, () => stop.abort());
     try {
       const claimed = await this.#claim(stop.signal);
-      // Measure the lag from the first unarchived entry. If that entry is unreadable, its upload reports the error.
+      // Read the timestamp of the first unarchived entry, from which the archive's lag is measured. A read error can be
+      // ignored here, because uploading that entry will report the same error.
       const waiting = await source
         .cursorAt(claimed.chain.nextIndex + 1)
         .catch((error: unknown) => void problemOf(error));
@@ -478,8 +481,9 @@ async function checkOwnerFirst(
 }
 
 /**
- * Damage in the log is repaired automatically. Damage in the archive, identified by the detail `key`, needs an
- * operator.
+ * Whether only an operator can fix the cause of this error. A `DATA_LOSS` error with an object key in `details.key`
+ * reports damage in the archive, which needs an operator. Without a key, it reports damage in the local log, which is
+ * repaired automatically.
  */
 function needsOperator({ code, details }: ProglogError): boolean {
   if (code === "DATA_LOSS") return details["key"] !== undefined;

@@ -18,7 +18,7 @@ import type { Gap } from "./pack-run.ts";
 
 export interface BackupOptions extends CommandOptions {
   readonly source: BackupSource;
-  /** How far back a restore can go afterwards. The default, 0, means unlimited. */
+  /** How far into the past a point-in-time restore must remain possible. The default, 0, means forever. */
   readonly retentionMs?: number | undefined;
   readonly onProgress?: ((progress: BackupProgress) => void) | undefined;
   /**
@@ -39,7 +39,7 @@ export interface BackupProgress {
 
 export interface BackupSummary {
   readonly clusterId: string;
-  /** The backup has everything up to this index, whose entry was appended at this time. */
+  /** The index of the last entry in the backup, and the time at which that entry was appended. */
   readonly lastIndex: number;
   readonly lastAppendedAt: number;
   /** The number of entries, packs and bytes that this backup run has uploaded. */
@@ -234,7 +234,8 @@ class BackupRun {
       clock,
       retentionMs,
       ages: new PackAges(clock, this.#catalog.packs.at(-1)?.after.appendedAt ?? 0),
-      // No throttling is needed: this limit and `pause` protect a server's appends, and a CLI command has no appends.
+      // Do not throttle the cleaner. `examinedPacksMax` and `pause` exist to keep it from slowing down a server's
+      // appends, but a backup runs in a CLI process that serves no appends.
       examinedPacksMax: Infinity,
       onRewritten: (_, replacedCount) => (this.#counts.rewrittenPacks += replacedCount),
       onUnproven: (inputs, { missing: { topicId, partition, from, to } }) => {

@@ -48,8 +48,8 @@ export interface CleanerOptions extends PackMergerOptions {
   readonly retentionMs: number;
   readonly ages: PackAges;
   /**
-   * Whether erasures or repairs may be waiting for `clean` to return. If so, the retention pass stops when its time
-   * slice ends. By default, it runs to completion.
+   * Returns true if erasures or repairs may be waiting for `clean` to finish. The retention pass then stops at the end
+   * of its time slice, so that they can run. Without this callback, the retention pass always runs to completion.
    */
   readonly isAwaited?: () => boolean;
   /** Called when a rewritten or merged pack is added to the catalog, with the number of packs that it replaces. */
@@ -104,7 +104,8 @@ export class Cleaner {
     };
     const begunAtMs = clock.monotonic();
     await this.erase().catch(note);
-    // Retention gets as much time as the erasures took, so that steady erasures cannot starve it.
+    // Give the retention pass a time slice as long as the erasures just took. Otherwise a constant stream of erasures
+    // could starve the retention pass.
     const erasingMs = clock.monotonic() - begunAtMs;
     this.#turnEndMs = clock.monotonic() + erasingMs;
     const hasMore = await this.#expire().catch(note);
@@ -192,8 +193,8 @@ export class Cleaner {
   }
 
   /**
-   * Removes the data that no restore within the retention period needs: packs below the log start, and removed records
-   * in other packs. Returns whether work remains, like `clean`.
+   * Applies retention, by deleting the data that no restore within the retention period needs. This drops whole packs
+   * below the log start, and rewrites other packs without their removed records. Returns true if work remains.
    */
   async #expire(): Promise<boolean> {
     const { catalog, retentionMs, onExpired } = this.#options;
@@ -372,13 +373,13 @@ export class Cleaner {
     return count;
   }
 
-  /** Returns the uploaded replacement; undefined if there is none. */
+  /** Builds and uploads a replacement pack. Returns its footer, or undefined if the original packs are to be kept. */
   async #upload({ make }: Replacing): Promise<Row | undefined> {
     const pack = await make();
     return pack && this.#options.catalog.upload(pack);
   }
 
-  /** Replaces packs in the catalog, and empties `uploaded`. */
+  /** Updates the catalog to list each uploaded pack in place of its original packs. Clears `uploaded`. */
   async #list(uploaded: Map<Row, readonly Row[]>): Promise<void> {
     const { catalog, onRewritten } = this.#options;
     if (uploaded.size === 0) return;

@@ -34,16 +34,19 @@ export interface WriterLimits {
   readonly tailAgeMsMax: number;
   /** The maximum number of packs being read or uploaded concurrently. A backup has a temporary file for each. */
   readonly packUploadsMax: number;
-  /** The interval between checks for closed segments, and between writes of `head` that list packs. */
+  /** How often the writer checks for closed segments to pack, and how often it adds uploaded packs to `head`. */
   readonly packIntervalMs: number;
   /**
-   * Once a pack upload has run for this long, tail objects are uploaded twice as often until it ends. The pack slows
-   * their uploads down, which would otherwise increase the archive's lag.
+   * If a pack upload takes longer than this, the writer uploads tail objects twice as often until the pack is done. The
+   * pack upload slows down each tail upload, so keeping the normal interval would increase the archive's lag.
    */
   readonly slowPackMs: number;
   /** The interval between maintenance rounds, which apply pending erasures and retention to the archive. */
   readonly maintenanceIntervalMs: number;
-  /** A backup applies erasures before it has finished copying if this many are pending in `head`. */
+  /**
+   * When this many erasures are pending in `head`, the writer applies them immediately. Otherwise a backup applies them
+   * after it has copied all entries, and a server in its next maintenance round.
+   */
   readonly pendingErasuresMax: number;
   /** The rate at which a server rewrites packs. */
   readonly rewriteBytesPerSecond: number;
@@ -65,8 +68,9 @@ export interface WriterLimits {
    */
   readonly scrubRoundMs: number;
   /**
-   * The interval at which the leader reads `head`. A follower polls only while it has a closed segment that is not yet
-   * in a pack, and backs off while nothing changes.
+   * The interval at which the leader reads `head`. A follower reads `head` to learn which entries have been packed, so
+   * it polls only while it has a closed segment that is not yet in a pack. It polls less often while the cluster is
+   * idle.
    */
   readonly headPollMs: number;
   /** Default: `pageRowsMax` in `../limits.ts`. */
@@ -95,11 +99,11 @@ export const writerLimits: WriterLimits = {
 };
 
 /**
- * With a short retention, the leader checks for merges this many times per retention period, and not only in each
- * maintenance round.
+ * How many times per retention period the leader should look for packs to merge. If the retention period is short,
+ * maintenance runs more often than `maintenanceIntervalMs` to reach this number.
  */
 export const mergePassesPerRetentionMin = 4;
-/** The minimum interval at which a running scrub stores its progress. A new leader repeats the work since then. */
+/** The minimum interval between saves of a scrub's progress. A new leader resumes the scrub from the last save. */
 export const scrubStoreIntervalMs = 2_000;
 /**
  * The maximum number of damaged or unread objects that the stored scrub progress lists. A new leader checks any objects

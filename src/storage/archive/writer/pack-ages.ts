@@ -19,8 +19,8 @@ export class PackAges {
   #ends = new Map<number, Cursor>();
 
   /**
-   * `lastAppendedAt` is the timestamp of the newest entry. If the wall clock is far ahead of it, the clock is initially
-   * suspected of having jumped.
+   * `lastAppendedAt` is the timestamp of the newest entry. If the current time is much later than that, this instance
+   * starts by assuming that the wall clock may have jumped forward.
    */
   constructor(clock: Clock, lastAppendedAt: number) {
     this.#clock = clock;

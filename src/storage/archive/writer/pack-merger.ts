@@ -135,9 +135,9 @@ export class PackMerger {
     const candidates = this.#mergeable(index).flatMap((pack) => this.#candidateOf(pack) ?? []);
     return planMerges(candidates, {
       segmentBytesMax: limits.mergedPackBytesMax,
-      // `newestMs` makes the planner take the age of packs into account. Pass it only if tiered storage is possible.
-      // Age matters only for data that can become a cold segment, and with tiering a joining server turns each pack
-      // into one.
+      // With `newestMs`, the planner limits the time span that a merged pack may cover. That limit matters only for
+      // cold segments. Apply it only if tiered storage is possible, because a joining server then turns each pack into
+      // a cold segment.
       newestMs: catalog.verifies ? catalog.packs.at(-1)?.after.appendedAt : undefined,
     });
   }
@@ -178,8 +178,9 @@ export class PackMerger {
       this.#mergedBytes.set(facts.sha256, estimate.keptBytes);
       return result.pack;
     }
-    // The result was too large, so the estimates were too low. Treat the inputs as freshly merged: the planner then
-    // expects no saving from them until more of their records are removed.
+    // The merged pack would be too large, so the inputs' live sizes were underestimated. To avoid retrying the same
+    // merge, mark the input packs as if they had just been merged. The planner then assumes that they cannot shrink
+    // until more of their records are removed.
     for (const row of rows) {
       this.#mergedBytes.set(row.sha256, this.#estimates.get(row.sha256)?.keptBytes ?? 0);
     }
@@ -209,7 +210,7 @@ export class PackMerger {
     });
   }
 
-  /** Drops the estimates of the packs with records that were removed since the previous state. */
+  /** Invalidates a pack's cached size estimate if more of its records have been removed since `#estimated.index`. */
   async #dropChanged(state: ReplayedState): Promise<void> {
     const { ports, packs } = this.#options.catalog;
     const { cursor, topics } = state;
@@ -265,8 +266,8 @@ export class PackMerger {
       // A sparse pack contained only live batches when it was built, so `batchBytes` was its live size at that time.
       mergedBytes: mergedBytes ?? (isSparse(row) ? batchBytes : undefined),
     });
-    // A sparse pack stores the log state both before and after its entries, and a normal pack only before them. If the
-    // merge makes this pack sparse, the second state reduces the saving.
+    // A normal pack stores one log state (before its entries), and a sparse pack stores two (before and after). A merge
+    // makes a normal pack sparse, so subtract the size of the additional state from the bytes saved.
     const savedBytes = sizeBytes - resultBytes - (isSparse(row) ? 0 : sectionBytes.side);
     return {
       row,

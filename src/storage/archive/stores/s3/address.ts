@@ -19,7 +19,7 @@ export const REGION: RegExp = /^[\w-]{1,64}$/;
  */
 const BUCKET_MARK = "{bucket}";
 
-/** Messages do not quote the URLs, which may contain a password. */
+/** Parses an `s3://` location and its settings. Error messages omit the URLs, because a URL may contain a password. */
 export function parseAddress(
   location: string,
   given: { endpoint?: string | undefined; region?: string | undefined; env: Variables },
@@ -32,7 +32,8 @@ export function parseAddress(
         "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the server in AWS_ENDPOINT_URL",
     );
   }
-  // URL normalisation drops such parts, so the objects would not be stored under the prefix that listings use.
+  // Reject path segments that URL normalisation would drop or alter. Objects would otherwise be stored under a
+  // different prefix than the one used to list them.
   if (parts.some((part) => /^\.{0,2}$|[\p{Cc}\p{Cs}]/u.test(part))) {
     throw misconfigured(
       `the prefix in the bucket ${bucket} contains an empty path segment, ".", ".." or a control character`,
@@ -77,7 +78,7 @@ export function bucketUrl({ bucket, endpoint, region }: S3Address): string {
     : `https://${host}/${bucket}`;
 }
 
-/** Encodes all but the unreserved characters of RFC 3986, as the signature does. */
+/** Percent-encodes every character that RFC 3986 does not list as unreserved, to match AWS request signing. */
 export function encodePart(text: string): string {
   return encodeURIComponent(text).replace(
     /[!'()*]/g,

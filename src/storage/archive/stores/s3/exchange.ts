@@ -19,7 +19,7 @@ export interface Outgoing {
 export interface S3Response {
   readonly status: number;
   readonly headers: http.IncomingHttpHeaders;
-  /** Throws if the body is truncated. Leaving the loop closes the connection. */
+  /** The response body. Iteration throws if the body is truncated. Stopping early closes the connection. */
   readonly chunks: AsyncIterable<Uint8Array>;
   /** Releases the response without reading its body. */
   discard(): void;
@@ -27,7 +27,7 @@ export interface S3Response {
 
 /** Node's codes for a certificate that is not trusted, and for a failed handshake. */
 const TLS_PROBLEM = /CERT|SELF_SIGNED|UNABLE_TO_VERIFY|^EPROTO$/;
-/** OpenSSL's errors for a plain HTTP response, which vary by version. */
+/** Matches OpenSSL's error when a server replies to a TLS handshake in plain HTTP. The text varies by version. */
 const NO_TLS = /wrong version number|packet length too long/;
 
 export class HttpClient {
@@ -40,7 +40,10 @@ export class HttpClient {
     this.#clock = clock;
   }
 
-  /** Resolves when the response headers have arrived. Errors of the body's source are passed on unchanged. */
+  /**
+   * Sends a request, and resolves when the response headers have arrived. If the iterator that supplies the request
+   * body throws, this rejects with the same error.
+   */
   send(outgoing: Outgoing): Promise<S3Response> {
     throwIfAborted(outgoing.signal);
     const { method, url, headers, body } = outgoing;
@@ -140,7 +143,8 @@ class S3Exchange {
       if (this.#isUploadOver()) return;
     }
     let leftBytes = body?.sizeBytes ?? 0;
-    // Hold back the last chunk until the source has finished, so that a late error from the source leaves no object.
+    // Send the final bytes only after the body's iterator has finished. If the iterator throws at the very end, the
+    // request is then still incomplete, so S3 does not store the object.
     let last: Uint8Array | undefined;
     this.#stopTimer();
     for await (const chunk of body?.chunks() ?? []) {

@@ -54,7 +54,7 @@ const THROTTLING: ReadonlySet<string> = new Set([
   ...["PriorRequestNotComplete", "TransactionInProgressException"],
 ]);
 
-/** Further codes below status 500 after which the same request can succeed. */
+/** The error codes, besides those in `THROTTLING`, that are retryable even if the HTTP status is below 500. */
 const RETRYABLE_CODES: ReadonlySet<string> = new Set([
   ...["RequestTimeout", "IncompleteBody", "BadDigest", "InternalError"],
   ...["RequestTimeoutException", "InternalFailure", "TooManyRequests"],

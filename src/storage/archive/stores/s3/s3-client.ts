@@ -19,7 +19,7 @@ const ENCRYPTION_HEADER = "x-amz-server-side-encryption";
 export interface EncryptionOptions {
   /** `default` sends no header, so the setting of the bucket applies. */
   readonly encryption?: "default" | "AES256" | "aws:kms" | "aws:kms:dsse" | undefined;
-  /** The id, alias or ARN of a key. Default: the key that the store manages. */
+  /** The id, alias or ARN of the KMS key to encrypt with. By default, the S3 service uses its own managed key. */
   readonly kmsKey?: string | undefined;
 }
 
@@ -208,7 +208,10 @@ export class S3Client {
   }
 }
 
-/** S3 sends an `Error`. Gateways that follow AWS's other services wrap it in an `ErrorResponse`. */
+/**
+ * Finds the `<Error>` element in an XML response. S3 sends it as the root element. Some gateways nest it in an
+ * `<ErrorResponse>` element, as other AWS services do.
+ */
 function errorIn(root: XmlElement | undefined): XmlElement | undefined {
   const elements = root?.name === "ErrorResponse" ? root.children : [root];
   return elements.find((element) => element?.name === "Error");

@@ -28,7 +28,7 @@ import {
 } from "./s3-client.ts";
 import { escapeXml, textOf, type XmlElement } from "./xml.ts";
 
-/** Objects below a prefix of a bucket. The version of an object is its ETag. */
+/** Stores objects under a key prefix in an S3 bucket. An object's ETag serves as its version. */
 export class S3Store implements ObjectStore {
   readonly location: string;
   readonly needsMd5: boolean = true;
@@ -156,7 +156,7 @@ export class S3Store implements ObjectStore {
         body: bodyOf(Buffer.from(xml)),
         signal,
       };
-      // The status is 200 even if no key was deleted.
+      // Check the response body for per-key errors, because S3 returns status 200 even if every deletion failed.
       const { children } = await this.#callXml(action, request, "DeleteResult");
       const failure = children.find(
         (child) => child.name === "Error" && textOf(child, "Code") !== "NoSuchKey",
@@ -185,7 +185,8 @@ export class S3Store implements ObjectStore {
     const request = { key: this.#address.prefix + key, headers, body, signal };
     const response = await this.#client.send({ method: "PUT", ...request });
     if (isRejection(response)) {
-      // `If-Match` on a missing object gives 404. A race gives 409, which does not show whether the condition holds.
+      // The write's condition has failed on 412, and on 404 `NoSuchKey` (`If-Match` on a missing object). A 409 only
+      // reports a concurrent write. It says nothing about the condition, so it is thrown as an error.
       const hasFailed = response.status === 412 || response.code === "NoSuchKey";
       if (condition !== undefined && hasFailed) return undefined;
       throw rejectionError(action, response);
