@@ -77,7 +77,10 @@ export class Log implements AsyncDisposable {
   readonly #reclaim: Reclaim;
   #closing: Promise<void> | undefined;
 
-  /** Each part depends only on parts constructed before it, except that merges use tiering. */
+  /**
+   * Constructs the log's components in dependency order. The only exception is segment merging, which uses `Tiering`
+   * although `Tiering` is constructed later.
+   */
   private constructor(options: ResolvedLogOptions, topics: TopicTable, found: Recovered) {
     // The state that the parts share.
     const { stateFile } = found;
@@ -165,9 +168,11 @@ export class Log implements AsyncDisposable {
   }
 
   /**
-   * The second step of a replica's startup. Opening has applied all entries, but uncommitted ones may still be
-   * truncated. This sets the log start and `committedTopics` to those of the committed entries. Only then may segments
-   * be rewritten, because a rewrite cannot be undone. Returns the first damaged range that was skipped.
+   * Completes a replica's startup after `open`, by resetting the log start and `committedTopics` to their state at
+   * `commitIndex`. This is needed because `open` also applies uncommitted entries, which may later be truncated.
+   *
+   * Background segment rewrites start only after this reset, because dropping records from the disk cannot be undone.
+   * If the replay had to skip damaged entries, returns the first such range.
    */
   async startAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
     const lacked = await this.#committedState.restore(commitIndex);

@@ -29,7 +29,10 @@ export interface LogOptions {
   /** Runs the heavy steps of background work. Default: on the event loop. */
   readonly jobs?: JobRunner;
   readonly state?: SideState;
-  /** Creates an empty state of the same kind, which is needed to recompute a damaged `.side` file. */
+  /**
+   * Creates an empty object of the same type as `state`. To recompute a damaged `.side` file, the log replays entries
+   * into this object.
+   */
   readonly newState?: () => SideState | undefined;
   /** The Raft configuration and vote with which a newly created log starts. */
   readonly initial?: { readonly configuration: Configuration; readonly vote: number };

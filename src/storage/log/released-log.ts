@@ -61,7 +61,10 @@ type ReleasedEntries = Pick<
   | "stateAt"
 >;
 
-/** Assigned inside `ReleasedLog`, because its constructor and `#log` are private. */
+/**
+ * These functions convert between `Log` and `ReleasedLog`. They are assigned inside the `ReleasedLog` class, because
+ * they need its private constructor and its `#log` field.
+ */
 let wrap: (log: Log) => ReleasedLog;
 let unwrap: (released: ReleasedLog) => Log;
 
@@ -261,7 +264,8 @@ export class ReleasedLog implements AsyncDisposable {
    * the entries are in a cold segment.
    */
   async readEntries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
-    // Skips are filtered out: a program that continues at a skip's index plus one would get the same skip forever.
+    // Do not return skip entries. Callers typically continue at the last entry's index plus one. A skip entry can cover
+    // many indexes, so such a caller would get the same skip entry forever.
     for (let index = fromIndex; ;) {
       const entries = await this.#log.entries.read(index, options);
       const kept = entries.filter((entry) => !isSkip(entry));
@@ -387,8 +391,9 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Like `planTopicRemovals`, but for batches inside segments. It reads records, so call it only if you will apply the
-   * result, and only after the removals of `planTopicRemovals` are committed.
+   * Like `planTopicRemovals`, but applies retention to individual batches instead of whole segments. This requires
+   * reading records, so call it only if you will apply the result. The removals from `planTopicRemovals` must be
+   * committed first.
    */
   planBatchRemovals(nowMs: number, mayContinue?: () => boolean): Promise<Removal[]> {
     return this.#log.retention.planBatchRemovals(nowMs, mayContinue);
@@ -438,8 +443,9 @@ export class ReleasedLog implements AsyncDisposable {
   }
 
   /**
-   * Persists the current deletions, for `formerState`. Call this before a truncation that could remove the entries that
-   * recorded them. Throws `RESOURCE_EXHAUSTED` if the disk is full.
+   * Saves to a file which records are currently deleted. Truncating an entry that deleted records would undo the
+   * deletion. Call this before such a truncation, and afterwards use `formerState` to reapply the deletions. Throws
+   * `RESOURCE_EXHAUSTED` if the disk is full.
    */
   async saveDeletions(): Promise<void> {
     await this.#log.truncation.saveDeletions();

@@ -22,8 +22,8 @@ export function perhapsCompacted({ code, message, details }: ProglogError): Prog
 }
 
 /**
- * Whether the read that threw `error` must be retried after the replica has caught up, before the client is sent an
- * error.
+ * Whether a read may have failed with `error` only because this replica is lagging. If so, do not send the error to the
+ * client yet. Wait for the replica to catch up, and then retry the read.
  */
 export function awaitsCopy(error: unknown): boolean {
   return error instanceof ProglogError && error.details["awaits"] === AWAITS;

@@ -290,8 +290,9 @@ export class BatchFinder {
         await segment.reading(() => scanWhole(segment, id, found));
       }
       if (found.batches.length > 0) return found.batches;
-      // The error must name the earliest cause of the missing records. If local damage comes first, report that, even
-      // if later segments have skip entries or lost packs.
+      // Records can be missing for several reasons, and the error must give the reason that comes first in the log. So
+      // report damage in this segment only if no other reason has been found so far. Once set, `isDamaged` takes
+      // precedence over skip entries and lost packs in later segments.
       const isExplained = hasLost || sparse.length > 0 || (cold ?? removedTo) !== undefined;
       isDamaged ||= !isExplained && found.removedTo === undefined && lossesIn(segment).length > 0;
       if (found.hasSkips) sparse.push(segment);
@@ -310,8 +311,8 @@ export class BatchFinder {
       throw hasGivenUp ? givenUp(offset, end, { awaits: AWAITS }) : behindArchive();
     }
     if (sparse.length > 0 && sparse.every((each) => lossesIn(each).length === 0)) {
-      // Skip entries have replaced the records. Either the records were given up as permanently lost, or they were
-      // removed by an entry that this replica has not committed yet.
+      // The wanted records were replaced by skip entries, for one of two reasons. Either the records were declared
+      // permanently lost ("given up"), or a later entry removed them and this replica has not committed that entry yet.
       const aborted = await Promise.all(sparse.map((each) => each.abortedRanges()));
       const isGivenUp = aborted.some((each) => each.givenUp.length > 0);
       throw isGivenUp ? givenUp(offset, end, { awaits: AWAITS }) : missingCopy(offset, end);
@@ -327,9 +328,11 @@ function damagedRecords(from: number, to: number): ProglogError {
 }
 
 /**
- * Whether all of a partition's records before a segment are below `offset`. `before` is the partition's state at the
- * start of that segment. It is undefined if the topic had been deleted by then, even if the deletion is not yet visible
- * to readers.
+ * Whether a read from `offset` can ignore everything before a given segment, because the partition has only lower
+ * offsets there. `before` is the partition's state at the start of that segment.
+ *
+ * `before` is undefined if an earlier entry deleted the topic. The result is then false, because readers may not see
+ * that deletion yet.
  */
 function endsBy(before: TopicRow | undefined, offset: number): boolean {
   return before !== undefined && before.nextOffset <= offset;

@@ -65,8 +65,9 @@ export class BatchPlaces {
   }
 
   /**
-   * Returns the stored `Places` that continue from the reader's next offset without a gap, within one segment. Also
-   * discards those that the reader has passed, or whose segment has changed.
+   * Returns the saved file positions of the reader's next batches. The result covers consecutive offsets from `next`
+   * on, all in one segment. Also discards positions that are no longer useful, because their batches have already been
+   * read or their segment has changed.
    */
   #chainFrom(id: PartitionId, { next }: FoundBatches): Places[] {
     const own = [...(this.#byPartition.get(id) ?? [])].sort((a, b) => a.from - b.from);

@@ -71,7 +71,8 @@ export class BatchRun implements PartitionId {
   }
 
   /**
-   * Adds the batches that fit as a single byte array, which avoids an object per batch. Returns the number of batches.
+   * Copies as many batches as the read's limits allow into one byte array, and adds that array to `found`. This avoids
+   * allocating an object per batch. Returns the number of batches copied.
    */
   #addJoined(found: FoundBatches, first: number): number {
     const { bytes } = this.#window;

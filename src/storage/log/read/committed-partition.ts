@@ -13,8 +13,8 @@ import type { FoundBatch, PartitionShape } from "./found-batches.ts";
 import { isUntracked } from "./transaction-filter.ts";
 
 /**
- * How many times a read may restart because compaction has switched to a new copy. Only a replica that is catching up
- * sees this many switches.
+ * The maximum number of attempts for one read. A read restarts if compaction replaces the partition's compacted copy
+ * during the read. Only a replica that is catching up applies compactions fast enough to reach this limit.
  */
 const ROUTES_MAX = 8;
 
@@ -105,8 +105,8 @@ export class CommittedPartition implements PartitionReads, PartitionId {
   }
 
   /**
-   * If the records are missing but may still arrive in a compacted copy as this replica catches up, this throws an
-   * error for which `awaitsCopy` is true.
+   * Reads whole batches, starting with the batch that contains `offset`. A lagging replica may be missing the records
+   * because it has not received their compacted copy yet. The read then throws an error for which `awaitsCopy` is true.
    */
   async readBatches(offset: number, options: TimedReadOptions): Promise<Uint8Array[]> {
     if (offset >= options.limitOffset) return [];

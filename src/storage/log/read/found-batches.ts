@@ -24,7 +24,8 @@ export interface PartitionShape {
 
 export interface FoundBatch extends PlacedBatch {
   /**
-   * The `baseOffset` of the entry that contains the batch. It counts records of the `default` topic, not of this one.
+   * The `baseOffset` field of the entry that contains the batch. This is an offset in the `default` topic, not in the
+   * batch's own partition.
    */
   readonly baseOffset: number;
   /** When the batch was appended. In a compacted copy, this is the time of the newest batch that it was built from. */
@@ -76,7 +77,10 @@ export class FoundBatches {
   gapEnd: number | undefined;
   /** Set if the read has found batches whose records were removed: the end offset of the last such batch. */
   removedTo: number | undefined;
-  /** Whether compaction removed some of those records. The ones that survived are then in the compacted copy. */
+  /**
+   * Whether compaction caused any of the removals reported in `removedTo`. If so, the records that compaction kept are
+   * in the compacted copy.
+   */
   isCompacted = false;
   /** Whether the read has passed over entries that are missing or damaged in the archive. */
   hasLost = false;
@@ -173,7 +177,8 @@ export class FoundBatches {
     this.batches.push(keeps === "copy" ? { ...batch, batch: Buffer.from(batch.batch) } : batch);
     this.#bytes += length;
     this.next = batch.to;
-    // Stop if another batch of the same large size would not fit, to avoid reading and verifying it for nothing.
+    // After a large batch, assume that the next batch has the same size. If that size would exceed `maxBytes`, stop
+    // now, rather than read and verify a batch that cannot be returned.
     const hasCapacity = this.remainingBytes >= Math.max(1, this.largeBytes);
     this.#isFull = this.next >= this.limitOffset || !hasCapacity;
     return !this.#isFull;
@@ -199,8 +204,8 @@ export class FoundBatches {
   }
 
   /**
-   * The offset up to which batches are prefetched. A single-batch read is usually a search step, so it prefetches
-   * nothing.
+   * The offset up to which batches may be prefetched. It is 0, which disables prefetching, if the read asks for just
+   * one batch. Such a read is usually one step of a search, and does not need the following batches.
    */
   get aheadLimit(): number {
     return this.#maxBytes > 1 ? this.limitOffset : 0;

@@ -48,8 +48,8 @@ export function findPartition(table: TopicTable, of: TopicPartition): PartitionI
 /** The committed records of a partition. The offset getters throw `UNKNOWN_LOG` once the topic has been deleted. */
 export interface PartitionRecords extends PartitionReads, PartitionId {
   /**
-   * Whether the partition has a compacted copy, or its policy allows compaction. The batch at an offset can then
-   * change.
+   * Whether the partition has been compacted, or its cleanup policy allows compaction. If so, two reads of the same
+   * offset can return different batches.
    */
   readonly isCompacted: boolean;
   /** One past the highest committed offset. */
@@ -91,7 +91,10 @@ export class Partitions {
     this.default = new DefaultRecords(log.records, defaultEnd);
   }
 
-  /** `id` is a result of `partitionNamed`. */
+  /**
+   * Returns the committed records of a partition. `id` must be the object that `partitionNamed` returned: a plain
+   * object with the same fields would select the `default` topic.
+   */
   recordsOf(id: PartitionId): PartitionRecords {
     return id instanceof Partition ? this.#log.records.partition(id) : this.default;
   }
@@ -106,7 +109,7 @@ export class Partitions {
     return Math.max(0, Math.min(to, this.default.highWatermark) - from);
   }
 
-  /** Throws `UNKNOWN_LOG`. */
+  /** Looks up a partition by topic name and partition number. Throws `UNKNOWN_LOG` if it does not exist. */
   find(of: TopicPartition, table: TopicTable = this.#log.committedTopics.table): PartitionRecords {
     return this.recordsOf(findPartition(table, of));
   }

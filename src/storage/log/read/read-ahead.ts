@@ -10,9 +10,10 @@ interface Begun<T> {
 }
 
 /**
- * Reads consecutive segments concurrently, for one reader that takes the results in order. A read
- * counts against the budget until its result is taken, so the budget limits open files and
- * memory. A reader never waits for the budget: without a result, it reads the segment by itself.
+ * Prefetches from several consecutive segments concurrently, for one reader that consumes the results in order.
+ *
+ * Each prefetch uses one unit of `budget` until the reader takes its result, which limits open files and memory. If the
+ * budget is exhausted, `take` returns undefined instead of waiting, and the reader must read the segment itself.
  */
 export class SegmentsAhead<T> {
   readonly #segments: SegmentList;
@@ -33,8 +34,8 @@ export class SegmentsAhead<T> {
   }
 
   /**
-   * The result for a segment. Undefined if the budget is used up, if the read failed, or if the
-   * segment was truncated or rewritten since the read began.
+   * Returns the prefetched result for `segment`, and starts prefetching the segments after it. Returns undefined if the
+   * prefetch budget is exhausted, if the prefetch failed, or if the segment was truncated or rewritten in the meantime.
    */
   async take(segment: Segment): Promise<T | undefined> {
     if (this.#begun.length > 0 && this.#begun[0]?.segment !== segment) await this.drop();
@@ -49,7 +50,10 @@ export class SegmentsAhead<T> {
     return this.#takeFirst();
   }
 
-  /** Waits for the reads that were begun, so that none outlives its reader. */
+  /**
+   * Waits for all started prefetches and discards their results, so that none is still running after the reader has
+   * finished.
+   */
   async drop(): Promise<void> {
     while (this.#begun.length > 0) await this.#takeFirst();
   }

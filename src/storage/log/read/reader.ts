@@ -22,7 +22,7 @@ import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TailCache } from "./tail-cache.ts";
 
 export interface ReadBatchesOptions {
-  /** The approximate size; at least one batch is returned. */
+  /** The approximate size limit of the result. The first batch is returned even if it exceeds this limit. */
   readonly maxBytes: number;
   /** Records at or above this offset are not read, because they are not committed. */
   readonly limitOffset: number;
@@ -63,8 +63,8 @@ export interface ReadEntriesOptions {
 }
 
 /**
- * The I/O flow of a client read. Flows are per topic, so topics share the disk equally regardless of their number of
- * readers, even if clients are not authenticated.
+ * Returns the flow, or I/O scheduling queue, for a client read. Each topic has its own flows, so topics get equal
+ * shares of the disk regardless of how many readers they have. This also works if clients are not authenticated.
  */
 export function clientFlow({ topicId }: PartitionId, expectedBytes: number): IoFlow {
   return { kind: expectedBytes > limits.lookupBytesMax ? "client" : "lookup", name: `${topicId}` };
@@ -129,8 +129,9 @@ export class Reader {
   async #batches(offset: number, maxBytes: number, limitOffset: number): Promise<Uint8Array[]> {
     const batches: Uint8Array[] = [];
     let bytes = 0;
-    // The end offset of the last emptied batch found, that is, a batch whose records were removed. A read can reach one
-    // on a follower that has not yet received the entry that advances the log start.
+    // If the read finds batches whose records have been dropped, this is the end offset of the last such batch. That
+    // can happen on a lagging follower, which receives these emptied batches before the entry that advances the log
+    // start.
     let removedTo: number | undefined;
     let isBehindRemoved = false;
     const search: Search = {
@@ -244,8 +245,9 @@ export class Reader {
       chunkBytes: 4096,
       hasSome: () => found !== undefined,
       from: async (segment) => {
-        // A segment is searched a second time after its index has been rebuilt. Discard the damage that the first
-        // attempt found in this segment, because a wrong index can make intact data look damaged.
+        // This callback runs again for the same segment if the search is retried with a rebuilt index. In that case,
+        // discard the damage that the first attempt found in this segment, because a wrong index can make intact data
+        // look damaged.
         if ((lostFrom ?? -1) >= segment.start.offset) lostFrom = undefined;
         const { offsets, times } = await segment.indexes();
         const before = times.offsetBefore(timestampMs);
@@ -376,7 +378,8 @@ export class Reader {
   }
 
   /**
-   * Scans a segment from an index row. If the search finds nothing, returns the first damage that satisfies `isLost`.
+   * Scans a segment from the file position in `row`, and passes each entry to `search`. If the search ends without a
+   * result, returns the first damaged range for which `isLost` is true.
    */
   async #walk(
     segment: Segment,

@@ -18,7 +18,8 @@ import { INDEX_ROWS_MAX, readRows } from "./indexed-reads.ts";
 import { clientFlow } from "./reader.ts";
 
 /**
- * The number of index rows loaded to decide which chunks to skip. A partition with more rows appears in most chunks.
+ * How many of a partition's index rows a read loads in order to skip chunks that have no batches of that partition.
+ * Loading more would not help: a partition with more index rows than this has batches in most chunks.
  */
 const FIRST_ROWS_MAX = 16;
 
@@ -29,7 +30,7 @@ interface Load {
   readonly sizeBytes: number;
 }
 
-/** The loads that a read plans for a sequence of adjacent chunks. */
+/** The disk reads that are needed to fetch a partition's batches from a sequence of adjacent chunks. */
 interface Plan {
   readonly loads: Load[];
   /** The position after the last chunk that the plan has considered. */
@@ -174,8 +175,8 @@ export class RunReads {
       const sizeBytes = runs.reduce((sum, run) => sum + run.sizeBytes, 0);
       const rest = wanted[runs.length];
       plan.isLast = rest !== undefined || remainingBytes <= 0;
-      // If only a few bytes of this chunk's runs still fit into the result, leave the chunk to the next read. That read
-      // can load its runs with one disk call, instead of both reads making one.
+      // If the result has room for only a small part of the partition's data in this chunk, leave the whole chunk for
+      // the next read. Splitting the chunk between two reads would cost two disk calls instead of one.
       const isSplit = rest !== undefined && rest.from < limitOffset;
       if (isSplit && !wasEmpty && sizeBytes < expectedBytes * limits.sortedPostponedFraction) break;
       if (runs.length > 0) plan.loads.push({ chunk, runs, sizeBytes });

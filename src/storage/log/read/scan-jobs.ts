@@ -46,7 +46,10 @@ export async function runOnFile<Input extends FileInput, Output>(
   return sameThread.run(job, { ...input, file: timed } as Input);
 }
 
-/** Called inside the job, to wrap a descriptor for reading. A short read of a regular file means end of file. */
+/**
+ * Converts a scan job's `file` input into a `Readable`, on the thread that runs the job. For a file descriptor, each
+ * read makes one `readSync` call. A short read needs no retry, because for a regular file it means end of file.
+ */
 export function readableOf(file: FileInput["file"], isScattered: boolean): Readable {
   if (typeof file !== "number") return file;
   const read: DiskFile["read"] = (into, position) =>

@@ -50,9 +50,12 @@ interface Window {
    */
   readonly segmentBytes: number;
   readonly runs: PartitionMap<BatchRun>;
-  /** The partitions for which a load has found nothing. */
+  /** The partitions whose batches a scan of this window looked for, but did not find. */
   readonly missingPartitions: PartitionMap<true>;
-  /** The window's memory. It can be freed at any time, because readers get copies. */
+  /**
+   * The buffers that hold this window's cached batches. Readers get copies of the batches, so the buffers can be freed
+   * at any time.
+   */
   readonly buffers: ArrayBufferLike[];
   /** Whether another load would add nothing: either all partitions are cached, or the window cannot be loaded. */
   isComplete: boolean;
@@ -63,11 +66,15 @@ interface Window {
 }
 
 /**
- * Tracks whether a window has served enough batches to justify loading it. `Demand` keeps this object after the window
- * is evicted, to decide whether the partition's next read should load a window too.
+ * Tracks whether readers have taken enough batches from a window to justify the cost of loading the window. A
+ * partition's next read loads a new window only if its previous window paid off. `Demand` therefore keeps this object
+ * even after the window is evicted.
  */
 interface Usage {
-  /** The number of batches that readers must still take from the window before it is cheaper than the index. */
+  /**
+   * How many more batches readers must take from the window before loading it has cost less than reading those batches
+   * one by one through the index.
+   */
   batchesUntilBreakEven: number;
 }
 
@@ -162,7 +169,8 @@ export class SharedWindows {
     if (!this.isWorthLoading(id, found, rows)) return true;
     if (found.companions !== undefined) return found.companions.length === 0;
     const demand = this.#noteDemand(id, found, segment);
-    // The first read loads a window, because other readers may start soon.
+    // Let the partition's first read load a shared window even if there are no other readers yet, because they may
+    // start soon. Later reads use a row scan if this reader is still alone.
     return demand.loads > 0 && this.#isAlone(demand, segment);
   }
 
@@ -175,8 +183,8 @@ export class SharedWindows {
     if (spacing === undefined) return false;
     const { companions } = found;
     if (companions !== undefined) {
-      // The `companions` are read only after this partition is finished. If that takes more than `windowsMax` windows,
-      // the first windows would be evicted before they are used again.
+      // The reader will read the `companions` partitions only after it has finished this partition. If this partition
+      // spans more than `windowsMax` windows, the first windows would be evicted by then, so caching them is useless.
       const isKept = bytesLeftIn(rows, found) <= limits.windowsMax * limits.windowBytes;
       return isKept && spacing <= (1 + companions.length) * limits.windowBytesPerBatchMax;
     }
@@ -210,8 +218,8 @@ export class SharedWindows {
       Math.floor(position / limits.windowBytes),
     )) {
       const window = await this.#windowFor(id, segment, number, kept);
-      // Stop at a window without any of the reader's batches, unless it is the first one. An index row can point near
-      // the end of one window while the wanted batch is in the next.
+      // Stop if this window has none of the reader's next batches. Make an exception for the first window: the index
+      // may point near the end of that window although the wanted batch is in the second.
       if (!this.takeCached(id, found) && count > 0) return;
       loadedBytes += window.memoryBytes;
       // Limit how much one read loads, so that the batches of other readers are not evicted before they are read.
@@ -292,8 +300,8 @@ export class SharedWindows {
   ): Promise<Window> {
     const known = this.#find(segment, number);
     const window = known ?? newWindow(segment, number);
-    // Wait while other readers load this window. They report their own errors. A window is loaded only a few times,
-    // because each reload caches a whole topic or all topics.
+    // If another reader is loading this window, wait for it. Ignore any error, because that reader reports it. This
+    // loop repeats only a few times: each reload caches a whole topic or all topics, so few reloads are needed.
     while (window.loading !== undefined) await window.loading.catch(() => undefined);
     if (
       window.isComplete ||
@@ -419,7 +427,8 @@ export class SharedWindows {
       if (cached.size === 0) this.#runs.delete(run);
     }
     window.runs.clear();
-    // Free explicitly, because every 64 MB of dead buffers in V8's old generation cause a full garbage collection.
+    // Free the buffers now instead of leaving them to the garbage collector. V8 runs a full collection for every 64 MB
+    // of unreachable buffers that accumulate in its old generation.
     for (const buffer of window.buffers.splice(0)) freeBuffer(buffer);
     this.#count(window, -window.memoryBytes);
   }

@@ -23,7 +23,7 @@ interface CachedBatch {
   readonly to: number;
   readonly batch: Uint8Array;
   readonly partition: CachedPartition;
-  /** Undefined outside of a transaction. */
+  /** The transaction that this batch belongs to, or undefined if the batch is not transactional. */
   readonly transaction: CachedTransaction | undefined;
 }
 
@@ -68,7 +68,8 @@ export class TailCache {
       this.#add({ index, from, to, batch: payload, partition, transaction: undefined });
     } else {
       for (const part of partsIn(entry)) {
-        // Batches of copies are not cached: a compaction round would evict all batches that tailing readers need.
+        // Do not cache batches that compaction has written. One compaction could otherwise evict all the recent batches
+        // that readers at the end of the log need.
         if (part.origin !== undefined) continue;
         const { batch } = part;
         const { from, to } = offsetsOf(batch);
@@ -145,9 +146,9 @@ export class TailCache {
     // An emptied batch is only the header of a batch whose records were removed, and must not be returned to readers. A
     // follower can receive one before the entry that removes the records, while its offsets still look readable.
     if (isEmptiedBatch(cached.batch)) {
-      // If the emptied batch is a transaction marker, clear the whole cache. `abort` looks up a transaction by its
-      // cached marker, so without the marker it cannot flag the transaction's cached batches. The cache could then
-      // return aborted records, because their offsets stay readable until compaction switches to the compacted copy.
+      // If the batch being left out is a commit or abort marker, clear the whole cache. `abort` needs the cached marker
+      // to find the transaction's batches and flag them as aborted. Unflagged batches would be returned to readers as
+      // if they were committed, until compaction redirects reads of those offsets to the compacted copy.
       if (isMarkerBatch(cached.batch)) this.clear();
       return;
     }

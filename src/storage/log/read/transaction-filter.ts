@@ -77,7 +77,7 @@ export class TransactionFilter {
   /** The last transaction marker found for each producer id. */
   readonly #markers = new Map<number, { offset: number; result: TransactionResult }>();
   #lastLostIndex = 0;
-  /** Whether a search for a marker has ended at entries that the archive has lost. */
+  /** Whether reading ahead to a commit or abort marker failed because the archive has lost entries. */
   #isLossCold = false;
 
   constructor(id: PartitionId, deps: FilterDeps) {
@@ -120,8 +120,9 @@ export class TransactionFilter {
     const { segments, committed } = this.#deps;
     for (const segment of await this.#segmentsWithEnds(batches)) {
       const ranges = await segment.reading(() => segment.abortedRanges());
-      // A merge drops an abort entry once the aborted records are removed. Until this replica has committed that
-      // removal, it could return those records as if their transaction had committed, so fail the read.
+      // A segment merge drops a transaction's abort entry once a later entry has removed the aborted records. A lagging
+      // replica can receive the merged entries before it commits that removal. The aborted records would then still be
+      // readable and would look committed, so fail the read.
       if (ranges.requiredCommitIndex > committed.index) throw missingCopy(first.from, first.to);
       segments.markIndexesUsed(segment);
       this.#lastLostIndex = Math.max(this.#lastLostIndex, ranges.lastLostIndex);
@@ -131,8 +132,9 @@ export class TransactionFilter {
         else known.push(range);
       }
     }
-    // Since the batches were read, retention or a merge may have dropped an abort entry, so that aborted batches would
-    // look committed. That only happens once the first batch has been removed too, so fail the read in that case.
+    // Retention or a merge may have dropped an abort entry after these batches were read, which would make aborted
+    // batches look committed. If that happened, the first of these batches has been removed too. So check the first
+    // batch, and fail the read if it has been removed.
     const partition = committed.table.partition(this.#id);
     const isRemoved = first.to <= (partition?.ownLowestOffset ?? Infinity);
     if (isRemoved || first.index < segments.first.firstIndex) {
@@ -154,8 +156,8 @@ export class TransactionFilter {
       if (last === undefined || index >= last.end.index) last = segments.forIndex(index);
       if (last === undefined) break;
       found.add(last);
-      // If the next batch is also in a segment found so far, let its iteration check the following segments. It will
-      // find every segment that this batch needs.
+      // Skip the search below if the next batch is in a segment that is already in `found`. The search for that later
+      // batch also finds every segment that the current batch needs.
       if ((batches[at + 1]?.index ?? Infinity) < last.end.index) continue;
       for (let next = segments.after(last); next !== undefined; next = segments.after(next)) {
         if ((await next.oldestOpenIndex()) > index) break;

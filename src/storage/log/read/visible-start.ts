@@ -40,9 +40,11 @@ export class VisibleStart {
   }
 
   /**
-   * The offset of the committed log start. Use this instead of `lowestOffset` when replacing entries with a skip entry.
-   * A skip entry stores a commit index by which all its records had been removed. `lowestOffset` can be ahead of the
-   * committed log start, so no such index is known for it.
+   * The `default` topic's lowest offset according to the committed log start. Use this instead of `lowestOffset` to
+   * decide which entries a skip entry may replace.
+   *
+   * A skip entry must store a commit index at which all the replaced records had already been removed. `lowestOffset`
+   * can advance before this replica receives the entry that removes the records, so that commit index would be unknown.
    */
   get committedOffset(): number {
     return this.#logStart.offset;
@@ -63,8 +65,9 @@ export class VisibleStart {
   }
 
   /**
-   * Applies a committed log start. One with an unchanged offset is accepted too: the offset only concerns the `default`
-   * topic, and the index also advances when other topics no longer need the oldest segments.
+   * Applies a committed log start, unless its offset is lower than the current one. An equal offset is accepted because
+   * `start.index` may still have advanced. The offset refers only to the `default` topic, whereas the index also
+   * advances when other topics no longer need the oldest segments.
    */
   apply(start: LogStart): void {
     if (start.offset >= this.#logStart.offset) this.#logStart = start;
@@ -76,8 +79,9 @@ export class VisibleStart {
   }
 
   /**
-   * Applies the log start of the last entry that remains after a truncation. Opening the log applies all entries, so
-   * the current log start can come from a truncated entry.
+   * Moves the log start back after a truncation. `start` is the log start as of the last remaining entry. This is
+   * needed because opening the log also applies uncommitted entries, so a truncated entry may have set the current
+   * value.
    */
   lowerTo(start: LogStart): void {
     const { offset, index } = this.#logStart;

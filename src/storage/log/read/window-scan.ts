@@ -159,7 +159,9 @@ interface OpenRun extends PartitionId {
   /** For each batch of this run, the location of the batch's metadata in the scan's `#rows` array. */
   readonly rows: number[];
   endOffset: number;
-  /** Set when a batch is missing, because the batches of a run must be consecutive. */
+  /**
+   * If true, the scan adds no more batches to this run. Set once a batch is missing, because a run must have no gaps.
+   */
   isClosed: boolean;
   isPlain: boolean;
 }
@@ -170,7 +172,7 @@ class WindowScan {
   readonly #wanted = new PartitionMap<WantedPartition>();
   /** The run of each partition seen so far, or false if the partition is not wanted. */
   readonly #runs = new PartitionMap<OpenRun | false>();
-  /** Reused for each lookup. */
+  /** A reusable key for partition lookups, which avoids allocating an object per batch. */
   readonly #id = { topicId: 0, partition: 0 };
   /**
    * Holds the collected batches until `finish` copies them to the result. A window scan reads its whole byte range

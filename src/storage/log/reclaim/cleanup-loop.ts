@@ -13,7 +13,7 @@ export class CleanupLoop {
   readonly #pass: () => Promise<number>;
   readonly #loop: BackgroundLoop;
   #callers = 0;
-  /** Whether a caller of `run` has requested the running pass. That caller then gets its errors. */
+  /** Whether the current pass was started by `run`. If so, errors are thrown to the caller instead of being logged. */
   #isForCaller = false;
 
   constructor(name: string, deps: LogParts, pass: () => Promise<number>) {
@@ -27,8 +27,8 @@ export class CleanupLoop {
   }
 
   /**
-   * Whether a caller of `run` is waiting. A background pass then skips its pauses too, because their timers do not keep
-   * the process alive.
+   * Whether a call to `run` is in progress. While that is true, even a background pass must not sleep. The loop's
+   * timers do not keep the process alive, so the process could exit while `run` is waiting for that pass.
    */
   get isHurried(): boolean {
     return this.#callers > 0;
@@ -60,7 +60,10 @@ export class CleanupLoop {
     if (ms > 0 && !this.isHurried) await this.#loop.pause(ms, signal);
   }
 
-  /** Runs the work on one segment. In a background pass, a failure is reported and does not stop the other segments. */
+  /**
+   * Runs `work`, which processes one segment. If `work` throws in a background pass, reports the error and returns
+   * false, so that the pass continues with the other segments. `STORAGE_FAILED` is always rethrown.
+   */
   async attempt(work: () => Promise<boolean>): Promise<boolean> {
     try {
       return await work();

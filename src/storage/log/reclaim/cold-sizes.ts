@@ -11,14 +11,16 @@ import type { RemovedSegment } from "./removed-segments.ts";
 type ColdSizesDeps = Pick<LogParts, "committed" | "segments" | "start">;
 
 /**
- * Estimates from a cold segment's indexes how large it would be after a merge, to avoid downloads that free little.
+ * Estimates how large a cold segment would be after a merge, to avoid downloading it if the merge would free little.
  *
- * The usual estimate compares the topic tables before and after the segment. These count neither the framing overhead
- * of a sparse segment nor the bytes of the `default` topic. A segment whose records are all live can therefore look
- * mostly removed, and a server would download it after every restart, or after joining the cluster.
+ * The usual estimate of a segment's live bytes comes from the topic table snapshots at its start and end. The snapshots
+ * count neither the framing overhead of a sparse segment nor the bytes of the `default` topic. So even a segment whose
+ * records are all live can look mostly reclaimable. A server would then download that segment after joining the
+ * cluster, and again after every restart.
  *
- * This class instead adds up the indexed byte ranges (blocks) that contain live records, which gives an upper bound on
- * the merged size. In an already merged segment, these ranges cover the whole file, so it is not downloaded again.
+ * This class instead uses the segment's indexes to add up the byte ranges (*blocks*) that contain live records. The sum
+ * is an upper bound on the merged size. For an already merged segment, the blocks cover the whole file, so the segment
+ * is not downloaded again.
  */
 export class ColdSizes {
   readonly #deps: ColdSizesDeps;
@@ -33,8 +35,9 @@ export class ColdSizes {
   }
 
   /**
-   * Estimates the segment's size after a merge, without reading entries. The caller uses the larger of this and the
-   * estimate from the topic tables. Returns 0 if that other estimate is reliable.
+   * Estimates the segment's size after a merge from its indexes, without reading entries. The caller has a second
+   * estimate, based on topic table snapshots, and uses the larger of the two. If the caller's estimate is reliable for
+   * this segment, returns 0.
    */
   async measure({ segment, bytes, keptBytes }: RemovedSegment): Promise<number> {
     const key = `${bytes} ${keptBytes}`;
@@ -58,8 +61,9 @@ export class ColdSizes {
     const { requiredCommitIndex } = await segment.reading(() => segment.abortedRanges());
     const isSparse = requiredCommitIndex > 0 || next.head.followsSparse === true;
     if (!isSparse && ranges[0]?.topicId !== DEFAULT_TOPIC_ID) return 0;
-    // For a segment that is not sparse yet, assume that a large entry at the end of a block belongs to another
-    // partition. If that underestimates the size, it costs only one download, because the merged segment is sparse.
+    // An indexed byte range (block) can end with a large entry, and the index does not show whether that entry holds
+    // live records. Count such entries only if the segment is already sparse. For other segments, the estimate can be
+    // too low and cause a needless download. That happens only once, because the merge makes the segment sparse.
     const { bytes, stretches } = await liveBlockBytes(segment, ranges, isSparse ? Infinity : 0);
     const skips = stretches + (cold?.termRuns.length ?? 0);
     return Math.min(sizeBytes, EMPTY_BYTES + bytes + skips * frameBytes(SKIP_PAYLOAD_BYTES));

@@ -4,7 +4,10 @@ import type { LogParts } from "../parts.ts";
 export class CommittedLevel {
   readonly #deps: Pick<LogParts, "appender" | "committed">;
   readonly #level: number;
-  /** An index at or after the entry that has raised the feature level. */
+  /**
+   * The log's last index when `look` first saw the required feature level. Once this index is committed, so is the
+   * entry that raised the level.
+   */
   #levelIndex: number | undefined;
 
   constructor(deps: Pick<LogParts, "appender" | "committed">, level: number) {

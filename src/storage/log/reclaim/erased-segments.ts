@@ -21,7 +21,10 @@ import { DELETED_TOPICS, Erasures } from "../topics/erasures.ts";
 import { onlyForgotten } from "../topics/forgetting.ts";
 import { isRemovedIn } from "../topics/removed.ts";
 
-/** Reads begin with one batch, and grow to this size while the erased records are close together. */
+/**
+ * The maximum size of one read in a search for erased records. The search first reads a single batch, and increases the
+ * read size for as long as the erased records are close together.
+ */
 const READ_BYTES_MAX = 256 * 1024;
 
 /**
@@ -110,7 +113,8 @@ export class ErasedSegments {
   async find(pending: Pending, signal: AbortSignal): Promise<FoundErased> {
     const deps = this.#deps;
     const { segments, appender } = deps;
-    // Capture the set: a concurrent repair replaces `#clean`, which discards the results of this search.
+    // Store this search's results in the set that is current now. If a repair restores erased data during the search,
+    // `lookAgain` replaces `#clean`, and the outdated results are discarded with the old set.
     const clean = this.#clean;
     // A leader can commit an erasure entry before writing it to its own disk. Such an erasure stays pending until a
     // later search.
@@ -142,14 +146,17 @@ export class ErasedSegments {
   }
 }
 
-/** Whether a batch still has record content in the given ranges, which must not be empty. */
+/** Whether a batch still stores the data of any record in the given offset ranges. Pass at least one range. */
 type HasContent = typeof hasErased;
 
 async function hasErased(batch: Uint8Array, ranges: readonly OffsetRange[]): Promise<boolean> {
   return (await eraseRecords(batch, ranges)) !== batch;
 }
 
-/** The result of one read, which has checked a partition's offsets up to `end`. */
+/**
+ * The result of checking a partition's offsets up to `end` for erased data. `isClean` is true if nothing is left to
+ * erase at those offsets.
+ */
 interface Looked {
   readonly end: number;
   readonly isClean: boolean;
@@ -207,8 +214,9 @@ class ErasedOriginals {
         // file to rewrite.
         const ranges = segment?.isCold ? [] : this.#ranges.within(erasure, offsets);
         if (ranges.length > 0 && (await this.#hasContent(batch, ranges))) {
-          // This batch still contains erased data, but the result has only one `isClean` flag for all checked offsets.
-          // If earlier batches had nothing to erase, report those first, and leave this batch to the next call.
+          // This batch still contains erased data. The result has a single `isClean` flag, so it cannot mix batches
+          // that need erasing with batches that do not. If this call has already checked other batches, return only
+          // their range. The next call then starts at this batch.
           if (end > from) break;
           if (segment === undefined) return { end: to, isClean: false, readBytes: 0 };
           this.found.add(segment);
@@ -272,11 +280,13 @@ function afterError(error: ProglogError, { from, to }: OffsetRange, isDamaged: b
 /**
  * One search for erased records in compacted copies.
  *
- * Each copy has its own topic id. A superseded copy is no longer in the topic table, but its batches stay on the disk
- * like other removed batches, and each stores the partition that it came from. So the search checks every topic id in a
- * segment's index that does not belong to a current topic.
+ * Each compacted copy has its own topic id. When a newer copy replaces it, the old copy is deleted from the topic
+ * table, but its batches can stay on the disk. The search therefore takes the topic ids from each segment's index, and
+ * checks every id that does not belong to a current topic. A copy's batches identify their original partition, which
+ * determines the erasures that apply.
  *
- * While the `DELETED_TOPICS` span is pending, the search also reports segments with batches of deleted topics.
+ * Deleted topics can contain erased records too. If the erasure span for deleted topics (`DELETED_TOPICS`) is pending,
+ * the search also reports segments that have batches of such topics.
  */
 class ErasedCopies {
   readonly #deps: LogParts;
@@ -312,8 +322,8 @@ class ErasedCopies {
     // data.
     const endIndex = all.reduce((last, { index }) => Math.max(last, index), 0);
     const found: Segment[] = [];
-    // Track progress by entry index, which stays valid when segments are replaced. If a merge interrupts the search,
-    // only the merged segments have to be searched again.
+    // Iterate by entry index rather than over a list of segments, because a concurrent merge can replace segments. The
+    // search can then retry at the same index instead of starting over.
     for (let index = firstIndex; index < endIndex && !signal.aborted;) {
       const from = index;
       index = await retryAfterEdits(async () => {
@@ -328,8 +338,8 @@ class ErasedCopies {
   }
 
   /**
-   * The entry index before which all batches of deleted topics must be removed from the disk, because they may contain
-   * erased records.
+   * Deleted topics may contain erased records in the entries before this index. All their batches in those entries must
+   * therefore be dropped from the disk.
    */
   get #deletedIndex(): number {
     return this.#spans.lastIndexIn(DELETED_TOPICS);

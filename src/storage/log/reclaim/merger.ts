@@ -93,8 +93,8 @@ export class Merger {
   }
 
   /**
-   * Runs the worthwhile merges among these segments that need no download. An `urgent` segment is always worth merging.
-   * Resolves with the number of completed merges.
+   * Merges the `ready` segments where that is worthwhile, leaving out segments that would have to be downloaded. A
+   * segment in `urgent` always counts as worthwhile. Resolves with the number of completed merges.
    */
   async pass(
     ready: readonly RemovedSegment[],
@@ -111,7 +111,10 @@ export class Merger {
     return this.#mergeAll(merges, loop);
   }
 
-  /** Runs the merges that need a download, among the segments that the last `pass` received. */
+  /**
+   * Runs the merges that must download cold segments from the archive. The candidates are the `ready` segments of the
+   * last call to `pass`. Resolves with the number of completed merges.
+   */
   async coldPass(loop: CleanupLoop): Promise<number> {
     const candidates: Candidate[] = [];
     const ready = this.#ready;
@@ -132,8 +135,9 @@ export class Merger {
   }
 
   /**
-   * Merges segments for `SelfRepair`, even if that frees no space, and returns whether it succeeded. The caller must
-   * check whether `Hold` still needs their deleted records to stay on the disk.
+   * Merges segments for `SelfRepair`, even if that frees no space, and returns whether the merge succeeded. A merge
+   * drops removed records, so the caller must first check that the archive and backups no longer need them (see
+   * `Hold`).
    */
   async repair(inputs: readonly Segment[], loop: CleanupLoop): Promise<boolean> {
     const candidates: Candidate<Input>[] = [];
@@ -255,9 +259,9 @@ export class Merger {
   }
 
   /**
-   * Whether a cold segment has the indexes that a merge needs. A segment written before the first topic was created has
-   * no partition index (`.parts`). It needs no merge either: it has no topic records that could keep it alive, so it is
-   * deleted when the log start passes it.
+   * Whether a cold segment has the indexes that a merge needs. Returns false for a segment that was written before the
+   * first named topic was created, because it has no partition index (`.parts`). Such a segment does not need merging:
+   * it has only records of the `default` topic, so it is deleted as a whole when the log start moves past it.
    */
   #hasAllIndexes({ needsFile, end }: Segment): boolean {
     const next = this.#deps.segments.forIndex(end.index) as Segment;
@@ -297,9 +301,9 @@ export class Merger {
       job,
       async (owner, pace, sortedChunkBytes) => {
         const merge = new Merge(this.#deps, owner, job);
-        // If an input segment is unreadable or lacks records, exclude it for a while, so that the next pass can merge
-        // the others. Waiting for it could block them forever: a cluster that was recovered from a lagging server never
-        // receives the entry that removed the missing records.
+        // If an input segment is unreadable or is missing records, exclude that segment for `mergeRetryMs`, so that the
+        // next pass can merge the other inputs. Retrying with the same inputs could fail forever. For example, a
+        // cluster that was recovered from a lagging server never receives the entry that removed the missing records.
         const leaveOutInput = (): void =>
           this.#leaveOut(merge.reading ? [merge.reading] : [], limits.mergeRetryMs);
         try {
@@ -361,9 +365,11 @@ export class Merger {
   }
 
   /**
-   * Whether replication lag may explain why a merge of these cold segments did not find all live records. Their indexes
-   * can omit batches that were removed by an entry which this replica has not received yet, and no scan can confirm
-   * that. So the failed verification is reported only if it persists after the replica has had time to catch up.
+   * Whether replication lag may explain why a merge of these cold segments did not find all live records.
+   *
+   * A cold segment's indexes can omit removed batches. If this replica has not yet received the entry that removed
+   * them, the batches look live but missing. No scan can distinguish that from real loss. So this returns true for
+   * `mergeRejectedRetryMs`, which gives the replica time to catch up before the failure is reported.
    */
   #mayBeBehind(cold: readonly Segment[]): boolean {
     const hasWaited = (segment: Segment): boolean =>

@@ -52,8 +52,9 @@ export class StepSizes {
 }
 
 /**
- * Rate-limits the segment rewrites of one pass. Only written bytes count, because writes delay the fsyncs of appends;
- * removed records are only read. The limit grows with the backlog, so that rewriting keeps up with any append rate.
+ * Limits the write rate of the segment rewrites in one pass, because their writes delay the fsyncs of appends. Reads
+ * are not counted, so passing over removed records uses none of the limit. The rate grows with the backlog, so that
+ * rewrites keep up with any append rate.
  */
 export class WriteRate {
   readonly #clock: Clock;

@@ -70,7 +70,10 @@ export class Reclaim {
   #crowded: ReadonlySet<Segment> = new Set();
   #outlook: ReclaimOutlook = { bytes: 0 };
   #searchedCount: number | undefined;
-  /** Until this monotonic time, more removals are expected. */
+  /**
+   * Until this monotonic time, the passes that free disk space run more often. Each successful merge or rewrite extends
+   * the time, because retention will probably remove more records soon.
+   */
   #busyUntilMs = -Infinity;
   /**
    * Rate-limits `#erase` like a leaky bucket. Each round adds `erasingPauseMs` to this monotonic time, and the next
@@ -123,7 +126,10 @@ export class Reclaim {
     this.sorter.start();
   }
 
-  /** Call this after a repair, which may have brought removed and erased records back. */
+  /**
+   * Discards the cached results of the searches for removed and erased records. Call this after a repair, which can
+   * write the data of such records back to the disk.
+   */
   lookAgain(): void {
     this.#removed.lookAgain();
     this.#erased.lookAgain();
@@ -226,7 +232,8 @@ export class Reclaim {
     let found = await this.#find();
     this.#repairIfDue();
     const searchMs = clock.monotonic() - begunAtMs;
-    // A merge has a limited number of inputs, so its result can be worth merging again.
+    // Merge repeatedly. One merge combines only a limited number of segments, so the resulting segments may be worth
+    // merging again.
     for (let rounds = 0; rounds < limits.mergeRoundsMax; rounds++) {
       const merger = this.#merger;
       const ready = found.filter((each) => merger.takes(each) && this.#hasWaited(each));
@@ -263,7 +270,8 @@ export class Reclaim {
   }
 
   /**
-   * Seals the active segment on a full disk. Only sealed segments can be reclaimed, and without appends it never rolls.
+   * Seals the active segment when the disk is full, because space can be reclaimed only from sealed segments. A full
+   * disk rejects appends, so the active segment would otherwise never grow enough to be sealed.
    */
   async #endActive(): Promise<void> {
     const { segments, space, appended, appender, owners } = this.#deps;
@@ -361,11 +369,12 @@ export class Reclaim {
   async #freeIn(removed: RemovedSegment, rate: WriteRate): Promise<boolean> {
     const { appender, hold, owners } = this.#deps;
     const { segment, generation } = removed;
-    // The log may have changed during the earlier rewrites of this pass.
+    // Check again that the segment is eligible, because the log may have changed while this pass was rewriting other
+    // segments.
     const { index: end } = segment.end;
     if (segment.generation !== generation) return false;
     if (end <= appender.control.logStart.index || end > hold.firstHeld()) return false;
-    // Set the retry backoff in advance. It is cleared below unless the rewrite throws.
+    // Set the segment's retry backoff before the rewrite, so that the backoff stays in effect if the rewrite throws.
     owners.delay(segment, "rewrite", limits.reclaimPauseMs);
     const job = { loop: this.#freeing, rate, bytes: keptBytesOf(removed) };
     const result = await this.#rewriter.rewrite(segment, job, false);
@@ -400,7 +409,8 @@ export class Reclaim {
       if (await this.#eraseIn(tried)) hasWorked = true;
       // Search again, because only the current content of the files proves that an erasure is complete.
       found = await erased.find(pending, loop.signal);
-      // Repeat only if a new segment turned up: a merge that began before the erasure can copy the content into one.
+      // Repeat only if the search found erased data in a segment that was not just tried. A merge that began before the
+      // erasure can have copied the data into a new segment.
       if (found.segments.every((each) => tried.includes(each))) break;
     }
     const isFree = segments.length === 0 ? found.isComplete : !hasWorked;

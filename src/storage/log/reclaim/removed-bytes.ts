@@ -33,8 +33,9 @@ export async function removedBytesIn(
   const { topicBytes: inTopics, defaultBytesHigh: inDefault } = sizesOf(segment, next.head);
   const fraction = fractionBelow(lowestOffset, segment.start.offset, next.start.offset);
   const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics, onKept);
-  // The headers of transaction entries are not freed with their records, so exclude them. If the topic table is
-  // incomplete, count only the topics that it lists, because a missing topic may still exist.
+  // `mayGo` is the number of bytes that removing all records of named topics would free. It excludes the headers of
+  // transaction entries, which stay on the disk. If the topic table is incomplete, it also excludes topics that are
+  // missing from the table, because they may still exist.
   const inHeads = after.transactions.headBytes - before.transactions.headBytes;
   const mayGo = topics.isIncomplete ? knownBytes : inTopics - inHeads;
   return {

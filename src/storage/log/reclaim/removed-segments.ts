@@ -21,11 +21,14 @@ export interface RemovedSegment {
   /** Whether the topic tables before and after the segment were computed without skipping damaged entries. */
   readonly isComplete: boolean;
   /**
-   * Whether retention may soon make a rewrite unnecessary. That is the case if neither this segment nor an earlier one
-   * has live records, or if some but not all of a partition's records in this segment have been removed.
+   * Whether retention is likely to remove the rest of this segment soon, which would make a rewrite unnecessary. True
+   * in two cases:
+   *
+   * - This segment and all earlier ones have no live records.
+   * - Some partition has both removed and live records in this segment.
    */
   readonly expiresSoon: boolean;
-  /** Call this after a rewrite, so that these records no longer count as reclaimable. */
+  /** Stops counting the removed records in `bytes` as reclaimable. Call this after rewriting the segment. */
   readonly settle: () => void;
 }
 
@@ -64,18 +67,21 @@ export class RemovedSegments {
   readonly #deps: RemovedSegmentsDeps;
   #looks = new WeakMap<Segment, Look>();
   readonly #heads = new Map<string, PartitionHead>();
-  /** The previous heads of partitions whose new head has not been found yet. */
+  /**
+   * The partitions whose oldest live record (head) has advanced since the last search, each with its previous head. A
+   * partition stays in this map until the search finds the segment that contains its new head.
+   */
   readonly #moved = new Map<string, PartitionHead>();
   /**
-   * The value of the `CommittedTopics.removals` counter at the last search. While the counter is unchanged, every
-   * partition still has the same oldest live record.
+   * The value of the `CommittedTopics.removals` counter at the last search. If the counter still has this value, no
+   * records have been removed since, and no partition's oldest live record needs to be located again.
    */
   #removals = -1;
   /** Whether the topic table was incomplete when `#looks` was filled; undefined if that cache must be discarded. */
   #wasIncomplete: boolean | undefined;
   /**
-   * For each segment, the size of the removed records that no longer count as reclaimable, because a rewrite for them
-   * has already completed or was skipped.
+   * For each segment, how many bytes of removed records to exclude from the reclaimable size. A rewrite has either
+   * dropped these records already, or was attempted and skipped the segment.
    */
   readonly #settled = new WeakMap<
     Segment,
@@ -150,8 +156,8 @@ export class RemovedSegments {
         settle,
       });
     }
-    // If a partition's new head was not found, it lies beyond the segments examined here. Those later segments have no
-    // cached results to invalidate, so stop looking for it.
+    // For any partition left in `#moved`, the oldest live record is in a later segment than this search examined. Those
+    // segments have no cached results that could be outdated, so these partitions need no further tracking.
     this.#moved.clear();
     return found;
   }

@@ -34,7 +34,10 @@ export class Rewriter {
   readonly #deps: LogParts;
   readonly #sortPolicy: SortPolicy;
   #runningCount = 0;
-  /** The expected total size of the new files whose inputs still occupy disk space. */
+  /**
+   * The disk space that running rewrites and merges have reserved for their new files. A reservation covers the time
+   * during which both the old and the new files occupy the disk.
+   */
   #claimedBytes = 0;
 
   constructor(deps: LogParts, sortPolicy: SortPolicy) {
@@ -42,7 +45,10 @@ export class Rewriter {
     this.#sortPolicy = sortPolicy;
   }
 
-  /** With `isErasing`, the new file replaces the old one even if it is larger. */
+  /**
+   * Rewrites a sealed segment without its removed and erased records. The new file is installed only if it is smaller
+   * than the old file, or if `isErasing` is set.
+   */
   async rewrite(segment: Segment, job: RewriteJob, isErasing: boolean): Promise<RewriteResult> {
     const { owners, hold } = this.#deps;
     // Cancel a merge that holds this segment if the merge includes cold segments. It may be blocked on the archive,
@@ -57,8 +63,9 @@ export class Rewriter {
         (isErasing || file.sizeBytes < segment.sizeBytes) && this.#install(segment, file, owner);
       // If the archive has not copied this segment yet, it still needs the removed records, so do not drop them.
       const attempts: Dropping[] = segment.end.index > hold.firstHeld() ? [] : ["all"];
-      // An erasure must complete even if the new file fails verification because a live record was dropped. So fall
-      // back to dropping fewer removed records, and finally none.
+      // If a bug drops a live record along with the removed ones, the new file fails verification. That must not block
+      // an erasure, so add two fallbacks. The first drops only removed records that may contain erased data, and the
+      // second drops no removed records at all.
       if (isErasing) attempts.push("forgotten", "none");
       for (const drops of attempts) {
         try {

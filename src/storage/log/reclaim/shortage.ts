@@ -1,4 +1,4 @@
-/** Decides which segments to reclaim early because the disk is filling up. It has no clock and reads nothing. */
+/** Pure functions that decide which segments to reclaim early when the disk is filling up. */
 import * as limits from "../limits.ts";
 
 /** The reason why the disk space of removed records cannot be freed at the moment. */
@@ -8,7 +8,7 @@ export type ReclaimObstacle =
   | "damaged"
   /** The archive or a backup has not copied the records yet. */
   | "held"
-  /** The last attempt failed, or other work uses the segment. */
+  /** The last attempt to rewrite or merge the segment failed, or another task is using the segment. */
   | "postponed"
   /** The feature level is below `TOPICS_LEVEL`, so segments cannot be rewritten, only deleted as a whole. */
   | "whole-segments";
@@ -23,7 +23,7 @@ export interface Saving {
 
 /** Reports how much disk space reclaiming can free, or why it cannot free any. */
 export interface ReclaimOutlook {
-  /** The number of bytes that reclaiming can free. If `obstacle` is set, the number that it could free otherwise. */
+  /** The number of bytes that reclaiming can free now or, if `obstacle` is set, once that obstacle is gone. */
   readonly bytes: number;
   /** The reason why no space can be freed. Undefined if some space can be freed. */
   readonly obstacle?: ReclaimObstacle | undefined;
@@ -40,8 +40,11 @@ interface Space {
  * Selects the segments to reclaim because disk space is low, even if they free less than `reclaimFractionMin` of their
  * size. Segments that free the largest fraction come first.
  *
- * Selection stops once the free space beyond the reserve would reach both `reserveBytes` and the size of the removed
- * records still on disk. The second target grows with the disk, so reclaiming begins long before appends are rejected.
+ * Segments are added until the usable space (free space minus the reserve) would meet two targets:
+ *
+ * - It is at least `reserveBytes`.
+ * - It is at least the space that the unselected segments could still free. This target scales with the disk size, so
+ *   reclaiming begins long before appends are rejected.
  */
 export function urgentSavings<T extends Saving>(savings: readonly T[], space: Space): T[] {
   const { freeBytes, reserveBytes } = space;

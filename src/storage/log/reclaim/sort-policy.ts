@@ -46,7 +46,10 @@ export class SortPolicy {
     this.#level.look();
   }
 
-  /** Smaller segments are not sorted, because readers scan them in one step anyway. */
+  /**
+   * The minimum size of a segment that is worth sorting. Readers scan a smaller segment in one step, so sorting would
+   * not speed them up.
+   */
   get segmentBytesMin(): number {
     return this.#deps.options.sortedChunkBytes * limits.sortedSegmentFractionMin;
   }

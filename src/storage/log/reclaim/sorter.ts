@@ -16,9 +16,11 @@ export interface SorterDeps extends LogParts {
 }
 
 /**
- * Sorts sealed segments by partition (`sorted/chunk-format.ts`), the newest first, because those have the most readers.
- * A sort is a rewrite that drops no records. Each server sorts independently, and the files themselves show which
- * segments are sorted, so a restart repeats at most one segment.
+ * Sorts the batches within each sealed segment by partition (`sorted/chunk-format.ts`). The newest segments are
+ * processed first, because they have the most readers. Sorting rewrites the segment's file, but drops no records.
+ *
+ * Each server sorts independently. A segment's file shows whether it is sorted, so a restart loses only the work on the
+ * segment that was being sorted.
  */
 export class Sorter {
   /** Called when `needsLevel` becomes true. */
@@ -35,7 +37,9 @@ export class Sorter {
    */
   #seenIndex = 0;
   #dueBytes = 0;
-  /** When each segment first had to wait for the archive. */
+  /**
+   * For each segment, the time at which sorting was first postponed to wait for the segment's upload to the archive.
+   */
   readonly #heldSinceMs = new WeakMap<Segment, number>();
 
   constructor(deps: SorterDeps) {
@@ -169,7 +173,8 @@ export class Sorter {
     owners.delay(segment, "sort", limits.sortRetryMs);
     const sorted = await segment.sortedFile();
     if (!(sorted?.isFlawed ?? (await policy.isWorth(segment)))) return false;
-    // Only segments filled since startup count as backlog, so that old segments do not raise the rate after an upgrade.
+    // The write rate grows with the backlog, so count only the segments filled since startup. Otherwise, after an
+    // upgrade, all the old unsorted segments would count, and would raise the rate.
     const backlogBytes = waiting
       .filter(({ firstIndex }) => firstIndex >= this.#startIndex)
       .reduce((sum, { sizeBytes }) => sum + sizeBytes, limits.sortBacklogBytesMin);

@@ -14,7 +14,7 @@ export interface AppendedStateDeps {
   readonly options: ResolvedLogOptions;
   readonly stateFile: Pick<StateFile, "hard">;
   readonly segments: SegmentList;
-  /** The table in `options.state`. */
+  /** The topic table as of the last appended entry. This same object is part of `options.state`. */
   readonly topics: TopicTable;
   readonly committed: CommittedTopics;
   readonly topicRetention: Pick<TopicRetention, "forgetFirstNeededIndex">;
@@ -35,11 +35,11 @@ export class AppendedState {
   }
 
   /**
-   * The topic table, or undefined if building it had to skip damaged entries in the active segment.
+   * The topic table, or undefined if it was built without some entries of the active segment because they are damaged.
    *
-   * That requires both an incomplete table and a damaged active segment. Damage alone is harmless if it occurred after
-   * the entries were applied. An incomplete table alone means that the skipped entries are in a sealed segment, and
-   * repairing that segment would not change the table.
+   * The result is undefined only if the table is marked as incomplete and the active segment is damaged. If the table
+   * is complete, the entries were applied before they were damaged. If the active segment is intact, the missing
+   * entries are in a sealed segment, and repairing that segment would not change this table.
    */
   get wholeTopics(): TopicTable | undefined {
     const lacksEntries =

@@ -51,9 +51,11 @@ export class CommittedState {
   }
 
   /**
-   * Rebuilds the committed topic table as of `commitIndex`, along with its queue of uncommitted entries. Nothing may be
-   * appended meanwhile, because the new entries would be missing from the rebuilt queue. Call this even if the log has
-   * only the `default` topic, because a damaged entry may have deleted records there.
+   * Rebuilds the committed topic table as of `commitIndex`, and the queue of later entries that will be applied to the
+   * table when they commit. Do not append during this call, because the new entries would be missing from that queue.
+   *
+   * Call this even if the log has no named topics, because a damaged entry may have deleted records of the `default`
+   * topic.
    */
   async restoreTopics(commitIndex: number): Promise<DamagedRange | undefined> {
     const { appender, appended, committed, segments } = this.#deps;
@@ -71,9 +73,9 @@ export class CommittedState {
     } else {
       committed.restorePast(past);
     }
-    // The committed topic table could not be fully replayed. The appended table is built from the active segment and
-    // its `.side` file, so damage in earlier segments does not affect it. Switch readers to a copy of the appended
-    // table once `lastIndex` is committed.
+    // Damage prevented a full replay, so the committed topic table may be wrong. Once `lastIndex` is committed, replace
+    // it with a copy of the topic table as of that entry (`appended.wholeTopics`). That table was built from only the
+    // active segment and its `.side` file, so damage in earlier segments does not affect it.
     if (past === undefined || past.lacked) {
       committed.completeFrom(appended.wholeTopics, lastIndex, appender.control);
     }

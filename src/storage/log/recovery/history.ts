@@ -128,11 +128,12 @@ export async function topicsBefore(
 }
 
 /**
- * Returns the highest commit index that can be inferred from the sealed segments, and at least `known`.
+ * Returns the highest commit index that can be inferred from the sealed segments, or `known` if that is higher.
  *
- * Only committed entries are replaced by skip entries, so a sparse segment is committed. The commit index must cover
- * it, because recovery must never replay it. The next `.side` file normally stores such a commit index. In case that
- * file is damaged, the few segments above the stored commit index are also scanned for skip entries.
+ * Recovery must never replay a sparse segment, so the commit index must reach the end of every sparse segment. That is
+ * safe, because skip entries replace only committed entries. The `.side` file after a sparse segment normally stores a
+ * high enough commit index, but it may be damaged. So this also scans the few segments beyond the stored commit index,
+ * to check whether any of them is sparse.
  */
 export async function provenCommitIndex(
   sealed: readonly Segment[],

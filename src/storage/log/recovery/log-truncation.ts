@@ -74,8 +74,10 @@ export class LogTruncation {
 
   /**
    * Truncates the log at the first damaged entry of the segment that contains `fromIndex`, even if that removes
-   * committed entries. The segment must not be applied yet. The replica must already be durably marked as `damaged`,
-   * which keeps it from influencing the cluster until it has received those entries again.
+   * committed entries. Call this only for a segment that has not been applied yet.
+   *
+   * The caller must first durably mark the replica as `damaged`. The mark keeps the replica from influencing the
+   * cluster until it has received the truncated entries again.
    */
   async giveUpFrom(fromIndex: number): Promise<void> {
     await this.#edit("truncation", async (swap) => {
@@ -109,8 +111,9 @@ export class LogTruncation {
   }
 
   /**
-   * Begins a sparse snapshot that follows the entries before `fromIndex`, which must already be written. The log's
-   * entries do not change yet. Only one sparse snapshot is written at a time.
+   * Starts writing a sparse snapshot that will replace the log from `fromIndex` on. All entries before `fromIndex` must
+   * already be written. The log's entries do not change until `installSparseSnapshot`. Only one sparse snapshot is
+   * written at a time.
    */
   async beginSparseSnapshot(fromIndex: number): Promise<SparseSnapshot> {
     const { appender, appended } = this.#deps;
@@ -120,8 +123,8 @@ export class LogTruncation {
   }
 
   /**
-   * Replaces the end of the log with a finished sparse snapshot, and commits its entries. The log continues after the
-   * snapshot. After `UNAVAILABLE` or `RESOURCE_EXHAUSTED`, the log is unchanged.
+   * Replaces the end of the log with a finished sparse snapshot, and commits the snapshot's entries. New entries are
+   * then appended after the snapshot. If this throws `UNAVAILABLE` or `RESOURCE_EXHAUSTED`, the log is unchanged.
    */
   async installSparseSnapshot(snapshot: SparseSnapshot): Promise<void> {
     const { segments, appender, reclaim } = this.#deps;
@@ -137,9 +140,9 @@ export class LogTruncation {
   }
 
   /**
-   * Saves the log's current state to a file, and returns it. Call this before a truncation that could remove entries
-   * that deleted records, so that the deletions can be reapplied from `formerState`. Throws `RESOURCE_EXHAUSTED` if the
-   * disk is full.
+   * Saves the log's current state to a file, and returns that state. Truncating an entry that deleted records would
+   * undo the deletion. Call this before such a truncation, and afterwards use `formerState` to reapply the deletions.
+   * Throws `RESOURCE_EXHAUSTED` if the disk is full.
    */
   async saveDeletions(): Promise<PrefixMarker> {
     const { options, segments, appender } = this.#deps;
@@ -226,7 +229,8 @@ export class LogTruncation {
       await truncateFile(disk, segment.path("log"), position);
       await segment.removeIndexes();
       await durably(disk.syncDirectory(directory));
-      // Clear the flag before the next append, because recovery deletes everything after an unfinished truncation.
+      // Clear the `cutting` flag before anything is appended. If recovery found the flag still set, it would repeat the
+      // truncation and delete the new entries.
       await durably(stateFile.lowerMark({ ...mark, cutting: false }));
     };
     const publish = (): Promise<void> => {

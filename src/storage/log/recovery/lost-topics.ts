@@ -53,8 +53,8 @@ async function endsIn(segment: Segment, range: DamagedRange): Promise<LostEnd[] 
     if (total === BAD_FRAME || at + total > length) return undefined;
     const type = frameType(bytes, at);
     if (!TYPES.has(type)) return undefined;
-    // No offsets are needed from emptied entries. Their records were removed, and the entry that removed them also
-    // stores the offset.
+    // An `emptied` frame stands for entries whose records were removed. Their offsets need not be recovered here,
+    // because the later entry that removed the records stores the offset up to which it removed them.
     if (type === ENTRY_TYPE.emptied) {
       index += frameRecordCount(bytes, at);
       if (index > range.toIndex + 1) return undefined;

@@ -82,9 +82,11 @@ export async function replaceActiveFile(
 }
 
 /**
- * Recovers from the loss of an empty active segment, whose file is missing or whose `.side` header is unreadable. Moves
- * the synced mark back to the previous segment, which becomes active again. In releases up to 0.5.0, recovery itself
- * could delete an empty active segment after an erasure.
+ * Recovers from the loss of an empty active segment, whose file is missing or whose `.side` header is unreadable. Makes
+ * the previous segment active again, by moving the synced mark back to the end of that segment.
+ *
+ * One cause of such a loss is a bug in releases up to 0.5.0, whose recovery could delete an empty active segment after
+ * an erasure.
  */
 export async function forgetEmptyActive(
   options: ResolvedLogOptions,
@@ -104,8 +106,9 @@ export async function forgetEmptyActive(
   if (!isLost || previous?.head === undefined || previous.cold !== undefined) return;
   const { firstIndex, head, fileBytes } = previous;
   const last = new Segment(options, head, fileBytes, cursorOfMarker(head));
-  // The previous segment will become active and be replayed, so give up if it is sparse. A sparse segment cannot be
-  // replayed, and the state after it was stored only in the lost segment's `.side` file.
+  // Do not reactivate the previous segment if it is sparse. Recovery must replay the active segment to compute the
+  // log's state, and a sparse segment cannot be replayed. The only stored copy of that state was the lost segment's
+  // `.side` file.
   const side = await last.readSide();
   if (side === undefined || isPlaceholder(side)) return;
   let isSparse = false as boolean;

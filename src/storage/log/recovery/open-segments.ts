@@ -90,11 +90,14 @@ async function sealedBytes(
 interface ActiveOptions {
   readonly mark: SyncedMark | undefined;
   readonly configuration: Configuration;
-  /** Called before recovery truncates unreadable bytes at the end of the log. Rejects to prevent the truncation. */
+  /**
+   * Called before recovery truncates unreadable bytes at the end of the log. If the returned promise rejects, nothing
+   * is truncated.
+   */
   readonly loseTail: (hole: Hole) => Promise<void>;
 }
 
-/** The active segment, and what was found in it. */
+/** The active segment, with the state and the damage that recovery found when opening it. */
 export interface Active {
   readonly segment: Segment;
   /** Its file, open for writing. */
@@ -277,9 +280,10 @@ async function activeSide(
 }
 
 /**
- * Recomputes the active segment's `.side` state by replaying the previous segment. Throws if the previous segment has
- * damaged entries and the log is replicated, because the result would permanently differ from the state of the other
- * replicas. The `salvages` option disables that check.
+ * Recomputes the content of the active segment's `.side` file by replaying the previous segment.
+ *
+ * If the previous segment has damaged entries, the result would permanently differ from the state of the other
+ * replicas. For a replicated log, this function then throws, unless the `salvages` option is set.
  */
 async function sideFromSegmentBefore(
   options: ResolvedLogOptions,

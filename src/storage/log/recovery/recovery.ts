@@ -34,7 +34,7 @@ import { forgetEmptyActive, replaceActiveFile, replaceSealedFiles } from "./miss
 import { type Active, openActive, sealedSegments, unreadableSide } from "./open-segments.ts";
 import { finishCut, finishInstall, forgetPredecessor } from "./truncation-steps.ts";
 
-/** The result of a recovery. All of it is durable. */
+/** The result of a recovery. All the entries and state that it describes are durable on the disk. */
 export interface Recovered extends Omit<Active, "segment"> {
   readonly stateFile: StateFile;
   readonly segments: readonly Segment[];
@@ -60,7 +60,8 @@ export type RecoveryReport = Pick<
  * closing state.
  */
 export async function recover(options: ResolvedLogOptions): Promise<Recovered> {
-  // The loop ends, because each retry follows the creation of a missing file.
+  // If a sealed segment's file is missing, try to create an empty replacement, and start over. This cannot loop
+  // forever, because each retry has fewer missing files.
   for (;;) {
     try {
       return await recoverOnce(options);
@@ -103,8 +104,9 @@ async function recoverFrom(
   const isFresh = isMissing && !isLost && !found.hasState;
   const interrupted = interruptedIn(found.names);
   if (interrupted !== undefined) {
-    // The previous process may have been killed after it committed the installation, but before it fsynced the
-    // directory. Make that commit durable before finishing the installation.
+    // The installation of a sparse segment was interrupted after its commit point, which is a file rename (see
+    // `sparse/install.ts`). The previous process may have been killed before it fsynced the directory, so make the
+    // rename durable before finishing the installation.
     await durably(disk.syncDirectory(directory));
     await finishInstallation(options, interrupted, opened);
     found = await listFiles(disk, directory);
@@ -169,8 +171,8 @@ async function recoverFrom(
     await durably(kept.lowerMark(syncedMarkAt(end, firstIndex, sizeBytes)));
   }
   const sealed = await sealedSegments(options, chain);
-  // Other damage in sealed segments is found later, by a read or the scrub, but a lost file must be reported
-  // immediately.
+  // If a sealed local segment has an empty file, its content was lost. Scan it now, so that the loss is reported
+  // immediately. Other damage in sealed segments is found later, by a read or the scrub.
   for (const [at, segment] of sealed.entries()) {
     if (chain[at]?.fileBytes === 0 && !segment.isCold) {
       segment.noteDamage((await segment.scan({})).damage);
@@ -271,9 +273,8 @@ async function findChain(
 }
 
 /**
- * Whether a segment is the predecessor of `next`. Normally its first index equals `next.previousFirstIndex`. The
- * exception is the log's first segment: after it is downloaded from the archive, it can begin at a later index than
- * `next` has recorded.
+ * Whether a segment is the predecessor of `next`. Normally the segment's first index equals `next.previousFirstIndex`.
+ * The log's first segment may also have a higher first index, which can happen after it is downloaded from the archive.
  */
 function precedes({ firstIndex, previousFirstIndex }: SideHead, next: SideHead): boolean {
   const named = next.previousFirstIndex;
@@ -281,8 +282,10 @@ function precedes({ firstIndex, previousFirstIndex }: SideHead, next: SideHead):
 }
 
 /**
- * Whether the first segment links to a missing predecessor that is not below the log start. Returns false if the active
- * segment has lost entries, because one of them may have advanced the log start.
+ * Whether a segment that the log still needs is missing before the first segment found. That is the case if the first
+ * segment's `.side` header names a predecessor, and the log start is before the first segment.
+ *
+ * Returns false if the active segment is damaged, because a lost entry may have advanced the log start.
  */
 function isPredecessorMissing({ head, guessed }: ChainLink, { control, damage }: Active): boolean {
   if (guessed || head.previousFirstIndex === 0 || damage.length > 0) return false;
@@ -303,7 +306,7 @@ async function acceptMissingPredecessor(
 ): Promise<void> {
   if (damage.length === 0 || first.firstIndex <= control.logStart.index) return;
   await forgetPredecessor(options, first).catch((error: unknown) => {
-    // A server with a full disk must start, so that space can be freed.
+    // Ignore a full disk. The server must still be able to start, so that space can be freed.
     if (!hasCode(error, "RESOURCE_EXHAUSTED")) throw error;
   });
 }
@@ -327,8 +330,9 @@ async function dropUnbornSegment(
   const outgrown = before !== undefined && before.fileBytes > (last.head?.previousBytes ?? 0);
   if (last.head !== undefined && !outgrown) return false;
   if (last.head === undefined && before === undefined && last.firstIndex !== 1) return false;
-  // Without a synced mark, only the `.side` header shows whether this segment follows a sparse one, in which case its
-  // `.side` file is irreplaceable. Read the header again, so that an I/O error fails recovery before the deletion.
+  // If this segment follows a sparse segment, its `.side` file cannot be recomputed and must not be deleted. Without a
+  // synced mark, only the file's header can show that, and an I/O error may have made the header look missing. So read
+  // the header again: an I/O error now fails recovery before anything is deleted.
   if (mark === undefined) await readHead(disk, segmentPath(directory, last.firstIndex, "side"));
   await removeSegmentFiles(disk, directory, last.firstIndex);
   found.pop();

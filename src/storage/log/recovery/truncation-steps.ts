@@ -203,7 +203,8 @@ export async function commitMarker(
   const marker = { ...prefix, salt: newSalt(options.random), ...linkTo(cold.at(-1)) };
   await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), encodeSide(marker));
   const { firstIndex } = marker;
-  // A marker without voters predates the first configuration change, so keep the current configuration.
+  // If the snapshot lists no voters, it was taken before the first configuration change. In that case, keep the current
+  // configuration.
   const { configuration, configurationIndex } =
     marker.configuration.voters.length > 0 ? marker : stateFile.hard;
   const hard = { ...stateFile.hard, configuration, configurationIndex, installing: firstIndex };

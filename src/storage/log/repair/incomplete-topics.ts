@@ -28,8 +28,8 @@ export interface IncompleteTopicsDeps extends LogParts {
 interface Orphans extends PartitionId {
   readonly endOffset: number;
   /**
-   * Whether the orphaned batches' topic was in the topic table when they were replayed. If so, deleting or truncating
-   * that topic removes the batches.
+   * Whether the topic table listed the batches' topic during the replay that found them. If so, and the topic is later
+   * missing from the table, the topic was deleted, and the batches count as removed.
    */
   readonly hadTopic: boolean;
 }
@@ -187,8 +187,8 @@ async function findOrphans(
     add(suspectCopy, Infinity, true);
   }
   if (after === undefined) return [...orphans];
-  // The segment may have been repaired after the next `.side` file was written without the lost entries. Records beyond
-  // the offsets in that file are then orphans too.
+  // The next `.side` file may have been written while this segment was damaged. If the segment was repaired later, it
+  // contains records that the topic table in that file (`after`) does not count. Those records are orphans too.
   for (const { partitions } of table.all) {
     for (const each of partitions) {
       if (each.nextOffset > (after.find(each)?.nextOffset ?? 0)) {

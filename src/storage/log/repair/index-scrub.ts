@@ -14,8 +14,8 @@ export interface IndexScrubDeps extends LogParts {
 }
 
 /**
- * Replaces a damaged `cold.list` before recovery needs it. The file is too small to count against the scrub's rate
- * limit.
+ * Verifies `cold.list`, and has it rewritten if it is damaged, so that the next startup finds an intact file. The file
+ * is small, so this read does not count against the scrub's rate limit.
  */
 export async function scrubColdList(deps: IndexScrubDeps): Promise<void> {
   const { options, segments, editor, tiering } = deps;

@@ -206,8 +206,8 @@ export class Rebuild {
 }
 
 /**
- * Whether all of an entry's records are removed. Always false for a skip entry, because the sender may have dropped its
- * records after removals that this replica has not applied yet.
+ * Whether all of an entry's records are removed. Always false for a skip entry. The replica that sent the skip entry
+ * may have applied more removals than this replica, so the skipped records may still be live here.
  */
 function isAllRemoved(entry: Entry, isRemoved: IsRemoved): boolean {
   if (isSkip(entry)) return false;

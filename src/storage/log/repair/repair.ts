@@ -97,7 +97,7 @@ import { type EntrySource, Rebuild, type RebuildOptions } from "./rebuild.ts";
 /** Runs `work` once all earlier operations on the active segment have finished, and blocks appends until it ends. */
 export type Exclusively = (work: () => Promise<void>) => Promise<void>;
 
-/** For callers that do not append during a repair. */
+/** Runs `work` without blocking appends. This is safe only if the caller does not append during the repair. */
 const runImmediately: Exclusively = (work) => work();
 
 export interface LogRepairDeps extends LogParts {
@@ -198,8 +198,10 @@ export class LogRepair {
   }
 
   /**
-   * For disaster recovery, in which the log continues after `lastIndex` without the other replicas. Marks skip entries
-   * as lost if they depend on entries after `lastIndex`, which will never arrive. See `loseSkips`.
+   * Prepares the log for disaster recovery, in which it continues after `lastIndex` without the other replicas.
+   *
+   * A skip entry replaces records that a later entry removed. If that later entry is beyond `lastIndex`, this log will
+   * never receive it, so this method marks the skip entry as lost data. See `loseSkips`.
    */
   async loseSkipsThatNeedMore(lastIndex: number): Promise<void> {
     const { options, segments, editor } = this.#deps;
@@ -212,11 +214,15 @@ export class LogRepair {
     });
   }
 
-  /** Reads all frames and `.side` files on the disk at full speed. Notes the damaged ranges, and returns them by file. */
+  /**
+   * Verifies all frames and `.side` files on the disk, without rate limiting. Records any damage in the affected
+   * `Segment`, and returns the damaged ranges by file path.
+   */
   async verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
     const { segments } = this.#deps;
     const damaged = new Map<string, readonly DamagedRange[]>();
-    // Track progress by entry index. If segments are replaced concurrently, only those need to be verified again.
+    // Iterate by entry index rather than over a list of segments, because segments can be replaced concurrently.
+    // Verification can then retry at the same index instead of starting over.
     const verifyAt = async (index: number): Promise<number> => {
       const segment = segments.forIndex(index) ?? segments.first;
       await segment.readSide();
@@ -284,11 +290,12 @@ export class LogRepair {
     const common = { options, committed, owner, source, sealed, takesSkips };
     const rebuild = await Rebuild.prepare(segment, {
       ...common,
-      // A sealed segment cannot end early, because the next one continues it.
+      // Never truncate a sealed segment, because that would leave a gap before the next segment.
       keepIndex: sealed ? Number.MAX_SAFE_INTEGER : keepIndex,
       removed: dropsRemoved ? skippableFor(this.#deps) : undefined,
-      // Collect the received entries in memory only if the committed topic table needs them. It does not if the segment
-      // is already applied (`takesSkips`), and there a damaged skip entry could expand to a huge number of entries.
+      // Keep the received entries in memory only if they are needed to complete the committed topic table. They are not
+      // needed if the segment is already applied (`takesSkips`). Keeping them could then use a lot of memory, because
+      // the source may send a huge number of entries in place of one damaged skip entry.
       kept: committed.awaitsEntries && !takesSkips ? repaired : undefined,
     });
     try {

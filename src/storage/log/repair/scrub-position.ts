@@ -26,7 +26,7 @@ const START: ScrubPosition = { entryIndex: 0, sideIndex: 0 };
 export class ScrubPositionFile {
   readonly #deps: Pick<LogParts, "options" | "space">;
   #stored = START;
-  /** The monotonic time since which the file has been outdated. */
+  /** The monotonic time at which the scrub's position first differed from the position saved in the file. */
   #outdatedAtMs: number | undefined;
 
   constructor(deps: Pick<LogParts, "options" | "space">) {

@@ -18,7 +18,7 @@ import { ScrubPositionFile } from "./scrub-position.ts";
 
 interface Progress {
   readonly segment: Segment;
-  /** `position` is valid only while this expectation holds, that is, until the segment is edited. */
+  /** Detects whether the segment has been modified since the scan began. If it has, `position` is no longer valid. */
   readonly expects: Expectation;
   /** The byte position at which the scan of this segment began. It is 0 unless the scrub resumed mid-segment. */
   readonly startPosition: number;
@@ -102,7 +102,9 @@ export class Scrub {
     this.#last = now;
   }
 
-  /** Call this before `start`, to continue the rounds of an earlier process. */
+  /**
+   * Loads the saved position, so that the scrub resumes where it stopped before the restart. Call this before `start`.
+   */
   async loadPosition(): Promise<void> {
     const { entryIndex, sideIndex } = await this.#positionFile.load();
     this.#entryIndex = entryIndex;
@@ -210,8 +212,8 @@ export class Scrub {
   }
 
   /**
-   * If a worker thread dies, the chunk's memory is lost with it. `Segment.scan` then checks these bytes instead, so the
-   * round continues.
+   * Handles the death of the worker thread that was verifying a chunk. The read buffer was transferred to that thread,
+   * and is lost. Returns an empty result, so that the caller verifies the same bytes with `Segment.scan` instead.
    */
   #afterThreadEnd(error: unknown): ScannedChunk {
     if (!hasCode(error, "UNAVAILABLE")) throw error;
@@ -283,7 +285,8 @@ export class Scrub {
       const isRoundOver = await this.step(bytes);
       isPausing = isRoundOver && !this.#isResumed.entries;
       if (isRoundOver) this.#isResumed.entries = false;
-      // Damage is recorded only when the scan of its segment finishes, so a restart must resume at the first damage.
+      // If the unfinished scan of a segment has found damage, use the first damaged entry as the resume position.
+      // Damage is recorded only when the scan finishes, so resuming after that entry would leave the damage unrecorded.
       this.#entryIndex = this.#at?.damage[0]?.fromIndex ?? this.#at?.cursor.index ?? 0;
       this.#options.observer.count("log_scrub_bytes_total", bytes);
     } catch (error) {

@@ -41,7 +41,7 @@ export class SelfRepair implements LocalRepairs {
   readonly #intact = new WeakMap<Segment, { readonly key: string; readonly coverage: Coverage }>();
   /** The segments whose damaged `.side` file was logged. */
   readonly #reported = new WeakSet<Segment>();
-  /** The monotonic time since which the active segment is damaged. */
+  /** The monotonic time at which `#sealDamaged` first noticed damage in the active segment. */
   #activeDamagedSinceMs: number | undefined;
 
   constructor(deps: SelfRepairDeps, merger: Merger) {
@@ -61,7 +61,7 @@ export class SelfRepair implements LocalRepairs {
     return this.#incomplete.orphanedSegment;
   }
 
-  /** Returns whether it has changed anything. */
+  /** Attempts every repair that is due, and returns whether any of them changed the log. */
   async pass(loop: CleanupLoop): Promise<boolean> {
     const { appended, committed, segments } = this.#deps;
     this.needsSparse = false;
@@ -87,9 +87,9 @@ export class SelfRepair implements LocalRepairs {
   }
 
   /**
-   * Seals a sole voter's active segment if it is damaged. Once the segment is sealed, repaired entries are no longer
-   * applied to the derived state, such as the topic table. So if there is an archive, this first waits
-   * `archiveRepairWaitMs` for a repair from there.
+   * Seals a sole voter's active segment if it is damaged. If there is an archive, sealing is postponed by
+   * `archiveRepairWaitMs`, so that the lost entries can first be restored from the archive. Entries that are restored
+   * after sealing are never applied to derived state, such as the topic table.
    */
   async #sealDamaged(): Promise<boolean> {
     const { appended, appender, options, segments, tiering } = this.#deps;
@@ -151,7 +151,9 @@ export class SelfRepair implements LocalRepairs {
     return all.slice(Math.max(0, at - 1), end);
   }
 
-  /** Merges consecutive sealed segments, unless they have lost a live record. */
+  /**
+   * Merges consecutive sealed segments. Returns false without merging if their damaged entries held any live record.
+   */
   async #merge(inputs: readonly Segment[], loop: CleanupLoop): Promise<boolean> {
     const { appended, segments } = this.#deps;
     const first = inputs[0] as Segment;
@@ -188,7 +190,9 @@ export class SelfRepair implements LocalRepairs {
   }
 }
 
-/** Excludes cold segments, because tiering repairs their `.side` files. */
+/**
+ * Whether a local segment's `.side` file is damaged. False for cold segments, whose `.side` files `Tiering` repairs.
+ */
 function hasDamagedSide({ isCold, sideFault }: Segment): boolean {
   return sideFault === "damaged" && !isCold;
 }

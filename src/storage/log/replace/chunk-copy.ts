@@ -51,14 +51,18 @@ export function stretchRows(stretches: readonly { row: IndexRow; to: number }[])
 }
 const STRETCH_FIELDS = 5;
 
-/** Splits a chunk into one slice per stretch (range of entries to copy). Each slice ends where the next one starts. */
+/**
+ * A *stretch* is a range of consecutive entries to copy. For each stretch in the chunk, this yields the bytes from the
+ * start of that stretch to the start of the next.
+ */
 function* stretchesIn(chunk: ChunkToSurvey): Generator<ChunkToSurvey> {
   const { bytes, later = new Float64Array(0) } = chunk;
   const { sizeBytes, salt, position: first } = chunk.start;
   let { start, wanted } = chunk;
   for (let at = 0; at < later.length; at += STRETCH_FIELDS) {
     const [position = 0, index = 0, offset = 0, term = 0, to = 0] = later.subarray(at);
-    // If this stretch overlaps the previous one, some entries would be copied twice. Leave it for the next chunk.
+    // If this range of entries overlaps the previous range, leave it for the next chunk. Otherwise some entries would
+    // be copied twice.
     if (position <= start.position || index < wanted.to) break;
     yield { bytes: bytes.subarray(start.position - first, position - first), start, wanted };
     start = { sizeBytes, salt, position, cursor: { index, offset, term, appendedAt: 0 } };
@@ -68,8 +72,9 @@ function* stretchesIn(chunk: ChunkToSurvey): Generator<ChunkToSurvey> {
 }
 
 /**
- * The first job. Verifies the ranges of entries to copy (stretches), moves their frames to the front of the buffer, and
- * discards the other bytes. It stops at an incomplete or damaged stretch, and leaves that for the next chunk.
+ * The first of the two worker-thread jobs that copy a chunk. It verifies each range of entries to copy, and moves the
+ * range's frames to the front of the buffer. All other bytes are discarded. If a range is incomplete or damaged, the
+ * job stops, and leaves that range for the next chunk.
  */
 export const surveyChunk: Job<ChunkToSurvey, Survey> = {
   name: "log.survey-chunk",
@@ -94,14 +99,15 @@ export const surveyChunk: Job<ChunkToSurvey, Survey> = {
         coverage.add(entry);
         unpackedBytes += ENTRY_HEADER_BYTES + entry.payload.length;
       }
-      // Move the frames toward the front of the buffer. The first range already starts there, so it needs no move.
+      // Move these frames directly behind the frames kept so far. The first range of entries is already at the start of
+      // the buffer, and stays in place.
       if (scanned.bytes.byteOffset > chunk.bytes.byteOffset) chunk.bytes.set(scanned.bytes, length);
       length += scanned.bytes.length;
       result = scanned.result;
       to = wanted.to;
-      // One frame can hold many emptied entries. Stop if such a frame extends beyond `to`, because continuing would
-      // make the second job copy entries that were not examined here. Also stop if the unpacked entries are already
-      // larger than the chunk.
+      // A single frame can encode many entries whose records were dropped, so the last frame can extend beyond the
+      // index `to`. Stop in that case, or the copy job would copy entries that were not examined here. Also stop once
+      // the decoded entries take more bytes than the chunk itself.
       if (result.cursor.index !== to || unpackedBytes > chunk.bytes.length) break;
     }
     return {
@@ -119,7 +125,10 @@ function isIn(entry: Entry, { from, to }: IndexRange): boolean {
   return entry.index < to && indexAfter(entry) > from;
 }
 
-/** The input of the second job. `task` holds the data that is specific to a rewrite or a merge. */
+/**
+ * The input of the copy job, which encodes a chunk's new frames after `surveyChunk` has verified the chunk. `task`
+ * holds the data that is specific to a rewrite or a merge.
+ */
 export interface ChunkToCopy<Task> extends Chunk {
   readonly wanted: IndexRange;
   readonly excerpt: TableExcerpt;
@@ -132,7 +141,10 @@ export interface ChunkToCopy<Task> extends Chunk {
 
 interface ChunkCopy<Task, Output> {
   readonly job: Job<ChunkToCopy<Task>, Output>;
-  /** Returns the job's `task` input. It is called after the topic table excerpt has been built. */
+  /**
+   * Returns the copy job's `task` input. It is called only after the job's removals have been read from the topic
+   * table, so a commit index that it reads covers all those removals.
+   */
   readonly taskOf: () => Task;
   readonly removed: RemovalRules;
   readonly file: Replacement;

@@ -12,8 +12,8 @@ export interface CopyRules {
   /** Entries from this index on keep their removed records. */
   readonly keepRemovedFromIndex?: number;
   /**
-   * Drops removed records only if they may still contain erased data whose exact erasure range is no longer recorded
-   * (see `topics/forgetting.ts`). All other removed records are kept.
+   * If true, removed records are kept, except in batches that may contain data of a *forgotten* erasure. That is an
+   * erasure whose exact offsets are no longer in the topic table (see `topics/forgetting.ts`).
    */
   readonly dropsOnlyForgotten?: boolean;
   /**

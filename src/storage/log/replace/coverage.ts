@@ -8,8 +8,11 @@ import { inSlices } from "../turns.ts";
 export interface PartitionRange extends PartitionId, OffsetRange {}
 
 /**
- * A range of missing offsets. `cause` states what lies between the batches on either side: a hole (lost entries of a
- * cold segment that is being salvaged, see `tiering/remains.ts`), a skip entry that is marked as lost, or neither.
+ * A range of missing offsets. `cause` states what was found in the log in place of their batches:
+ *
+ * - `hole`: entries that the archive has lost, in a cold segment that is being salvaged (see `tiering/remains.ts`).
+ * - `lost-skip`: a skip entry that is marked as lost data.
+ * - `nothing`: neither of these, so the gap is unexplained.
  */
 export interface OffsetGap extends PartitionRange {
   readonly cause: "hole" | "lost-skip" | "nothing";
@@ -24,7 +27,10 @@ interface Losses {
   readonly holes: number;
 }
 
-/** A range of consecutive offsets in one partition. No lost entries lie between the batches that make up the range. */
+/**
+ * A range of consecutive offsets that are present in one partition. A lost entry between two batches starts a new
+ * range, even if their offsets are consecutive.
+ */
 interface Run extends PartitionRange, Losses {
   to: number;
 }
@@ -90,7 +96,10 @@ export class Coverage {
     return { runs: Float64Array.from(fields), lostSkips: this.#losses.lostSkips };
   }
 
-  /** Merges a serialized `Coverage` into this one, as if its entries had been passed to `add`. */
+  /**
+   * Adds the offsets of another `Coverage`, which was serialized with `rows`. The effect is the same as calling `add`
+   * for each entry that the other `Coverage` has seen.
+   */
   async addRows({ runs, lostSkips }: CoverageRows): Promise<void> {
     const { lostSkips: earlier, holes } = this.#losses;
     await inSlices(runs.length / RUN_FIELDS, (first, end) => {

@@ -110,7 +110,7 @@ export class EntryWriter {
   }
 }
 
-/** Collects the frames that a job writes. The event loop appends them to the file. */
+/** Buffers the frames that a worker-thread job produces. The main thread later appends them to the new segment file. */
 export class FramesInMemory implements FrameSink {
   readonly #salt: Uint8Array;
   readonly #parts: Uint8Array[] = [];

@@ -23,14 +23,15 @@ declare const PROVEN: unique symbol;
 export type Proven<T> = T & { readonly [PROVEN]: true };
 
 /**
- * The live offsets that the new data must contain, computed from the topic tables before and after the original. This
- * is needed if the writer reads only part of the original, because `Proof.source` covers only what was read.
+ * The live offsets that rewritten data must contain. They are computed from the topic table snapshots at the start and
+ * end of the original data. Pass them if the writer reads only part of the original data, because `Proof.source`
+ * contains only the offsets that were read.
  */
 export interface Expected {
   readonly ranges: readonly PartitionRange[];
   /**
-   * Decides whether to tolerate missing offsets at a skip entry that is marked as lost. By default they are all
-   * tolerated, because an operator has accepted the loss of those records.
+   * Called for each range of missing offsets where the log has a skip entry that is marked as lost data. Returns true
+   * to tolerate the gap. By default, all such gaps are tolerated, because an operator has accepted the loss.
    */
   readonly isGivenUp?: (gap: PartitionRange) => boolean;
 }

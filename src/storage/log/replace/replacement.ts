@@ -29,7 +29,7 @@ export type ProvenFile = Proven<CheckedFile>;
 type ReadBack = NewFile & { readonly result: ScanResult };
 
 interface CheckedFile extends ReadBack {
-  /** Replaces the file of the segment in place. Durable when it resolves. */
+  /** Renames the new file over the segment's current file. Resolves once the replacement is durable. */
   readonly install: (swap: RunSwap, publish?: Swap["publish"]) => Promise<void>;
   /**
    * Renames the file to `path`. Use this instead of `install` if the file replaces several segments
@@ -56,7 +56,10 @@ export interface ReplacementSetup {
 export interface Pace {
   /** The bytes to read in the next step. */
   readonly stepBytes: () => number;
-  /** Called after each step. Rejects to cancel the task. */
+  /**
+   * Called after each step, to sleep as the rate limit requires. If the returned promise rejects, the task is
+   * cancelled.
+   */
   readonly pause: (readBytes: number, writtenBytes: number) => Promise<void>;
   /** Aborted when the task is cancelled, to interrupt a step that is waiting for the archive. */
   readonly signal?: AbortSignal;

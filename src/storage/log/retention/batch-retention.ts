@@ -46,7 +46,10 @@ interface Passed {
   readonly bytes: number;
 }
 
-/** Cached facts about the oldest batches of a partition or a copy. Valid until its `ownLowestOffset` changes. */
+/**
+ * Cached information about the oldest batches of a partition or a compacted copy. It becomes invalid when more batches
+ * are removed, which changes `ownLowestOffset`.
+ */
 interface PartitionHead {
   readonly lowestOffset: number;
   /** The end offset and size of the leading batches whose timestamps are too early to be trusted. */
@@ -355,7 +358,7 @@ function canRead({ leftBytes, mayContinue }: Pass): boolean {
   return leftBytes > 0 && mayContinue();
 }
 
-/** Undefined if the topic keeps all records. */
+/** Computes a topic's retention limits for this retention pass. Returns undefined if it has no time or size limit. */
 function ruleOf(settings: TopicSettings, { olderThan }: Pass): Rule | undefined {
   const { retentionMs, retentionBytes } = retentionOf(settings);
   if (retentionMs < 0 && retentionBytes < 0) return undefined;
@@ -380,7 +383,10 @@ function slackMsOf(retentionMs: number): number {
   return Math.min(retentionMs * limits.retentionSlackFraction, limits.retentionSlackMsMax);
 }
 
-/** Whether the partition exceeds its size limit by enough to justify a read, and by at least its oldest batch. */
+/**
+ * Whether the partition is far enough above its size limit for retention to read it. The excess must be at least
+ * `slackBytes`, and at least the size of the partition's oldest batch.
+ */
 function isTooLarge(partition: Partition, head: PartitionHead, rule: Rule): boolean {
   if (rule.retentionBytes < 0) return false;
   const removedBytes = head.removedBytes ?? partition.removedBytes;

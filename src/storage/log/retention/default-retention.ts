@@ -37,14 +37,14 @@ export function planRetention(
   for (const [at, segment] of droppable.entries()) {
     if (segment.end.index - 1 > now.commitIndex) break;
     const index = Math.max(start.index, Math.min(segment.end.index, now.firstNeededIndex));
-    // The per-pass limit bounds the data lost to a wrong retention setting. It therefore counts only segments that
-    // still have readable records of the `default` topic.
+    // Count a segment toward `passCountMax` only if it still has readable records of the `default` topic. That limit
+    // exists to bound how many records a wrong retention setting can delete, and other segments lose no records here.
     if (isLeft(segment) && segment.end.offset > (segments[at - 1]?.end.offset ?? 0)) {
       droppedMax ||= passCountMax(segments, at);
       if (++dropped > droppedMax) break;
     }
-    // The `default` topic's records in this segment are already deleted, and the segment was kept only for named
-    // topics. Advance only the index: using the segment's end offset could move the lowest offset backwards.
+    // This segment's records of the `default` topic are already deleted, and the segment was kept only for named
+    // topics. Advance the log start's index, but keep its offset, which may already be beyond the end of this segment.
     if (!isLeft(segment)) {
       next = { ...start, index };
       continue;
@@ -79,7 +79,7 @@ export function passCountMax(segments: readonly Pick<Segment, "end">[], first: n
   return Math.max(dropCountMax(length), countAround(first), countAround(length - 1));
 }
 
-/** A tenth of the segments, but at least one. */
+/** The base limit on how many segments retention deletes at a time: a tenth of all segments, but at least one. */
 export function dropCountMax(segments: number): number {
   return Math.max(1, Math.floor(segments * limits.retentionFractionMax));
 }
