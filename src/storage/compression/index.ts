@@ -1,8 +1,8 @@
 /**
  * # storage/compression: the codecs of record batches
  *
- * `base` reads and checks batches, and also runs in browsers. In Node, this folder supplies its decompression
- * functions. Every call limits the decompressed size.
+ * The `base` module parses and validates batches, but must also run in browsers. This folder provides the decompression
+ * functions that `base` uses in Node. Each function enforces a limit on the decompressed size.
  */
 export { compressBatch, type EncodedCodec } from "./compress-batch.ts";
 export { inflateBounded, inflateInChunks, inflateWhole } from "./inflate.ts";

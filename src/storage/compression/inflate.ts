@@ -83,7 +83,8 @@ export async function inflateWhole(
       await nextTurn();
       return inflateBounded(block, shortMax, codec);
     } catch {
-      // The result may only have exceeded `shortMax`. If the block is invalid, the call below throws again.
+      // Retry below with the full size limit, because the output may simply be larger than `shortMax`. If the block is
+      // really invalid, the retry throws too.
     }
   }
   return slots.run(() => decode(block, bytesMax, codec, subject), subject);

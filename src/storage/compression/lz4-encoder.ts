@@ -22,7 +22,7 @@ const START_MARGIN_BYTES = 12;
 const END_MARGIN_BYTES = 5;
 const HASH_BITS = 16;
 
-/** Compresses `bytes` into one lz4 frame. Servers do not use this function, because it blocks the event loop. */
+/** Compresses `bytes` into one lz4 frame. This blocks the event loop, so servers do not use it. */
 export function encodeLz4(bytes: Uint8Array): Uint8Array {
   const parts: Uint8Array[] = [HEAD];
   for (let at = 0; at < bytes.length; at += BLOCK_BYTES) {

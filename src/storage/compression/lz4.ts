@@ -11,7 +11,7 @@ const MAGIC = 0x184d2204;
 const VERSION = 1;
 /** Bits of the first byte after the magic. */
 const FLAGS = { blockChecksums: 0x10, contentSize: 0x08, contentChecksum: 0x04, dictionary: 0x01 };
-/** The bit of a block's size that says that its content is not compressed. */
+/** If this bit is set in a block's size field, the block is stored uncompressed. */
 const PLAIN_BLOCK = 0x80000000;
 const CHECKSUM_BYTES = 4;
 /** The minimum match length. */
@@ -29,9 +29,9 @@ export function* decodeLz4(block: Uint8Array, output: LzOutput): Generator<void,
     if (++blocks % BLOCKS_PER_STEP === 0) yield;
     const flags = block[at + 4] ?? 0;
     const isKnown = sizeAt(at) === MAGIC && flags >>> 6 === VERSION;
-    // Kafka has no dictionaries.
+    // Reject frames that need a compression dictionary, because Kafka does not use dictionaries.
     if (!isKnown || (flags & FLAGS.dictionary) !== 0) throw damaged("lz4");
-    // Magic, flags, block size, content size, checksum of the header.
+    // Skip the frame header: magic number, flags and block size (6 bytes), optional content size, and checksum.
     at += 6 + ((flags & FLAGS.contentSize) === 0 ? 0 : 8) + 1;
     const checksumBytes = (flags & FLAGS.blockChecksums) === 0 ? 0 : CHECKSUM_BYTES;
     for (let size = sizeAt(at); size !== 0; size = sizeAt(at)) {

@@ -28,7 +28,7 @@ const UNREADABLE: ReadonlySet<string> = new Set([
 
 export interface InflatedBatch {
   readonly records: Uint8Array;
-  /** Whether a record has more bytes or headers than an append may have. */
+  /** Whether any record exceeds the size limit or header count limit that applies to appended records. */
   readonly hasOversizedRecord: boolean;
 }
 
@@ -72,12 +72,18 @@ export async function inflateSmallBatch(
   }
 }
 
-/** A cursor before the first record of any batch. Rejects like `inflateBatch`. */
+/**
+ * Returns a cursor positioned before the batch's first record, decompressing the batch if necessary. Rejects with the
+ * same errors as `inflateBatch`.
+ */
 export async function openBatch(batch: Uint8Array): Promise<RecordCursor> {
   return cursorIn(batch, isCompressed(batch) ? (await inflateBatch(batch)).records : undefined);
 }
 
-/** A cursor before the first record. A compressed batch needs its decompressed `records`. */
+/**
+ * Returns a cursor positioned before the batch's first record. If the batch is compressed, the caller must pass its
+ * decompressed content as `records`.
+ */
 export function cursorIn(batch: Uint8Array, records: Uint8Array | undefined): RecordCursor {
   const cursor = new RecordCursor({ inflate: records && (() => records) });
   cursor.open(batch);

@@ -35,7 +35,7 @@ export function measureZstdFrames(block: Uint8Array): ContentSize {
   return size;
 }
 
-/** Adds the frame at `start` to `size`, and returns its end. */
+/** Adds the decompressed size bounds of the frame at `start` to `size`. Returns the position after the frame. */
 function measureFrame(view: DataView, start: number, size: ContentSize): number {
   if (start + 5 > view.byteLength || view.getUint32(start, true) !== MAGIC) throw damaged("zstd");
   const flags = view.getUint8(start + 4);

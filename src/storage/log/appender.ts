@@ -244,7 +244,10 @@ export class Appender {
     });
   }
 
-  /** `syncWritten` can be called at any time, so `#file` is replaced before the previous file is closed. */
+  /**
+   * Directs further writes to `file`, and then closes the previous file. In the opposite order, a concurrent call of
+   * `syncWritten` could try to fsync a closed file.
+   */
   #switchTo(file: DiskFile): Promise<void> {
     const previous = this.#file;
     this.#file = file;
@@ -509,7 +512,8 @@ export class Appender {
 
   async #roll({ roll }: Roll): Promise<void> {
     if (!this.#options.fsync) await this.#syncRelaxed();
-    // Remove the zeros, because recovery compares the file's length with the length in the next segment's `.side`.
+    // Truncate the preallocated zeros. The next segment's `.side` file records this segment's size without them, and
+    // recovery checks the file's length against that size.
     await this.#cutZeros();
     const ended = this.#segments.active;
     const next = await this.#editor.apply({ kind: "roll" }, async (swap) => {
@@ -567,10 +571,10 @@ export class Appender {
       // Entries reported as not appended must not reappear after a power failure.
       await durably(this.#file.sync());
       this.#queue.clear();
-      // Rebuild the in-memory state only if the failed write dropped entries. The state is incomplete during a rebuild,
-      // so the leader must not use it. When entries were dropped, that is guaranteed, because the leader is still
-      // waiting for their `sync`. When only the creation of a segment failed, the leader is not waiting, but the state
-      // is still correct and needs no rebuild.
+      // Rebuild the in-memory state only if entries were dropped. The state is incomplete during a rebuild, but the
+      // leader does not use it meanwhile, because the leader is still waiting for the dropped entries' `sync`. If only
+      // the creation of a segment failed, the leader is not waiting, so a rebuild would be unsafe. It is also
+      // unnecessary, because the state is still correct.
       if (this.#appended.index > this.#written.index) {
         await this.#replay((control) => (this.#control = control));
       }

@@ -31,7 +31,7 @@ export class SpaceGuard {
     return this.#freeBytes;
   }
 
-  /** Whether new data is rejected. */
+  /** Whether free space is below the reserve, in which case appends of new data are rejected. */
   get isFull(): boolean {
     return this.#freeBytes < this.reserveBytes;
   }
@@ -89,8 +89,8 @@ export class SpaceGuard {
       const lentBytesMax = Math.floor(this.reserveBytes * limits.reserveLentFractionMax);
       const lentBytes = Math.min(this.#lentBytes, lentBytesMax);
       const foundBytes = await this.#options.disk.free(this.#options.directory);
-      // Count the bytes from `lend` as free, but do not let them raise the result above the previous value. The
-      // temporary files may not be written yet, in which case their space would be counted twice.
+      // Count the temporary files' bytes (see `lend`) as free, but do not let them raise `#freeBytes` above its
+      // previous value. If those files are not written yet, `foundBytes` already includes their space.
       this.#freeBytes = Math.max(foundBytes, Math.min(this.#freeBytes, foundBytes + lentBytes));
       this.#logFullnessChange();
     } catch (error) {
@@ -101,7 +101,7 @@ export class SpaceGuard {
     this.#options.observer.gauge("log_free_bytes", this.#freeBytes);
   }
 
-  /** Logs when space becomes short, and when it is sufficient again. */
+  /** Logs an event when free space falls below the reserve, and another when it recovers. */
   #logFullnessChange(): void {
     const { isFull } = this;
     if (isFull === this.#wasFull) return;
@@ -119,19 +119,19 @@ export class SpaceGuard {
 const EVICTION_FILE = /(cold\.list|\.kept)\.tmp$/;
 
 /**
- * A disk on which existing bytes can be overwritten even if the file system is full.
+ * Wraps a disk so that existing bytes can be overwritten even if the file system is full.
  *
- * The log needs this: it overwrites `raft.state` and the end of the newest segment, also while
- * appends are rejected. But btrfs, ZFS and bcachefs write new bytes to a free block before they free the old one. XFS
- * and APFS do the same for files that are shared with a snapshot or clone.
+ * The log overwrites `raft.state` and the end of the newest segment even while appends are rejected. On btrfs, ZFS and
+ * bcachefs, an overwrite needs free space, because they write a new block before they free the old one. XFS and APFS do
+ * the same for files that are shared with a snapshot or clone.
  *
- * Therefore the file `sparePath` reserves space. If overwriting or truncating a file fails with
- * `ENOSPC`, a part of the spare file is freed and the call is repeated. The spare file is restored
- * when there is space for appends again. A write that extends a file fails as on any other disk,
- * unless an eviction needs it.
+ * The spare file at `sparePath` reserves that space. If an overwrite or a truncation fails with `ENOSPC`, the wrapper
+ * shrinks the spare file and retries. The spare file is refilled once there is room for appends again. Writes that
+ * extend a file are not retried, except for the files that an eviction writes.
  *
- * Deleting records requires appending an entry. So if other programs have taken the whole reserve, a part of the spare
- * file is freed in advance. New data is rejected at that point, and cannot use the freed space.
+ * The wrapper also shrinks the spare file as soon as other programs have used up the log's free-space reserve. Deleting
+ * records requires appending an entry, and this makes room for that entry. New records cannot take the freed space,
+ * because they are already being rejected.
  */
 export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
   const spare = new SpareFile(below, sparePath);
@@ -186,7 +186,7 @@ class SpareFile {
         });
         this.#isFull = true;
       } catch {
-        // If the disk is full or fails, the log gets the same error and reports it.
+        // Ignore the error. A full or failing disk also affects the log's own writes, and is reported there.
       }
     });
   }

@@ -103,8 +103,8 @@ export const windowFirstReadFraction: number = 1 / 4;
 export const windowsMax = 1_024;
 export const windowIdleMs = 2_000;
 /**
- * Loading this many bytes of a shared read window costs as much as reading one batch through the index. A window is
- * therefore worth loading only if it serves at least one batch per this many bytes.
+ * The break-even point for shared read windows (see `windowBytes`). Loading this many bytes costs as much as reading
+ * one batch through the index. A window is worth loading only if its size per useful batch stays within this limit.
  */
 export const windowBytesPerBatchMax: number = 128 * KiB;
 /** Batches above this size are not cached in shared windows. Reading them through the index avoids a memory copy. */
@@ -128,14 +128,15 @@ export const windowWholeTopicReadsMax = 4;
  */
 export const windowNearBytes: number = 2 * MiB;
 /**
- * A row scan (`read/row-scan.ts`) reads only the entries that a partition's index rows point to. It serves readers that
- * share no window with others. These bound the index rows per scan; fewer than the minimum do not justify a worker job.
+ * The minimum and maximum number of partition index rows per row scan (`read/row-scan.ts`). A row scan reads only the
+ * entries that those rows point to, and serves readers that cannot share a read window (see `windowBytes`). Below the
+ * minimum, a scan is not worth dispatching to a worker thread.
  */
 export const rowScanRowsMin = 64;
 export const rowScanRowsMax = 1_024;
 /**
- * The time budget of a row scan: a base allowance, plus an amount per read and per byte. A row scan issues a separate
- * read for each entry, which is fast only if the data is in the page cache. The budget stops the scan if it is not.
+ * The time limit of a row scan (see `rowScanRowsMin`): a fixed allowance, plus an amount per read and per byte. The
+ * scan reads each entry separately, which is slow unless the data is in the page cache. The limit ends a slow scan.
  */
 export const rowScanAllowanceMs = 5;
 export const rowScanMsPerRead = 0.05;
@@ -251,7 +252,10 @@ export const scrubPauseMs: number = 60 * 60 * 1000;
 export const scrubSaveIntervalMs = 2_000;
 /** The delay after startup before the scrub begins to check the `.side` files. */
 export const scrubSideStartMs = 15_000;
-/** How long a sole voter waits for its archive to repair the active segment, before it seals that segment. */
+/**
+ * How long a cluster's only voter waits for its damaged active segment to be repaired from the archive. After this
+ * time, the server seals the segment without the repair.
+ */
 export const archiveRepairWaitMs = 60_000;
 /**
  * The interval between scrub steps while worker threads verify the data. Each step then costs the event loop the same
@@ -273,11 +277,12 @@ export const metaBytesMax: number = 64 * KiB;
 /** How long to wait for a response on a lock socket. */
 export const lockResponseTimeoutMs = 250;
 /**
- * A process that misses this many responses in a row counts as the holder of the data directory. One miss is not
- * enough: on a busy machine, two starting processes could each mistake the other for the holder, and both would fail.
+ * If a process fails to respond on its lock socket this many times in a row, it is assumed to hold the lock. One
+ * timeout is not enough: on a busy machine, two starting processes could each mistake the other for the holder, and
+ * both would fail.
  */
 export const lockResponseAttemptsMax = 4;
-/** The size of a response on a lock socket, which contains a pid and a host name. */
+/** The maximum size of a response on a lock socket. A response contains a pid and a host name. */
 export const lockResponseBytesMax = 1_024;
 /**
  * The maximum number of concurrent connections to a lock holder. The holder closes any further connection, which still
@@ -299,8 +304,8 @@ export const freeBytesCheckBytes: number = 4 * MiB;
 /** The fraction of segments that one retention pass may delete; at least one segment. */
 export const retentionFractionMax = 0.1;
 /**
- * A retention pass may exceed `retentionFractionMax` and delete as many segments as appends filled within this period.
- * The period is several times the interval between passes, so retention can delete faster than the log grows.
+ * Raises the `retentionFractionMax` limit under heavy write load: one retention pass may delete as many segments as
+ * were filled within this period. The period spans several passes, so retention can delete faster than the log grows.
  */
 export const retentionCatchUpMs = 30_000;
 /**
@@ -353,8 +358,8 @@ export const reclaimWaitMs = 15_000;
 export const reclaimSearchTimeRatioMax = 0.05;
 export const reclaimSearchPauseMsMax = 60_000;
 /**
- * A merge whose only input is one cold segment must shrink that segment by at least this fraction. The threshold is
- * higher than for local segments, because the merge has to download entries from the archive.
+ * A single cold segment is merged on its own, to drop its removed entries, only if it would shrink by at least this
+ * fraction. The threshold is higher than for local segments, because the entries must first be downloaded.
  */
 export const mergeColdFractionMin = 0.5;
 /** The maximum number of input segments per merge, limited because readers wait while the inputs' files are deleted. */
@@ -388,8 +393,8 @@ export const mergeRoundsMax = 4;
 export const mergeRetryMs = 30_000;
 export const mergeRejectedRetryMs: number = 10 * 60 * 1000;
 /**
- * If retention has removed part of a cold segment, the rest is likely to expire soon. A merge that would need a large
- * download from that segment is therefore postponed for up to this long.
+ * How long a merge can be postponed if it needs a large download from a partly expired cold segment. The segment's
+ * remaining records are likely to expire soon, so the download would probably be wasted.
  */
 export const mergeColdWaitMs: number = 60 * 60 * 1000;
 /** The time for which a running merge keeps its segments from being evicted or fetched back. */
@@ -404,7 +409,7 @@ export const sparseLocalFractionMax = 0.25;
  * the maximum segment size.
  */
 export const sparseTinyFractionMax: number = 1 / 16;
-/** How many times a read or background task is retried because a segment was replaced or deleted while in use. */
+/** The maximum number of retries for a read or background task whose segment is replaced or deleted during use. */
 export const editRetriesMax = 16;
 /** How many times, and at what interval, an erasure checks whether the segment that it has sealed is committed. */
 export const erasureCommitChecksMax = 50;
@@ -508,15 +513,15 @@ export const diskPageBytes = 4_096;
 export const erasedBatchesKeptMax = 8;
 
 /**
- * Removing only part of a segment requires reading it, so retention does that only once a partition exceeds its limit
- * by some slack. For a time limit, the slack is `retentionSlackFraction` of it, capped at `retentionSlackMsMax`. For a
- * size limit, it is `retentionSlackBytesFraction` of it. Busy partitions drop whole segments before they use up the
- * slack.
+ * How far a partition may exceed its retention limit before a retention pass removes only part of a segment, which
+ * requires reading that segment. A time limit may be exceeded by `retentionSlackFraction`, up to `retentionSlackMsMax`.
+ * A size limit may be exceeded by `retentionSlackBytesFraction`. On a busy partition, whole segments expire before this
+ * margin is reached.
  */
 export const retentionSlackFraction = 0.01;
 export const retentionSlackMsMax: number = 10 * 60 * 1000;
 export const retentionSlackBytesFraction = 0.1;
-/** The read budget of one retention pass, and the minimum that each read is charged against it. */
+/** The maximum bytes that one retention pass reads. Each read counts as at least `retentionReadBytesMin`. */
 export const retentionReadBytesMax: number = 32 * MiB;
 export const retentionReadBytesMin: number = 16 * 1024;
 /**
@@ -542,8 +547,8 @@ export const topicsReserved = 2_000;
 export const copyingStateBytesMax: number = topicStateBytesMax - 1 * MiB;
 
 /**
- * `RecordCounts` tracks where a partition has offsets without a visible record, such as transaction markers, as a
- * piecewise linear function. These limit the function's points (16 bytes each), per partition and in total.
+ * The maximum number of data points (16 bytes each) that `RecordCounts` keeps, per partition and in total. It
+ * interpolates between these points to count the offsets that consumers never receive, such as transaction markers.
  */
 export const hiddenPointsMax = 1_024;
 export const hiddenPointsTotalMax = 1_000_000;
@@ -622,8 +627,8 @@ export const lostPollMs = 30_000;
 export const salvagePauseMs = 2_000;
 export const salvageRetryMs = 600_000;
 /**
- * Readers get `DATA_LOSS` for this long after a loss was last confirmed. The loss is then forgotten, because the
- * entries may have been restored.
+ * How long the log caches the fact that entries are lost, counted from the last confirmation of the loss. Readers get
+ * `DATA_LOSS` during this time. The cached result expires because the entries may have been restored.
  */
 export const lossFinalMs = 300_000;
 /**
@@ -632,8 +637,8 @@ export const lossFinalMs = 300_000;
  */
 export const suspectedEntriesMax = 1_024;
 /**
- * After entries that the archive has lost are recovered to the local disk, their segment is not evicted for this long.
- * The archive may still appear to contain them, until the leader has recorded the loss.
+ * How long a segment is protected from eviction after recovering entries that the archive has lost. Until the leader
+ * has recorded the loss, the archive may appear to contain those entries, so an eviction would wrongly look safe.
  */
 export const copyKeptMs = 30_000;
 /** Copying lost entries from another replica must leave disk space for this many segments, so that appends continue. */

@@ -14,13 +14,13 @@ import { PackSpool, type SpoolOptions } from "../packs/spool.ts";
 import { type ReadAccess, readObject, readSide } from "../packs/stored.ts";
 import { isFrozen } from "../stores/object-store.ts";
 
-/** Entries that the log deleted before they were in a pack: from `fromIndex` to `toIndex`. */
+/** A range of entries that is missing from the archive, because the log deleted them before they were packed. */
 export interface Gap {
   readonly fromIndex: number;
   readonly toIndex: number;
 }
 
-/** The two causes of a gap, as they are logged. */
+/** Log messages for the two reasons why the archive can lack a range of entries. */
 export const LOST_REASON =
   "the pack containing these entries is lost, and they have already been deleted from the log. The archive cannot be restored to a point in this range";
 export const GAP_REASON: string =
@@ -54,9 +54,10 @@ export interface PackRunOptions {
   readonly isWithdrawn?: (row: Row) => boolean;
   readonly onUploaded: (row: Row) => void;
   /**
-   * Called if an erasure can no longer be applied to the archive: its entry is in no pack, and the log state has
-   * already dropped its offset ranges. The packs before `beforeIndex` may then still contain the erased records. The
-   * call comes before the next pack is added to `head`, because afterwards the problem cannot be detected.
+   * Called to report that the packs before `beforeIndex` may still contain erased records. This happens if an erasure's
+   * entry was never packed, and the log has already dropped the erasure's offset ranges from its state. The archive
+   * then cannot determine which records to erase. The callback runs before the next pack is added to `head`, because
+   * the problem cannot be detected afterwards.
    */
   readonly onMissedErasures?: (beforeIndex: number) => void;
   /** Called after each write of `head`. */
@@ -77,8 +78,8 @@ export class PackRun {
   /** The index after the last pack that was made; 0 if there is none. */
   nextIndex: number;
   /**
-   * The packs built so far may lack records that entries up to this index removed. They can therefore be restored only
-   * if the archive reaches this index.
+   * The index that the archive must reach before the packs built so far can be restored. Those packs may omit records
+   * that later entries removed. All such removals are at or before this index.
    */
   requiredCommitIndex = 0;
   readonly #options: PackRunOptions;
@@ -138,8 +139,8 @@ export class PackRun {
         onMissedErasures?.(this.nextIndex);
       }
       const upload = this.#upload(pack, this.nextIndex);
-      // The upload is awaited later, in its order. Until then its failure must not count as
-      // unhandled.
+      // Uploads are awaited later, in index order. Attach a handler now, so that a failure in the meantime does not
+      // cause an unhandled rejection.
       upload.catch(() => undefined);
       this.#uploading.push(upload);
       this.nextIndex = pack.facts.after.index;
@@ -254,8 +255,8 @@ export class PackRun {
     const added = this.#unlisted;
     if (added.length === 0) return;
     const all = added.flatMap(({ erasures }) => erasures);
-    // A backup to a tar file writes `head` only once, so all erasures in the log's history are added together. If they
-    // exceed the limit, omit those whose records were already erased when the packs were built.
+    // A backup to a tar file writes `head` only once, so it adds every erasure in the log's history at once, which can
+    // exceed `headErasuresMax`. In that case, omit the erasures that were already applied when the packs were built.
     const erasures =
       all.length <= limits.headErasuresMax
         ? all
@@ -295,11 +296,11 @@ export interface TailErasures {
   readonly found: readonly KnownErasure[];
   /** Whether all objects are intact. */
   readonly isWhole: boolean;
-  /** The objects before the first damaged one. */
+  /** The metadata of the tail objects, up to but not including the first damaged object. */
   readonly rows: readonly Row[];
 }
 
-/** Reads the erasures from the archive's tail objects, skipping damaged objects. */
+/** Reads the erasures from the archive's tail objects, stopping at the first missing or damaged object. */
 export async function tailErasures(catalog: Catalog): Promise<TailErasures> {
   const { store, signal, retry } = catalog.ports;
   if (catalog.head.tails.length === 0) return { found: [], isWhole: true, rows: [] };
@@ -332,7 +333,7 @@ export async function packOfTail(
   const builder = await PackBuilder.after(state.marker());
   return PackSpool.with(options, async (spool) => {
     const frames = async ({ entries }: Frames): Promise<void> => {
-      // A tail object can begin inside the last pack.
+      // A tail object can overlap the last pack, so omit the entries that are already packed.
       const later = entries.filter(({ index }) => index >= builder.entries.after.index);
       if (later.length === 0) return;
       const step = encodeFrames(later);

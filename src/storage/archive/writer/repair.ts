@@ -24,7 +24,7 @@ import { readSide } from "../packs/stored.ts";
 import { stateInPacks } from "./pack-run.ts";
 import type { Gap } from "./pack-run.ts";
 
-/** Entries that the archive lacks and the log has. */
+/** A range of entries that is missing from the archive, and can be re-uploaded from the local log. */
 export interface Repair {
   readonly fromIndex: number;
   /** The position after the last entry to re-upload. */
@@ -39,14 +39,15 @@ export interface Repair {
 }
 
 /**
- * Returns the lost packs and the gaps between packs that can be re-uploaded from the local log.
+ * Returns the lost packs, and the gaps between packs, that should be re-uploaded from the local log.
  *
- * A repair removes the lost pack from `head`, after which an operator can no longer put back a copy of that pack. So if
- * the log has only part of the pack, the pack is repaired only if that part is needed to restore the latest state.
- * (`rangeOf` makes an exception if the next pack cannot be repaired without that part.)
+ * A repair removes the lost pack from `head`, so an operator can no longer recover it from a backup copy. If the log
+ * has only some of the pack's entries, a repair would therefore lose the others permanently. Such a pack is repaired
+ * only if its surviving entries are needed to restore the latest state. (`rangeOf` also includes it if the next pack
+ * cannot be repaired otherwise.)
  *
- * Likewise, a gap is filled only if its entries are needed to restore the latest state. A gap can be a lost pack that a
- * rebuild of `head` omitted, but it can also be a normal result of retention.
+ * A gap, too, is filled only if its entries are needed to restore the latest state. A gap does not always indicate
+ * damage: it can result from normal retention, as well as from a rebuild of `head` that omitted a lost pack.
  */
 export function repairsOf(
   packs: readonly Row[],
@@ -119,8 +120,8 @@ export async function repair(catalog: Catalog, source: PackSource, due: Repair):
         );
       }
       rows.push(await catalog.upload(pack));
-      // A lost pack's erasures were already added to `head` with the original pack. Erasures in a gap may never have
-      // been added, so add them now if the repair may cover a gap.
+      // If the new pack may fill a gap, add its erasures to `head`, because they may never have been recorded there. If
+      // it only replaces a lost pack, its erasures were already added together with the original pack.
       if (lost === undefined || isWidened) erasures.push(...pack.erasures);
       next = pack.facts.after.index;
     } while (replaced.length > 0 && next < nextIndex);

@@ -36,8 +36,8 @@ export interface ScrubProgress {
    */
   packsEnd: number;
   /**
-   * The scrub's position among the tail objects. A new round does not reset it: packs replace tail objects within a
-   * day, so reading each one once is enough.
+   * Tail objects up to this index have been scrubbed. A new round does not reset this index. Tail objects are replaced
+   * by packs within a day, so verifying each tail object once is enough.
    */
   tailEnd: number;
   /**

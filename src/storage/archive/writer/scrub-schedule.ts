@@ -14,7 +14,7 @@ export interface Scheduled {
 export interface ScheduleOptions {
   readonly catalog: Catalog;
   readonly clock: Clock;
-  /** The shortest time between the beginnings of two rounds. */
+  /** The minimum time between the starts of two scrub rounds. A round is one full pass over the archive's packs. */
   readonly roundMs: number;
 }
 
@@ -79,7 +79,10 @@ export class ScrubSchedule {
     return [...alternating, ...again.slice(ahead.length)];
   }
 
-  /** Advances the scrub's position past `object`. Call this for each object that `due` returned, in that order. */
+  /**
+   * Records that the scrub has visited `object`. An object that is not intact is scheduled to be read again. Call this
+   * method for each object that `due()` returned, in the same order.
+   */
   pass(object: Scheduled, { isIntact }: { readonly isIntact: boolean }): void {
     const end = endFor(object);
     this.#progress[end] = Math.max(this.#progress[end], object.nextIndex);

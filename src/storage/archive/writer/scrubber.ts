@@ -15,7 +15,7 @@ import * as limits from "./limits.ts";
 import { ScrubSchedule } from "./scrub-schedule.ts";
 import type { Scheduled } from "./scrub-schedule.ts";
 
-/** An object that a restore can need. */
+/** An archive object that may be required for a restore: a pack, a catalog page or a tail object. */
 export interface Needed extends ListedObject, Scheduled {
   /** The object's metadata. Absent for a catalog page, and for a tail object that a previous leader uploaded. */
   readonly row?: Row;
@@ -71,7 +71,10 @@ export class Scrubber {
     this.#inherited = this.#needed();
   }
 
-  /** The objects currently known to be lost. An object is dropped once it is read intact or is no longer needed. */
+  /**
+   * The objects currently known to be lost. An object is removed from this list once a read finds it intact, or once
+   * the archive no longer needs it.
+   */
   get losses(): readonly Loss[] {
     if (this.#losses.size === 0) return [];
     const needed = new Set(this.#needed().map(({ key }) => key));
@@ -127,7 +130,7 @@ export class Scrubber {
     this.#schedule ??= await ScrubSchedule.load({ catalog, clock, roundMs }, this.#inherited);
     const schedule = this.#schedule;
     if (this.#due.length === 0) {
-      // Also schedule the losses that other tasks have found.
+      // Schedule another read of every object that is known to be lost, even if another task detected the loss.
       for (const loss of this.losses) schedule.markSuspect(loss);
       this.#due = schedule.due(this.#needed()).reverse();
     }

@@ -145,9 +145,7 @@ export class Session {
   #tailEnd: number;
   /** The value of `#packsEnd` at the last call of `#handleListedPacks`. */
   #handledPacksEnd: number;
-  /**
-   * The value of `#tailEnd` when a tail object was found missing or damaged. Reset to 0 once packs reach that index.
-   */
+  /** The value of `#tailEnd` when a tail object was found to be lost. Reset to 0 once packs reach that index. */
   #brokenTailEnd = 0;
   /** The exclusive end index of the newest tail object that may contain an erasure entry. */
   #tailErasuresEnd = 0;
@@ -156,11 +154,11 @@ export class Session {
    * tail object is lost or contains an erasure, and reset to 0 once the packs in `head` reach it.
    */
   #forcedPackEnd = 0;
-  /** The end of the committed entries at the time when `#requestEarlyPack` last requested a pack. */
+  /** The index after the last entry that was committed when `#requestEarlyPack` last requested a pack. */
   #earlyPackEnd = 0;
   /**
-   * A tail object whose upload has begun. After a failure the same object is sent again. The failed
-   * PUT may still take effect, and an object with more entries would then overlap it.
+   * The tail object whose upload has started but is not confirmed. A retry must send exactly this object. A failed PUT
+   * may still take effect, so retrying with more entries could leave two overlapping tail objects in the store.
    */
   #unconfirmed: NamedPack | undefined;
   /** Whether the tail objects that previous leaders uploaded have been searched for erasure entries. */
@@ -320,7 +318,7 @@ export class Session {
     this.#tasks.check.wake();
   }
 
-  /** Whether every requested `check` has finished, and no damage remains that this server could repair. */
+  /** True if all checks requested through `check()` have finished, and this server has nothing left to repair. */
   get isWhole(): boolean {
     const isChecked = this.#checks.done === this.#checks.asked;
     const hasPages = !this.losses.some(({ page }) => page !== undefined);
@@ -365,9 +363,7 @@ export class Session {
     assert(this.#tailErasuresEnd <= this.#tailEnd, "the erasures of the tail end within it");
   }
 
-  /**
-   * The index after the last entry of the last pack, according to the latest confirmed version of the `head` object.
-   */
+  /** The index after the last packed entry, according to the latest confirmed version of the `head` object. */
   get #packsEnd(): number {
     return this.#catalog.head.packsEnd;
   }
@@ -384,9 +380,9 @@ export class Session {
   async #pollHead(): Promise<number> {
     const { head, ports } = this.#catalog;
     await this.#catalog.confirm();
-    // Before a server with an empty data directory takes over the archive, it probes whether the current writer is
-    // alive (`catalog/presence.ts`). It never takes over an archive that holds the only copy of tiered records, so no
-    // response is needed in that case.
+    // Respond to liveness probes (`catalog/presence.ts`), so that a server with an empty data directory does not take
+    // over the archive. No response is needed if the archive holds the only copy of tiered records, because a server
+    // with an empty directory never takes over such an archive.
     if (head.isReserved && !head.isOnlyCopy) await respondToProbe(ports);
     return this.#options.limits.headPollMs;
   }
@@ -467,8 +463,8 @@ export class Session {
   async #uploadPacks(): Promise<number> {
     const { source, clock, limits } = this.#options;
     const catalog = this.#catalog;
-    // An earlier update of `head` may have added packs although its response was lost. `settle` finds out, unless
-    // another task already did. In both cases, `#handleListedPacks` has not yet run for those packs.
+    // An earlier update of `head` may have succeeded although its response was lost. `settle` determines the outcome,
+    // unless another task already has. Either way, `#handleListedPacks` must still run for any packs that were added.
     await catalog.settle();
     if (this.#handledPacksEnd < this.#packsEnd) this.#handleListedPacks();
     const lastIndex = this.#lastIndexDue();
@@ -514,8 +510,8 @@ export class Session {
     const { source, clock, limits } = this.#options;
     const { packs, head } = this.#catalog;
     const last = packs.at(-1);
-    // The archive is empty, or the log has deleted the entries that follow the last pack. Tail objects must continue a
-    // pack (see `#nextTail`), so pack all committed entries immediately.
+    // Pack all committed entries now if the archive is empty, or if the log has deleted the entries right after the
+    // last pack. In both cases, no tail object can be uploaded until there is a new pack (see `#nextTail`).
     if (last === undefined || head.packsEnd < source.firstIndex) return source.commitIndex;
     const ageMs = clock.now() - last.after.appendedAt;
     const isTailLong =
@@ -540,12 +536,12 @@ export class Session {
   }
 
   /**
-   * Returns the end index of a pack that is needed only so that merges can free space, or 0 if none is needed.
+   * Returns the end index of an extra pack to upload so that pack merges can free space, or 0 if none is needed.
    *
-   * A merge can drop a record only if the entry that removed it is in a pack, and the last pack is never merged. An
-   * idle log could therefore keep up to a segment of removed records in the archive. To prevent that, the tail is
-   * packed once the last pack is older than the archive's retention period. The tail's last entry goes into a later
-   * pack of its own, so that the pack with the other entries does not remain the last one.
+   * A merge drops a record only once the entry that removed it is in a pack, and never merges the newest pack. An idle
+   * log could therefore leave up to a segment of removed records in the archive. To prevent that, the tail objects are
+   * packed once the newest pack is older than the archive's retention period. This takes two packs. The first has all
+   * entries but one. The second has the final entry, so that the first is no longer the newest and can be merged.
    */
   #endForMerges(lastPackAgeMs: number): number {
     const level = this.#tail.at(-1)?.row?.featureLevel ?? this.#catalog.head.featureLevel;
@@ -771,9 +767,9 @@ export class Session {
   }
 
   /**
-   * Requests a pack if a tail object contains an erasure entry. The cleaner applies only the erasures in `head`, and an
-   * erasure is added there only with its pack, which on an idle log could take a long time. Maintenance runs again as
-   * soon as the requested pack is in `head`.
+   * Requests a new pack if a tail object contains an erasure entry. The cleaner applies only the erasures in `head`,
+   * and an erasure is added to `head` only once its entry is packed. On an idle log, the next regular pack could be a
+   * long time away. Maintenance runs again as soon as the requested pack is in `head`.
    *
    * If a previous leader's tail objects are damaged, they cannot be searched, and are assumed to contain erasures.
    */

@@ -19,8 +19,8 @@ export interface TaskOptions {
 }
 
 /**
- * Starts a loop that survives every failure except an assertion, and repeats a failed step after a backoff. The first
- * step begins without delay, but asynchronously.
+ * Starts a background loop that calls `options.step` repeatedly. A failed step is retried after a backoff, unless the
+ * error is a failed assertion. The first step starts asynchronously, with no initial delay.
  */
 export function startTask(options: TaskOptions): BackgroundLoop {
   const { name, clock, random, signal, onOutcome, backoffMsMax = Infinity } = options;

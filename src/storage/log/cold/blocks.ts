@@ -23,11 +23,14 @@ export interface Indexed extends Pick<
   indexes(): Promise<Pick<Indexes, "offsets">>;
 }
 
-/** The entries that one index row covers: from `from` up to but not including `to`. */
+/** A range of entries [`from`, `to`) that corresponds to one row of a segment's sparse index. */
 export interface Block {
   readonly from: number;
   readonly to: number;
-  /** `to`, or one less if the last entry is large and probably belongs to another partition. */
+  /**
+   * The exclusive end index of the entries that are worth downloading. It is `to - 1` if the block's last entry is
+   * large and probably belongs to another partition, and otherwise `to`.
+   */
   readonly likelyTo: number;
   /** The byte range that the entries in [`from`, `likelyTo`) occupied in the `.log` file before it was evicted. */
   readonly position: number;
@@ -40,8 +43,8 @@ export interface Block {
   /** Whether the block consists of one skip entry. `skipAt` can rebuild that entry without reading the archive. */
   readonly isSkip?: boolean;
   /**
-   * Whether the segment contains any skip entry. This field and `part` are copied from the indexes, so that a reader of
-   * cached blocks does not have to load the index files.
+   * Whether the block's segment contains any skip entry. Like `part`, this field duplicates data from the index files,
+   * so that a cached block can be used without loading those files.
    */
   readonly hasSkips?: boolean;
   /**
@@ -52,11 +55,12 @@ export interface Block {
 }
 
 /**
- * Returns the blocks that contain a partition's records from the offset `next` on. Without `id`, `next` is an entry
- * index, and the blocks cover all entries.
+ * Returns the blocks that contain a partition's records, starting at the offset `next`. If `id` is undefined, `next` is
+ * an entry index, and the blocks cover the entries of all partitions.
  *
- * `recordBytes` is the partition's typical record size. It is used to guess whether a large entry at the end of a block
- * belongs to another partition and need not be downloaded. If it is 0, that is always assumed.
+ * `recordBytes` is the partition's typical record size. If a block's last entry is much larger than that size suggests,
+ * it probably belongs to another partition and need not be downloaded (see `Block.likelyTo`). If `recordBytes` is 0,
+ * any large last entry is assumed to belong to another partition.
  */
 export async function blocksOf(
   segment: Indexed,
@@ -84,8 +88,9 @@ export async function blocksOf(
   ): Block => {
     const { index, position } = rowAt(first);
     const { index: to, position: endPosition } = rowAt(after);
-    // Of the entries that one offset index row covers, all but the last end within `indexIntervalBytes` of the row's
-    // position. Any bytes beyond `smallEnd` therefore belong to the block's last entry.
+    // Estimate the size of the block's last entry. The offset index gets a new row after every `indexIntervalBytes`, so
+    // all other entries end within that distance of the block's last row. The bytes beyond `smallEnd` therefore belong
+    // to the last entry.
     const smallEnd = rowAt(after - 1).position + baseLimits.indexIntervalBytes;
     const expectedBytes = recordBytes === 0 ? 0 : 4 * recordBytes * (until - from);
     const ownBytes = Math.max(baseLimits.indexIntervalBytes, expectedBytes);

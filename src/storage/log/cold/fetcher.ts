@@ -36,7 +36,7 @@ export function newDemand(subject: string): Demand {
   return { subject, aheadBytes: limits.fetchBytesMin, active: { atMs: 0 } };
 }
 
-/** The result of one request. */
+/** A range of entries that is downloaded with one request, and cached as a unit. */
 export interface Chunk extends Span, Demand {
   /**
    * Undefined until the download finishes. The first entry is later than `from` only if the archive starts later. A
@@ -102,12 +102,12 @@ export class Fetcher {
     return next;
   }
 
-  /** The entries that a download has found missing. */
+  /** The index ranges of the entries that downloads have reported as lost. */
   get lost(): IndexRange[] {
     return [...this.#lost].map(([to, { from }]) => ({ from, to }));
   }
 
-  /** Forgets the lost ranges that overlap these entries. */
+  /** Stops treating entries as lost: deletes every recorded lost range that overlaps [`from`, `to`). */
   forgetLost(from: number, to: number): void {
     for (const [end, { from: first }] of this.#lost) {
       if (first < to && from < end) this.#lost.delete(end);
@@ -134,9 +134,9 @@ export class Fetcher {
     const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
     const own = this.#chunks.filter(({ subject }) => subject === demand.subject);
     const others = this.#chunks.filter(({ subject }) => subject !== demand.subject);
-    // Unread prefetched chunks count against a total budget and a per-client budget. They normally stop counting once
-    // their reader has been idle for `aheadClaimMs`. The requesting client's own chunks count against the total budget
-    // for longer (`coldReaderIdleMs`). Otherwise that client's readers would evict each other's unread chunks.
+    // Unread prefetched chunks are limited by a total budget and a per-client budget. A chunk normally stops counting
+    // once its reader has been idle for `aheadClaimMs`. For the total budget, this client's own chunks use the longer
+    // timeout `coldReaderIdleMs`. Otherwise one of its readers would evict chunks that another has not read yet.
     let availableBytes = Math.min(
       memoryPlan().coldCacheBytes * limits.aheadFraction -
         bytesOf(own.filter(isAwaited)) -
@@ -242,12 +242,12 @@ export class Fetcher {
   }
 
   /**
-   * Downloads a span with one request, after waiting for one of the subject's slots. Fails if it makes no progress for
-   * `fetchMsMax`.
+   * Downloads a span with one request, within the client's (`subject`) concurrency limit. Fails if the download makes
+   * no progress for `fetchMsMax`.
    *
-   * Entries found to be lost are remembered, and readers then skip them. For a damaged pack, the archive reports the
-   * whole rest of the span as lost, although smaller requests may get most of it. For a long span, the caller therefore
-   * passes `lostEntriesMax`, which limits how many entries are marked as lost.
+   * Entries that the archive reports as lost are recorded in `#lost`, and readers then skip them. If a pack is damaged,
+   * the archive reports all remaining entries of the span, although smaller requests might still retrieve most of them.
+   * For a long span, pass `lostEntriesMax` to limit how many entries are recorded as lost.
    */
   async download(
     span: Span,
@@ -378,8 +378,8 @@ export class Fetcher {
         async (some, requiredCommitIndex, isSparse = false, memory) => {
           chunk.requiredCommitIndex = Math.max(chunk.requiredCommitIndex, requiredCommitIndex);
           chunk.isSparse ||= isSparse;
-          // If the chunk is far larger than the indexes predicted, the pack still has records that were removed from
-          // the segment before its eviction. Drop them, to keep memory use close to the estimate.
+          // A download that is far larger than the local indexes predicted still contains records that the local
+          // segment had already removed before its eviction. Drop those records, to keep memory use near the estimate.
           const needed = bytes > 2 * chunk.bytes ? await this.#dropRemoved(some) : some;
           const isAdopted =
             memory !== undefined &&

@@ -14,18 +14,20 @@ interface Stage {
   /** The first index after the prefix marker (the state snapshot) that the log is about to install. */
   readonly installIndex: number;
   /**
-   * The salt of the empty log that the server has before it joins. The cold segments reuse it, because a pack that
-   * begins at index 1 overwrites that log's `.side` file, and the log must still open if the join is interrupted.
+   * The salt (see `SideHead.salt`) to use for the cold segments. It is taken from the joining server's existing empty
+   * log, because a pack that begins at index 1 overwrites that log's `.side` file. The salt must stay the same, so that
+   * the empty log can still be opened if the join is interrupted.
    */
   readonly salt: Uint8Array;
 }
 
 /**
- * Creates a cold segment for each pack by writing its `.side` and index files, and then writes `cold.list`. A pack
- * replaces previously staged packs that begin at or after its first index.
+ * Creates a cold segment for each pack by writing its `.side` and index files, and then writes `cold.list`. Each pack
+ * supersedes any previously received packs that begin at or after its own first index.
  *
- * The files take effect only when the log begins to install the prefix marker (the state snapshot) for `installIndex`.
- * After an earlier crash, recovery deletes them, so the log gets either all of these segments or none.
+ * The segments become part of the log only when it begins to install the Raft snapshot (prefix marker) for
+ * `installIndex`. If the server crashes before that, recovery deletes their files. The log therefore gets either all of
+ * these segments or none.
  */
 export async function stageCold(
   where: LogDirectory,
@@ -70,8 +72,9 @@ async function writeCold(
       indexBytes += files[extension].length;
     }
     const termRuns = indexes.offsets.termRuns();
-    // A cold segment needs a local `.kept` file if it has batches of internal topics, which is unknown without its
-    // entries. Setting `keptBytes` to 1 makes that file look lost, so `Tiering` rebuilds it from the archive.
+    // A cold segment with batches of internal topics needs a local `.kept` file. The entries have not been downloaded,
+    // so it is unknown whether this segment has such batches. Setting `keptBytes` to 1 makes `Tiering` expect the file,
+    // find it missing, and rebuild it from the archive.
     const sizes = isLost ? { indexBytes: 0, keptBytes: 0 } : { indexBytes, keptBytes: 1 };
     rows.push({ head: headOnly(head), sizeBytes, ...sizes, termRuns });
   }
@@ -80,12 +83,12 @@ async function writeCold(
 }
 
 /**
- * Builds a placeholder for lost packs. The placeholder's indexes list no batches. They also record that any of the lost
- * entries may have aborted a transaction.
+ * Builds a placeholder for lost packs. Its indexes list no batches, and record that any of the lost entries may have
+ * aborted a transaction.
  *
- * The Raft terms of the lost entries are unknown, so every entry is given the last entry's term. This cannot cause a
- * false log match. If a follower has an entry of that term at one of these indexes, that entry came from the leader
- * that wrote the last entry, so the logs match up to that index.
+ * The Raft terms of the lost entries are unknown, so all of them are given the term T of the last lost entry. This is
+ * safe for Raft's log matching. If a follower has an entry of term T at one of these indexes, that entry came from T's
+ * leader. The same leader wrote the last lost entry, so the two logs really do match up to that index.
  */
 async function standInFor({ start, side, next, sizeBytes }: LostPack): Promise<ColdPack> {
   const { offsets, times } = new Indexes(start.term);

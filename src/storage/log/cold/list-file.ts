@@ -32,9 +32,11 @@ import { readStoredIndexes } from "../segment/stored-indexes.ts";
 export type LogDirectory = Pick<ResolvedLogOptions, "disk" | "directory">;
 
 /**
- * Replaces `cold.list` atomically. The directory is synced first too, because the list relies on earlier changes: a new
- * row depends on its index files, and the removal of a row depends on the rename of a `.log` file. A log without cold
- * segments has no list.
+ * Replaces `cold.list` atomically, or deletes it if there are no cold segments.
+ *
+ * The directory is also fsynced before the change, so that the list cannot become durable before the files that it
+ * relies on. A segment added to the list needs its index files. A segment removed from the list because it is local
+ * again needs its `.log` file, which was just renamed into place.
  */
 export async function writeColdList(
   { disk, directory }: LogDirectory,
@@ -80,10 +82,11 @@ function damagedList(directory: string): ProglogError {
 }
 
 /**
- * Rebuilds the rows of a lost list from the `.side` and index files of segments without a `.log` file. The list ends at
- * the newest segment that has a `.kept` or `.newest` file. Such a file proves that the segment was evicted, and
- * therefore that all entries up to there are committed. A later segment without a `.log` file may have lost that file,
- * and must not count as committed.
+ * Rebuilds a lost `cold.list` from the `.side` and index files of the segments that have no `.log` file.
+ *
+ * A missing `.log` file does not prove an eviction, because the file may have been lost. A `.kept` or `.newest` file
+ * does prove it, and so also proves that all entries up to that segment are committed. The list therefore ends at the
+ * newest segment with such a file. Later segments must not be treated as committed.
  */
 async function rebuildRows(where: LogDirectory, files: FoundFiles): Promise<ColdRow[]> {
   const local = new Set(files.firstIndexes);
@@ -208,7 +211,10 @@ export async function findLeadingCold(
   return leading;
 }
 
-/** Stores a list that `findCold` has rebuilt. Call this when recovery has accepted its segments. */
+/**
+ * Writes `cold.list` to disk if `findCold` had to rebuild it in memory. Call this only after recovery has validated the
+ * segments in the rebuilt list.
+ */
 export async function storeRebuiltList(
   options: LogDirectory & Pick<ResolvedLogOptions, "observer">,
   chain: readonly ChainLink[],
@@ -249,7 +255,7 @@ export async function removeCold(where: LogDirectory, installIndex: number): Pro
   return true;
 }
 
-/** The fields that link a segment's head to the previous segment, `row`. */
+/** Returns the fields with which a `.side` header identifies the previous segment. `row` describes that segment. */
 export function linkTo(row?: ColdRow): { previousFirstIndex: number; previousBytes: number } {
   return { previousFirstIndex: row?.head.firstIndex ?? 0, previousBytes: row?.sizeBytes ?? 0 };
 }

@@ -29,7 +29,7 @@ const AHEAD_FACTOR = 4;
 export interface ColdWalk {
   readonly id: PartitionId | undefined;
   readonly next: () => number;
-  /** Prefetching stops at this position. */
+  /** The offset or entry index at which prefetching stops. */
   readonly limit: number;
   /**
    * Receives entries in order, including those of other partitions, and returns true to stop the read. The index range
@@ -175,8 +175,8 @@ export class ColdReads {
   }
 
   /**
-   * The error for a read of the log's first segment after the archive's retention has deleted its pack. Calling the
-   * error's `fetch` advances the beginning of the local log to the archive's first entry.
+   * Creates the error to throw if the log's first segment is cold and its pack has expired from the archive. The caller
+   * recovers by calling the error's `fetch`, which makes the local log begin at the archive's first entry.
    */
   beforeArchive(segment: Segment): ColdRead {
     return new ColdRead(async () => {
@@ -187,14 +187,15 @@ export class ColdReads {
   }
 
   /**
-   * Handles a read of a segment that has only placeholder indexes, because its packs were lost when this server joined.
-   * The segment stays unreadable until all its entries can be downloaded to the local disk.
+   * Handles a read of a cold segment that has no real indexes. A joining server creates such a segment, with
+   * placeholder indexes, for packs that the archive has already lost. The segment stays unreadable until all its
+   * entries can be downloaded to the local disk.
    */
   #withoutIndexes(segment: Segment, walk: ColdWalk): WalkResult {
     const { fetcher, fetchBack, logStartIndex } = this.#deps;
     const { firstIndex, end } = segment;
-    // One entry is fetched to test whether the segment is available. Avoid entries before the log start: another
-    // replica may have deleted them, although it still has every retained record.
+    // Choose one entry to download as a test of whether the segment is available. An entry before the log start would
+    // be a poor test: another replica may have deleted that entry, yet still have all the records that are needed.
     const from = Math.max(firstIndex, Math.min(logStartIndex(), end.index - 1));
     const isLost = (): boolean => fetcher.lostEnd(from, end.index) !== undefined;
     if (walk.hasSome()) return { isPaused: true, hasLost: false };
@@ -209,16 +210,16 @@ export class ColdReads {
   }
 
   #use(chunk: Chunk, { id }: ColdWalk): void {
-    // The chunk lacks records that entries up to `requiredCommitIndex` have removed. Until this replica has applied
-    // those entries, it considers the records present, so record reads must wait. Entry reads do not wait, because a
-    // new leader may have to send emptied entries to a follower before it can commit.
+    // The chunk may omit records that were removed by entries up to `requiredCommitIndex`. A replica that has not
+    // applied those entries still expects the records to exist, so reject record reads until it has caught up. Reads of
+    // whole entries are allowed, because a new leader may have to replicate emptied entries before it can commit.
     if (id !== undefined && chunk.requiredCommitIndex > this.#deps.committed.index) {
       throw behindArchive(chunk.requiredCommitIndex);
     }
     chunk.isRead = true;
-    // `Infinity` means that the chunk was fetched from another replica without a read barrier. Its entries can be
-    // replicated, but its records must not be served. Do not refresh its last-use time: while it stays cached, readers
-    // of records cannot fetch a usable replacement.
+    // `Infinity` marks a chunk that was fetched from another replica without a read barrier. Such a chunk can be used
+    // for replication, but not to serve records. Leave its last-use time unchanged so that it expires: while it is
+    // cached, record reads cannot download a usable chunk for the same entries.
     if (chunk.requiredCommitIndex === Infinity) return;
     chunk.usedAtMs = chunk.active.atMs = this.#deps.clock.monotonic();
   }

@@ -37,7 +37,10 @@ export class RecentBlocks {
     this.#bytesMax = bytesMax;
   }
 
-  /** Like `blocksOf`, but may return fewer blocks. Undefined on a cache miss. */
+  /**
+   * Returns the cached result of `blocksOf`, or undefined on a cache miss. The result may have fewer blocks than a
+   * fresh lookup would return.
+   */
   get(segment: Source, id: PartitionId | undefined, next: number): Block[] | undefined {
     if (id === undefined) return undefined;
     const key = keyOf(segment, id);
@@ -48,8 +51,8 @@ export class RecentBlocks {
     const { blocks, from } = known;
     const first = firstIndexWhere(blocks.length, (at) => (blocks[at] as Block).end > next);
     const hasMore = next < Infinity && (blocks.at(-1)?.end ?? Infinity) < Infinity;
-    // Also treat it as a cache miss if fewer than two cached blocks remain, although the segment has more. The reader
-    // needs two consecutive blocks, because their distance shows whether its partition is interleaved with others.
+    // If the segment has more blocks than are cached, a cache hit requires at least two remaining blocks. The reader
+    // uses the distance between two consecutive blocks to tell whether its partition is interleaved with others.
     if (next < from || (hasMore && blocks.length - first < 2)) return undefined;
     this.#note(key, known);
     return blocks.slice(first);
@@ -65,8 +68,8 @@ export class RecentBlocks {
     const { generation } = segment;
     const blocks = await blocksOf(segment, id, next, recordBytes);
     if (id === undefined || id.topicId === DEFAULT_TOPIC_ID || next === Infinity) return blocks;
-    // If the first block starts after `next`, the segment has no earlier batch of this partition. The cached blocks are
-    // then valid for all lower offsets too.
+    // If the first block starts after the requested offset (`next`), the segment has no earlier batch of this
+    // partition. A lookup of any lower offset would return the same blocks, so cache them as valid from offset 0.
     const from = (blocks[0]?.part?.offset ?? Infinity) > next ? 0 : next;
     this.#note(keyOf(segment, id), { segment: new WeakRef(segment), generation, from, blocks });
     return blocks;

@@ -32,11 +32,12 @@ export interface RunRequest {
 }
 
 /**
- * Downloads the runs of sorted packs, and keeps them in memory for a short time. Adjacent queued runs share one
- * request, so reading a whole topic needs no more requests than reading one partition.
+ * Downloads runs from the archive, and caches them for a short time. A *run* consists of consecutive batches of one
+ * partition, in a pack that is sorted by partition. Queued runs that are adjacent in the pack share one request, so
+ * reading a whole topic needs no more requests than reading one partition.
  *
- * Runs are only an optimization. If a run is unavailable, the reader fetches its entries instead, and that path reports
- * errors and losses.
+ * Runs are only an optimization, so this class does not report failures. If a run is unavailable, the reader falls back
+ * to downloading whole entries through `Fetcher`, which reports errors and lost entries.
  */
 export class ColdRuns {
   source: RunSource | undefined;
@@ -46,7 +47,7 @@ export class ColdRuns {
   readonly #byPartition = new PartitionMap<FetchedRun[]>();
   /** The least recently used first. */
   readonly #loaded = new Set<FetchedRun>();
-  /** The runs whose request has not begun, by the key of their pack. */
+  /** The runs that are queued for download, grouped by the object key of their pack. */
   readonly #waiting = new Map<string, Set<FetchedRun>>();
   #loadedBytes = 0;
   /** The total size of the runs that are being downloaded or have not been read yet. */
@@ -82,8 +83,8 @@ export class ColdRuns {
   }
 
   /**
-   * Starts downloading about `aheadBytes` of the partition's runs from `request.offset`, and stops at the first offset
-   * that no run contains. Download failures are ignored, so this rejects only on a bug.
+   * Starts downloading about `aheadBytes` of the partition's runs, beginning at `request.offset`. Stops early if the
+   * next offset is not stored in a run. Download failures are ignored, so a rejection indicates a bug.
    */
   async fetchAhead(request: RunRequest, demand: Demand, isAwaited = false): Promise<void> {
     const { id, limit } = request;
@@ -174,7 +175,8 @@ export class ColdRuns {
   }
 
   async #request(run: FetchedRun, waiting: Set<FetchedRun>): Promise<void> {
-    // Wait one turn, so that the other partitions of the same Fetch can queue their runs and share this request.
+    // Yield to the event loop first. A Kafka Fetch can read several partitions, and this lets them all queue their runs
+    // and share one archive request.
     await nextTurn();
     let taken: FetchedRun[] = [];
     const takeNeighbours = (): boolean => (taken = this.#takeAround(run, waiting)).length > 0;

@@ -38,7 +38,10 @@ export interface ColdSource {
     ) => Promise<void> | void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Estimates how many bytes a `read` of these entries would download, without a request. Infinity if unknown. */
+  /**
+   * Estimates how many bytes a `read` of these entries would download, or returns `Infinity` if that is unknown. Does
+   * not contact the archive.
+   */
   bytesIn(range: IndexRange): number;
   readonly runs?: RunSource;
   /**
@@ -64,7 +67,7 @@ export interface ColdSource {
  * together as runs. A reader can therefore download one partition without the others.
  */
 export interface RunSource {
-  /** Whether an entry is probably in a sorted chunk. This makes no request. */
+  /** Whether the entry `index` is probably in a sorted chunk of a pack. Does not contact the archive. */
   mayBeSorted(index: number): boolean;
   /**
    * Finds the pack that contains the entry `index`, and returns the partition's runs in it and the index after the
@@ -91,7 +94,7 @@ export interface RunPack {
   read(from: number, to: number, signal: AbortSignal): Promise<Uint8Array>;
 }
 
-/** The offsets of `default` from `from` up to but not including `to`, and the size of their batches. */
+/** An offset range [`from`, `to`) of the `default` topic, and the total size of the batches in that range. */
 export interface DefaultSpan {
   readonly from: number;
   readonly to: number;
@@ -138,10 +141,10 @@ export interface ColdPack {
   readonly parts: Uint8Array;
 }
 
-/** Entries whose indexes the archive has lost. */
+/** Takes the place of a `ColdPack` for a range of entries whose index files are lost from the archive. */
 export interface LostPack {
   readonly start: Cursor;
-  /** The states before and after the lost entries. `side` is undefined if that state is lost too. */
+  /** The log state before (`side`) and after (`next`) the lost entries. `side` is undefined if it was lost too. */
   readonly side: PrefixMarker | undefined;
   readonly next: PrefixMarker;
   readonly sizeBytes: number;

@@ -23,8 +23,8 @@ import { ReplayedState } from "./replayed-state.ts";
 /** A position in the log. Its offset and time may be inexact if a segment merge has dropped the preceding entry. */
 export interface KnownCursor extends Cursor {
   /**
-   * Set if a merge has replaced the previous entry with a skip entry. The true offset is then between `offsetMin` and
-   * `offset`, and the append time is unknown.
+   * Set if a merge has replaced the entry before this position with a skip entry. The position's exact offset is then
+   * known only to lie between `offsetMin` and `offset`, and the replaced entry's append time is unknown.
    */
   readonly offsetMin?: number;
 }
@@ -59,8 +59,8 @@ export class CommittedEntries {
   }
 
   /**
-   * Keeps the entries from `index` on from being deleted from the disk before they are copied, as far as free space
-   * allows (see `Hold`). `Infinity` lifts this protection.
+   * Prevents the deletion of entry `index` and all later entries, so that they can still be copied. They may be deleted
+   * anyway if disk space runs low (see `Hold`). Pass `Infinity` to remove the protection.
    */
   hold(index: number): void {
     this.#deps.hold.set(index);
@@ -91,7 +91,7 @@ export class CommittedEntries {
     return this.#sorting.chunkBytesFor([segment]);
   }
 
-  /** The position before the entry `index`. */
+  /** Returns the log position just before the entry `index`. */
   async cursorAt(index: number): Promise<KnownCursor> {
     const segment = this.#deps.segments.forIndex(index);
     if (segment?.firstIndex === index) return segment.start;
@@ -172,7 +172,8 @@ export class CommittedEntries {
     const removed = removedFor(this.#deps);
     const rules = { removed, dropsOnlyForgotten: true, erasures: table.erasures };
     return copyEntries(entries, rules).catch((error: unknown) => {
-      // Do not fall back to the original entries, because the archive would keep their erased content forever.
+      // If applying the erasures fails, the read must fail too. Returning the unmodified entries instead would upload
+      // erased records to the archive, which would keep them forever.
       if (error instanceof ProofFailed) {
         error.alert(this.#deps.options.observer, "log", { writer: "upload" });
       }
@@ -223,7 +224,10 @@ export class CommittedEntries {
     return unchanged.holds() ? result : undefined;
   }
 
-  /** See `removedBatches`. The batches can still have the content of erased records. */
+  /**
+   * Yields deleted and compacted batches that are still on disk (see `removed-batches.ts`). The batches can still
+   * contain the content of erased records.
+   */
   removedBatches(topicIds: readonly number[], withDeleted = true): AsyncIterable<StoredBatch> {
     return removedBatches(this.#deps, topicIds, withDeleted);
   }

@@ -1,4 +1,7 @@
-/** Entries as consecutive frames without fences, for copies of a log outside its directory. */
+/**
+ * Encodes and decodes entries for backups and archives. The frames are the same as in a segment file, but there are no
+ * fences between them.
+ */
 import { assert, concatBytes, ENTRY_TYPE, equalBytes } from "#base";
 import type { Entry, ProglogError } from "#base";
 import { isForRun, packRun, runBytes, unpackRun } from "../format/emptied-entries.ts";
@@ -112,7 +115,7 @@ export function intactFramesBytes(bytes: Uint8Array): number {
 export class FrameReader {
   readonly #damaged: (why: string) => ProglogError;
   #cursor: Cursor | undefined;
-  /** The beginning of a frame that the last chunks did not complete. */
+  /** The bytes received so far of a frame that is still incomplete. */
   #fragments: Uint8Array[] = [];
   #fragmentBytes = 0;
   #wantedBytes = LENGTH_BYTES;

@@ -29,9 +29,9 @@ export interface LogEntriesDeps {
   readonly committed: CommittedEntries;
 }
 
-/** `log.entries`: the entries that are written to the segments, by index. Raft and copies of the log read them. */
+/** Implements `log.entries`, which reads written entries by index for Raft, backups and the archive writer. */
 export class LogEntries {
-  /** For backups and archives. */
+  /** Reads only committed entries. Backups and the archive writer use this view of the log. */
   readonly committed: CommittedEntries;
   readonly #segments: SegmentList;
   readonly #appender: LogEntriesDeps["appender"];

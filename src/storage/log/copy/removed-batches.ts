@@ -1,5 +1,6 @@
 /**
- * Finds the batches that are no longer visible to readers but are still on this disk, because erasures must cover them.
+ * Finds batches that were deleted or compacted but are still physically on this disk. Readers no longer see these
+ * batches, but an erasure must still remove its records from them.
  */
 import { batchEndOffset, DEFAULT_TOPIC_ID, isEmptiedBatch, ProglogError } from "#base";
 import { isDiskError, unreadable } from "../disk/disk-errors.ts";
@@ -101,7 +102,8 @@ async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<Store
       }
     } catch (error) {
       if (!(error instanceof ProglogError)) throw isDiskError(error) ? unreadable(error) : error;
-      // Continue after the unreadable range, whose batches are emptied, skipped, damaged or cold.
+      // The error reports offsets whose batches are not readable from this disk: they were emptied, replaced by a skip
+      // entry, damaged or evicted. Resume the search after those offsets.
       const next = Number(error.details["to_offset"] ?? error.details["lowest"]);
       if (!(next > offset)) throw error;
       offset = next;

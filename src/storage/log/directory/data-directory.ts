@@ -26,7 +26,7 @@ import { lockDirectory, rejectIfLocked } from "./lock.ts";
 import type { DirectoryLock } from "./lock.ts";
 
 const META_FILE = "meta.json";
-/** The name of `meta.json` until the first start has created the log. */
+/** The temporary name of `meta.json`. The file is renamed once the server's first start has created the log. */
 const UNFINISHED_META_FILE = "meta.json.tmp";
 /** Suffix of a new version of a small file, before it is renamed over the old one. */
 const NEXT = ".next";
@@ -47,9 +47,9 @@ export interface DataDirectoryOptions {
   readonly clusterName?: string | undefined;
   /** The configured name of this replica. The directory of another replica is rejected. Default: any. */
   readonly name?: string | undefined;
-  /** The name for a new directory if `name` is not set. */
+  /** The replica name to store in a new directory if `name` is not set. */
   readonly nameIfNew?: string | undefined;
-  /** Whether a new directory belongs to no cluster until `joinCluster`. */
+  /** If true, a new directory is created without a cluster id, and gets one later through `joinCluster`. */
   readonly waitsIfNew?: boolean | undefined;
   /**
    * Set this to open the directory as the target of a restore. It must be empty or contain an incomplete restore, whose
@@ -57,7 +57,7 @@ export interface DataDirectoryOptions {
    */
   readonly restores?: boolean | undefined;
   readonly random?: Random | undefined;
-  /** Default: the disk of this machine. Other disks are not locked. */
+  /** Defaults to the real file system. If a custom disk is passed, the directory lock is not taken. */
   readonly disk?: Disk | undefined;
   /** Keeps all changes in memory (`overlayDisk`). */
   readonly readOnly?: boolean | undefined;
@@ -93,7 +93,7 @@ export interface DataDirectory extends AsyncDisposable {
   readSmallFile(name: string): Promise<Uint8Array | undefined>;
   /** Replaces the file durably and atomically. */
   replaceSmallFile(name: string, bytes: Uint8Array): Promise<void>;
-  /** Stores the cluster of this directory, which must not belong to one yet. */
+  /** Records the id of the cluster that this server joins. The directory must not have a cluster id yet. */
   joinCluster(clusterId: string): Promise<void>;
   /**
    * Assigns a new cluster id to the directory and returns it. Because the ids then differ, this server and the servers
@@ -117,7 +117,7 @@ export interface DataDirectory extends AsyncDisposable {
   finishFirstStart(): Promise<void>;
   /** Deletes the files that an incomplete restore has written. */
   emptyLogs(): Promise<void>;
-  /** Deletes all logs and the identity, then closes. */
+  /** Deletes all logs and `meta.json`, and then releases the lock. */
   remove(): Promise<void>;
   /** Releases the lock. */
   close(): Promise<void>;
@@ -158,7 +158,8 @@ export async function openDataDirectory(
         ? beginRestore(disk, directory, options)
         : identify(disk, directory, options));
       await disk.makeDirectory(log);
-      // Fsync even if everything exists: a process that was killed may have created it without an fsync.
+      // Fsync even if the directories already existed. An earlier process may have been killed between creating them
+      // and fsyncing them.
       await disk.syncDirectory(join(directory, LOGS));
       await disk.syncDirectory(directory);
       return new HeldDirectory(disk, directory, identity, lock, spares);
@@ -240,7 +241,7 @@ async function makeDurably(disk: Disk, directory: string): Promise<void> {
   let there = directory;
   while (!(await isThere(disk, there, there === directory))) {
     missing.unshift(there);
-    // On Windows, the root can be missing: a drive or a share.
+    // Stop at the root. On Windows, even the root may not exist, because it is a drive or a network share.
     if (there === dirname(there)) break;
     there = dirname(there);
   }
@@ -356,8 +357,9 @@ async function emptyLogs(disk: Disk, dataDirectory: string): Promise<string[]> {
 }
 
 /**
- * Reads `meta.json.tmp`. Returns undefined if its write was interrupted, in which case nothing was created under that
- * identity. A complete file is written again, because a killed process may have left it only in the page cache.
+ * Reads the `meta.json.tmp` that an interrupted first start left behind. Returns undefined if the file is incomplete.
+ * That is safe, because nothing was created with the ids in an incomplete file. A complete file is rewritten and
+ * fsynced, because the previous process may have been killed before its own fsync.
  */
 async function unfinishedMeta(disk: Disk, path: string): Promise<Meta | undefined> {
   const bytes = await readSmall(disk, path);

@@ -47,7 +47,7 @@ interface Rival {
 }
 
 const CLAIM_FILE = /^LOCK\.(\d+)\.[0-9a-f]{16}\.sock$/;
-/** The length of a claim's file name with a ten-digit pid. */
+/** The maximum length of a lock socket's file name, assuming a pid of at most ten digits. */
 const CLAIM_NAME_BYTES_MAX = 37;
 /** The errors of `bind` on file systems without sockets. */
 const NO_SOCKETS: readonly unknown[] = ["EOPNOTSUPP", "ENOTSUP", "EPERM", "ENOSYS"];
@@ -291,7 +291,7 @@ class Claim {
   }
 }
 
-/** The directory to lock, with its claims. */
+/** The directory to lock, in which competing processes create their lock sockets. */
 interface LockFolder extends SocketDirectory {
   /** The path given by the caller. */
   readonly directory: string;

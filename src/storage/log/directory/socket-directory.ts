@@ -14,7 +14,10 @@ export interface SocketDirectory {
   socketPath(name: string): string;
   /** Removes a socket file. Errors are ignored, because a leftover socket is harmless. */
   remove(name: string): Promise<void>;
-  /** Call this after the last socket is bound and the last connection is made. */
+  /**
+   * Removes the temporary symbolic link to the directory, if there is one. Paths from `socketPath` may then stop
+   * working, so call this only after the last `listen` or `connect`.
+   */
   releaseLink(): Promise<void>;
   close(): Promise<void>;
 }

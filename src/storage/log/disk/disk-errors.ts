@@ -120,7 +120,7 @@ export function symbolicLinkError(path: string): ProglogError {
   );
 }
 
-/** The error for the records from `from` up to but not including `to`. `what` ends the sentence. */
+/** Creates the error for lost records in [`from`, `to`). `what` completes the message "the records at offsets …". */
 export function recordsLost(from: number, to: number, what: string, more?: object): ProglogError {
   const message = `the records at offsets ${from} to ${to - 1} ${what}`;
   const details = { from_offset: String(from), to_offset: String(to), ...more };
@@ -150,7 +150,7 @@ export function ignoreMissing(error: unknown): undefined {
   if (!isMissingFile(error)) throw error;
 }
 
-/** Prepares a file that was just opened. Closes it if that fails, because no caller will receive it. */
+/** Runs `prepare` to set up a newly opened file. If `prepare` throws, closes the file so that it does not leak. */
 export async function closeOnError<T>(
   file: { close(): Promise<void> },
   prepare: () => Promise<T>,

@@ -35,7 +35,8 @@ export interface Disk {
    */
   readonly idleFileClosers?: Set<() => boolean> | undefined;
   /**
-   * A scheduling hint that appends are blocked on other disk calls. It applies until the returned function is called.
+   * Tells the I/O scheduler that appends are waiting for other disk calls to finish, so those calls are urgent. Call
+   * the returned function when appends are no longer waiting.
    */
   readonly expedite?: (() => () => void) | undefined;
 }
@@ -44,8 +45,8 @@ export interface DiskFile {
   /** The file descriptor, with which another thread can read while the file is open. */
   readonly descriptor?: number | undefined;
   /**
-   * Fills `into` from `position`. Returns the number of bytes, which is smaller only at the end of the file. `flow`
-   * overrides the flow with which the file was opened.
+   * Reads from `position` into the buffer, and returns the number of bytes read. A short read occurs only at the end of
+   * the file. `flow` overrides the I/O scheduling hint that was passed to `Disk.open`.
    */
   read(into: Uint8Array, position: number, flow?: IoFlow): Promise<number>;
   /** Writes all of `bytes` at `position`. */
@@ -59,9 +60,9 @@ export interface DiskFile {
    */
   hasName?(): Promise<boolean>;
   /**
-   * Opens a second handle to the file, whose writes are durable without a separate `sync`. This requires that such
-   * writes are as durable as `sync`, and that the file system overwrites in place. Otherwise the method is absent, or
-   * resolves with undefined.
+   * Opens a second handle to the file, whose writes are durable without a separate `sync`. This is supported only if
+   * the OS makes such writes as durable as `sync` does, and the file system overwrites data in place. Where it is
+   * unsupported, the method is absent or resolves with undefined.
    */
   openDurable?(): Promise<DurableWriter | undefined>;
   close(): Promise<void>;

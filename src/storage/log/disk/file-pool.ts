@@ -16,7 +16,7 @@ interface Slot {
 export class FilePool {
   readonly #disk: Disk;
   readonly #openMax: number;
-  /** Ordered by last use. */
+  /** The open files, least recently used first. */
   readonly #slots = new Map<string, Slot>();
   /** Files that were removed from the pool, but stay open until the reads that are using them finish. */
   readonly #leaving = new Set<Slot>();
@@ -29,7 +29,8 @@ export class FilePool {
   #isClosed = false;
   #temporaryCount = 0;
   /**
-   * Temporary files whose deletion failed. It must be retried, because they may contain records that are erased later.
+   * Temporary files that could not be deleted. The deletion must be retried, because a leftover file could keep a copy
+   * of records that are later erased from the log.
    */
   readonly #undeleted = new Set<string>();
 

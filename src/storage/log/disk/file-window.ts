@@ -111,16 +111,15 @@ export interface Hole {
 }
 
 interface ReadAround {
-  /** Smaller than requested only at the end of the file. */
+  /** The number of bytes read, including the holes. It is less than requested only at the end of the file. */
   readonly length: number;
   /** Unreadable ranges, filled with zeros. */
   readonly holes: readonly Hole[];
 }
 
 /**
- * Call this after `DiskFile.read` failed with `error`. Reads page by page and skips unreadable
- * pages (`EIO`), so that a bad sector affects only its own content. Each page is tried again
- * individually. Throws any other error.
+ * Retries a `DiskFile.read` that failed with `error`, one page at a time, so that a bad sector does not fail the whole
+ * read. Pages that still fail with `EIO` are filled with zeros and returned as holes. Other errors are rethrown.
  */
 export async function readAround(
   error: unknown,

@@ -29,7 +29,8 @@ interface WaitingCall extends ReadVector {
 export class ReadMerger {
   readonly #schedule: ScheduleRead;
   /**
-   * Reads that are waiting for a thread, keyed by the file position at which they end and an adjacent read could join.
+   * The queued reads, keyed by their end position in the file. A new read that starts at one of these positions can be
+   * merged into the queued read.
    */
   readonly #waiting = new Map<number, WaitingCall>();
   #isClosed = false;

@@ -40,7 +40,10 @@ const FLAGS = {
   create: O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW,
   replace: O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW,
 } as const;
-/** The errors of `O_NOFOLLOW` for a link on Linux and macOS, FreeBSD, and NetBSD. */
+/**
+ * The errors with which `O_NOFOLLOW` rejects a symbolic link: `ELOOP` on Linux and macOS, `EMLINK` on FreeBSD, and
+ * `EFTYPE` on NetBSD.
+ */
 const LINK_ERRORS: readonly unknown[] = ["ELOOP", "EMLINK", "EFTYPE"];
 // Records are readable by the owner and the group only.
 const FILE_MODE = 0o640;
@@ -145,13 +148,14 @@ async function makeDirectory(
   await onMade?.(directory);
 }
 
-/** `f_type` of ext4 and XFS on Linux. */
+/** The Linux `statfs` type codes of ext4 and XFS, which overwrite file data in place. */
 const IN_PLACE_TYPES: readonly number[] = [0xef53, 0x58465342];
 
 /**
- * Whether `O_DSYNC` can replace `fdatasync` for overwrites. Linux runs the same code for both. On
- * macOS, only Node's `fdatasync` flushes the drive's cache (`F_FULLFSYNC`). On copy-on-write file
- * systems an overwrite needs space, and its `ENOSPC` could not be told from a failed fsync.
+ * Whether an overwrite can use `O_DSYNC` instead of a separate `fdatasync`. On Linux, both run the same kernel code.
+ * macOS is excluded, because there only Node's `fdatasync` flushes the drive's cache (`F_FULLFSYNC`). Copy-on-write
+ * file systems are excluded, because an overwrite can fail with `ENOSPC` there. With `O_DSYNC`, that error would be
+ * indistinguishable from a failed fsync.
  */
 export function hasDurableOverwrites(platform: string, fileSystemType: number): boolean {
   return platform === "linux" && IN_PLACE_TYPES.includes(fileSystemType);
@@ -269,13 +273,14 @@ class RealFile implements DiskFile {
   }
 
   /**
-   * Uses `bigint`, because inode numbers can exceed 2^53. An open file's inode is in memory, so the call is not queued.
+   * Calls `fstat` with `bigint`, because inode numbers can exceed 2^53. The call bypasses the I/O queue, because an
+   * open file's inode is already in memory.
    */
   #stats(): Promise<fs.BigIntStats> {
     return this.#call((end) => fs.fstat(this.descriptor, { bigint: true }, end), WRITE_FLOW);
   }
 
-  /** Waits for running calls. Idempotent; no other call is allowed afterwards. */
+  /** Closes the file once its pending calls have finished. Afterwards, only `close` may be called again. */
   close(): Promise<void> {
     this.#reads.close();
     this.#closed ??= this.#whenIdle().then(() => close(this.descriptor));

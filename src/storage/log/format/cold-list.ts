@@ -15,7 +15,7 @@ import type { SideHead } from "./side-file.ts";
 
 export interface ColdRow {
   readonly head: SideHead;
-  /** The size of the deleted `.log` file. The positions in the indexes refer to it. */
+  /** The size that the `.log` file had before eviction. The indexes still hold byte positions within that file. */
   readonly sizeBytes: number;
   /**
    * The size of the `.side` and index files. It is 0 if the archive had already lost the segment's indexes when this
@@ -74,7 +74,7 @@ function encodeRow(row: ColdRow): Uint8Array {
   return bytes;
 }
 
-/** Decodes one half of the file; undefined if it is damaged. */
+/** Decodes one of the two copies of the list in `cold.list`. Returns undefined if that copy is damaged. */
 export function decodeColdList(half: Uint8Array): ColdList | undefined {
   if (half.length < ROWS_AT || getU32(half, 0) !== crc32(half.subarray(4))) return undefined;
   const rows: ColdRow[] = [];

@@ -6,7 +6,10 @@
 import { FieldReader, FieldWriter, type ProglogError, unsupportedFormat } from "#base";
 import type { PartitionId } from "./topic-entry.ts";
 
-/** The tombstones below `offset` have been in a compacted copy since `sinceMs` (Unix time in milliseconds). */
+/**
+ * Records the age of a compacted partition's tombstones. Those below `offset` have been in a compacted copy since the
+ * time `sinceMs` (Unix time in milliseconds).
+ */
 export interface Tombstones {
   readonly offset: number;
   readonly sinceMs: number;
@@ -18,7 +21,7 @@ export interface Tombstones {
  */
 export interface CompactionBegin extends PartitionId {
   readonly kind: "begin";
-  /** The lowest offset of the partition, at which the copy begins. */
+  /** The offset at which the compacted copy begins. It is the lowest offset of the partition being compacted. */
   readonly offset: number;
 }
 
@@ -38,7 +41,7 @@ export interface CompactionSwitch extends PartitionId {
   readonly tombstones: Tombstones | undefined;
 }
 
-/** Deletes the unfinished copy. */
+/** Cancels a compaction round, and deletes its unfinished compacted copy. */
 export interface CompactionCancel extends PartitionId {
   readonly kind: "cancel";
   readonly copyId: number;
@@ -86,7 +89,7 @@ export function decodeCompaction(payload: Uint8Array): CompactionStep {
   return { kind, topicId, partition, copyId, offset, removedBytes, removedRecords, tombstones };
 }
 
-/** offset u64 (0: none) · time u64 */
+/** Writes `tombstones` as: offset u64 · time u64. An offset of 0 means that there are no tombstones. */
 export function writeTombstones(writer: FieldWriter, tombstones: Tombstones | undefined): void {
   writer.u64(tombstones?.offset ?? 0);
   writer.u64(tombstones?.sinceMs ?? 0);

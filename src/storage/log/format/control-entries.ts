@@ -4,7 +4,10 @@ import { decodeLogStart } from "./log-start.ts";
 import type { LogStart } from "./log-start.ts";
 import type { LostEnd } from "./topic-entry.ts";
 
-/** The state set by control entries up to an index. Part of every `.side` file. */
+/**
+ * The log-wide state that results from applying entries up to some index, such as the Raft configuration and the log
+ * start. Every `.side` file stores this state.
+ */
 export interface Control {
   readonly configuration: Configuration;
   readonly configurationIndex: number;
@@ -66,8 +69,8 @@ export interface SideState {
   /** Applies an entry; called in index order, on append and on replay. */
   apply(entry: Entry): void;
   /**
-   * Called for damaged entries. `ends` has the end offsets of the affected partitions or, if they are unknown, the
-   * number of lost entries.
+   * Called in place of `apply` for damaged entries. `ends` lists the end offset of each affected partition. If the
+   * partitions are unknown, `ends` is the number of lost entries instead.
    */
   lost?(ends: readonly LostEnd[] | number): void;
   /** Encodes the state after the last applied entry. */

@@ -24,7 +24,7 @@ import type { PartitionId } from "./topic-entry.ts";
 export type IsRemoved = (
   id: PartitionId & { readonly origin?: PartitionId | undefined },
   endOffset: number,
-  /** The first offset of the batch in question, if the caller knows it. */
+  /** The first offset of the batch that ends at `endOffset`, if known. */
   baseOffset?: number,
 ) => boolean | "compacted";
 
@@ -66,10 +66,12 @@ export function isForRun(entry: Entry, isInRun: boolean): boolean {
   return parts.every(({ batch }) => isEmptiedBatch(batch));
 }
 
-/** Before each payload: its length u32 · appended at u64 · record count u32 · type u8. */
+/**
+ * The size of each entry's header in a packed run: payload length u32 · append time u64 · record count u32 · type u8.
+ */
 const HEAD_BYTES = 17;
 
-/** The bytes that an entry adds to a run, before compression. */
+/** The uncompressed size of an entry within a packed run of emptied entries (see `packRun`). */
 export function runBytes(entry: Entry): number {
   return HEAD_BYTES + entry.payload.length;
 }
@@ -106,7 +108,7 @@ export function packRun(run: readonly Entry[]): Entry {
   return { index, term, baseOffset, appendedAt, type, recordCount: run.length, payload };
 }
 
-/** The entries of a run. Throws `UNSUPPORTED_FORMAT` if it is malformed. */
+/** Restores the entries that `packRun` packed into one. Throws `UNSUPPORTED_FORMAT` if `packed` is malformed. */
 export function unpackRun(packed: Omit<Entry, "type">): Entry[] {
   const { term, recordCount: count } = packed;
   const rows = inflated(packed.payload);

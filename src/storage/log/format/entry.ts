@@ -91,7 +91,10 @@ export function writeEntryHeader(into: Uint8Array, at: number, entry: Entry): vo
   putU32(into, at + AT.checksum, checksum);
 }
 
-/** The CRC-32 of an entry's payload alone, computed from its header at `at`. The payload is not read. */
+/**
+ * Returns the CRC-32 of just the payload of the frame at `at`, without reading the payload. The result is derived from
+ * the frame's stored checksum, by cancelling out the header's contribution.
+ */
 export function payloadChecksum(bytes: Uint8Array, at: number): number {
   const headerChecksum = frameChecksum(bytes, at, at + ENTRY_HEADER_BYTES);
   return crc32Concat(
@@ -105,7 +108,7 @@ function keepChecksum(entry: Entry, checksum: number): void {
   if (entry.payload.length >= CHECKSUM_KEPT_BYTES) checksums.set(entry, checksum);
 }
 
-/** The content of a fence. */
+/** A fence is the frame at the start of each write. It records how much of the log was durable before that write. */
 export interface Fence {
   /** The highest durable entry before the write that starts with this fence. */
   readonly index: number;
@@ -232,9 +235,10 @@ export function readFence(bytes: Uint8Array, at: number): Fence {
 }
 
 /**
- * Reads the entry in the verified frame `[at, at + total)`; its payload is a view. Throws
- * `UNSUPPORTED_FORMAT` for an unknown type, flag, number or feature level, because skipping it would
- * lose data of a newer version.
+ * Decodes the entry in the verified frame `[at, at + total)`. The payload shares memory with `bytes`.
+ *
+ * Throws `UNSUPPORTED_FORMAT` for an unknown type, flag or feature level, or an index or offset of 2^53 or more.
+ * Skipping such an entry instead would lose data that a newer version wrote.
  */
 export function readEntry(bytes: Uint8Array, at: number, total: number): Entry {
   return supportedEntry(readFrame(bytes, at, total), bytes, at);

@@ -53,14 +53,15 @@ const largeSlot = new Semaphore(1);
 const largeResults = new Map<string, Uint8Array | undefined>();
 
 /**
- * Returns the batch without the content of the records in `ranges`, which must be sorted and non-adjacent. Returns the
- * same array if there is nothing to erase. An erased record keeps its offset and time, and has neither key nor value
- * nor headers. A record therefore never grows, and neither does an uncompressed batch. Compressed batches are
- * compressed again, always with gzip, which every client supports.
+ * Returns the batch without the content of the records in `ranges`, which must be sorted and non-adjacent. Returns
+ * `batch` itself if there is nothing to erase.
  *
- * An unreadable batch can be erased only as a whole, and its records get the time in its header. A partial erasure of
- * such a batch throws the error of `inflateBatch`. Throws `UNSUPPORTED_COMPRESSION` if the result is too large for a
- * batch.
+ * An erased record keeps its offset and timestamp, but loses its key, value and headers. An uncompressed batch
+ * therefore never grows. A compressed batch is always recompressed with gzip, which every client supports. Throws
+ * `UNSUPPORTED_COMPRESSION` if the result exceeds the batch size limit.
+ *
+ * If the batch cannot be decompressed or parsed, `ranges` must cover all its records, which then get the timestamp from
+ * the batch header. If `ranges` covers only some of them, throws the error from `inflateBatch`.
  */
 export async function eraseRecords(
   batch: Uint8Array,
@@ -189,8 +190,9 @@ function dropOldResults(): void {
 }
 
 /**
- * The size limit of a re-encoded batch. Batches above `batchBytesMax` require a feature level that this code cannot
- * check. The result may therefore exceed that size only if the original did, which shows that the log allows it.
+ * Returns the maximum size of `batch` after re-encoding. Batches above `batchBytesMax` are allowed only from a certain
+ * feature level, and the log's level is not available here. So the higher limit applies only if the original batch
+ * already exceeded `batchBytesMax`, which proves that the log allows large batches.
  */
 function storedBytesMax(batch: Uint8Array): number {
   const { batchBytesMax, largeBatchBytesMax } = baseLimits;

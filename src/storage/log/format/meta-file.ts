@@ -19,7 +19,7 @@ export interface Meta {
   readonly clusterId: string;
   /** The replica's name. */
   readonly name: string;
-  /** 53 random bits: the id in Raft, never reused. */
+  /** The replica's Raft id. It consists of 53 random bits, and is never reused. */
   readonly replicaId: number;
   /** The id of the archive that has the entries of cold segments. */
   readonly coldArchive?: string | undefined;
@@ -30,7 +30,10 @@ export function withColdArchive(meta: Meta, coldArchive: string | undefined): Me
   return { ...meta, formatVersion, coldArchive };
 }
 
-/** The content of `meta.json` until a restore is complete. No version can start from it. */
+/**
+ * The content of `meta.json` during a restore. Every proglog version rejects it, so that no server starts on a
+ * partially restored directory.
+ */
 export const INCOMPLETE_RESTORE: string = `{ "restore": "incomplete" }\n`;
 
 const CLUSTER_ID = /^([0-9a-f]{32})?$/;

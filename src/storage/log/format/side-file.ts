@@ -39,11 +39,14 @@ export interface SideHead {
   readonly previousTerm: number;
   readonly nextOffset: number;
   readonly appendedAt: number;
-  /** The secret salt of this segment's fences. */
+  /**
+   * A secret value that is written into each of this segment's fences. Clients do not know it, so they cannot craft a
+   * record that looks like a valid fence.
+   */
   readonly salt: Uint8Array;
   readonly logStart: LogStart;
   readonly featureLevel: number;
-  /** First index and size of the previous segment, to detect a missing one; 0 if there was none. */
+  /** The first index and size of the previous segment, or 0 if there was none. Used to detect a missing segment. */
   readonly previousFirstIndex: number;
   readonly previousBytes: number;
   /**
@@ -75,8 +78,8 @@ export type PrefixMarker = Omit<
 >;
 
 /**
- * Marks a `.side` file as following a sparse segment. This also marks all earlier entries as committed, so that neither
- * recovery nor a truncation reaches back into the sparse segment.
+ * Returns a copy of `side` which records that the previous segment is sparse. The copy also marks all earlier entries
+ * as committed, so that recovery and truncation never have to go back into the sparse segment.
  */
 export function followingSparse(side: Side): Side {
   return { ...side, followsSparse: true, commitIndex: side.firstIndex - 1 };

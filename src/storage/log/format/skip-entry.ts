@@ -14,8 +14,8 @@ import type { Cursor } from "./cursor.ts";
 
 export interface SkipCause {
   /**
-   * The commit index of the server that dropped the entries, at the time it did so. A replica that has committed this
-   * index has also applied the removal of all their records.
+   * The commit index that the server had when it dropped the entries. Every record in those entries was removed by an
+   * entry at or before this index, so a replica that has committed this index no longer needs the records.
    */
   readonly requiredCommitIndex: number;
   /** True if the entries were lost and an operator has accepted the loss. They may then have contained live records. */

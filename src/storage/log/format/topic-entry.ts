@@ -49,7 +49,7 @@ export interface LostEnd extends PartitionId {
 
 /** One batch in an entry of type `topicRecords` or `transaction`. */
 export interface TopicPart extends PartitionId {
-  /** A RecordBatch with the partition's offsets. */
+  /** A Kafka RecordBatch, whose offsets are those of the records within this partition. */
   readonly batch: Uint8Array;
   /** The batch's original size, set if some of its records were erased. */
   readonly formerBytes?: number | undefined;
@@ -77,7 +77,7 @@ export interface PartOrigin extends PartitionId {
  */
 export const PART_HEAD_BYTES = 16;
 
-/** Writes the head of a part at `at` and returns its end, where the batch begins. */
+/** Writes the header that precedes a batch (see `PART_HEAD_BYTES`) at `at`. Returns the position of the batch. */
 export function writePartHead(
   into: Uint8Array,
   at: number,
@@ -90,7 +90,7 @@ export function writePartHead(
   return at + PART_HEAD_BYTES;
 }
 
-/** Decodes the part header (see `PART_HEAD_BYTES`) at `at`, without validating it. */
+/** Decodes the header that precedes a batch (see `PART_HEAD_BYTES`), at byte `at`. Does not validate it. */
 export function readPartHead(
   bytes: Uint8Array,
   at: number,
@@ -180,8 +180,8 @@ type Content = Pick<Entry, "type" | "payload">;
 const NO_PARTS: readonly TopicPart[] = [];
 
 /**
- * Returns the batches of a `topicRecords` or `transaction` entry, and none for other types. They share memory with the
- * payload. Throws `UNSUPPORTED_FORMAT` if it is malformed.
+ * Returns the batches of a `topicRecords` or `transaction` entry, or an empty array for other entry types. The batches
+ * share memory with the payload. Throws `UNSUPPORTED_FORMAT` if the payload is malformed.
  */
 export function partsIn(entry: Content): readonly TopicPart[] {
   return hasParts(entry.type) ? partsOf(entry.payload, partsStart(entry)) : NO_PARTS;
@@ -193,7 +193,7 @@ export function batchesOf(entry: Content): readonly TopicPart[] {
   return [{ topicId: DEFAULT_TOPIC_ID, partition: 0, batch: entry.payload }];
 }
 
-/** The position at which the parts begin in the payload. Only for entry types that can have parts. */
+/** Returns the byte position of the payload's first `TopicPart`. The entry's type must satisfy `hasParts`. */
 export function partsStart({ type, payload }: Content): number {
   return type === ENTRY_TYPE.transaction ? transactionHeadBytes(payload) : 0;
 }
@@ -278,7 +278,7 @@ export type TopicChange =
   | {
       readonly kind: "change";
       readonly topicId: number;
-      /** At least the current partition count. */
+      /** The new partition count, which must not be lower than the current count. */
       readonly partitions: number;
       readonly settings: TopicSettings;
     }

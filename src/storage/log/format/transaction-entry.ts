@@ -32,7 +32,7 @@ export const NEW_PRODUCER_ID = 0;
  */
 export interface TransactionInit {
   readonly kind: "init";
-  /** The producer after this entry. Its id may be `NEW_PRODUCER_ID`. */
+  /** The producer id and epoch that this entry assigns. The id may be `NEW_PRODUCER_ID`. */
   readonly producer: ProducerIdentity;
   readonly transactionalId: string;
   /** The subject (client identity) that owns the transactional id, or "". */
@@ -72,7 +72,7 @@ export interface TransactionEnd {
   /** The producer whose transaction ends. */
   readonly producer: ProducerIdentity;
   readonly result: TransactionResult;
-  /** The producer after this entry. Its id may be `NEW_PRODUCER_ID`. */
+  /** The producer id and epoch that are valid once this entry is applied. The id may be `NEW_PRODUCER_ID`. */
   readonly next: ProducerIdentity;
   /** The producer id and epoch before this change, kept in `TransactionRow.previous` to recognize a retried request. */
   readonly previous?: ProducerIdentity | undefined;
@@ -83,7 +83,7 @@ export interface TransactionEnd {
   readonly aborted: readonly FirstOffset[];
 }
 
-/** The head of an entry of type `transaction`. */
+/** The state change that a `transaction` entry describes. It is encoded at the start of the payload. */
 export type TransactionChange =
   TransactionInit | TransactionAdd | TransactionOffsets | TransactionEnd;
 
@@ -91,7 +91,10 @@ const KINDS = ["init", "add", "offsets", "end"] as const;
 const FLAGS = { previous: 1, commit: 2 } as const;
 const KNOWN_FLAGS = { init: FLAGS.previous, add: 0, offsets: 0, end: 3 } as const;
 
-/** Only an `end` entry has parts. Their batches must already have offsets assigned. */
+/**
+ * Encodes the payload of a `transaction` entry. Only a change of kind `end` can have batches (`parts`), and those
+ * batches must already have their offsets.
+ */
 export function encodeTransaction(
   change: TransactionChange,
   parts: readonly TopicPart[] = [],
@@ -133,7 +136,10 @@ function writeBody(writer: FieldWriter, change: TransactionChange): void {
   }
 }
 
-/** Throws `UNSUPPORTED_FORMAT` if the head is malformed. The result shares no memory with the payload. */
+/**
+ * Decodes the state change at the start of a `transaction` payload, or throws `UNSUPPORTED_FORMAT` if it is malformed.
+ * The result shares no memory with the payload.
+ */
 export function decodeTransaction(payload: Uint8Array): TransactionChange {
   const reader = new FieldReader(payload.subarray(4, transactionHeadBytes(payload)), malformed);
   const kind = KINDS[reader.u8()];
