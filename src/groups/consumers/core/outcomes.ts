@@ -9,8 +9,9 @@ import { unionOf } from "./ranges.ts";
 import type { Outcomes, Ranges } from "./values.ts";
 
 /**
- * Returns the initial outcomes of a source that starts at `cursor`. The generation is a truncated hash of the epoch:
- * clients can read it in dead-letter headers, and must not learn the epoch, which signs lease tokens.
+ * Returns the initial `Outcomes` for a partition that the group starts reading at `cursor`. Clients can see
+ * `generation` in dead-letter headers, so it is only a truncated hash of the group's epoch. The epoch itself must stay
+ * secret, because it is used to sign lease tokens.
  */
 export function outcomesFrom(cursor: number, epoch: number): Outcomes {
   return {

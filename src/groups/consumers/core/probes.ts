@@ -1,7 +1,8 @@
 /**
- * A record whose leases keep expiring may be crashing the worker's process. A crash also expires the leases of all
- * other records in that process, so the suspect record is retried alone, as a *probe*. The process gets no other
- * records during the probe. That pause lasts at most one lease duration, because a handler can run indefinitely.
+ * Isolates records that may be crashing workers. When a worker process crashes, all its leases expire, so an expiry
+ * does not show which record was the cause. A record whose leases keep expiring is therefore retried alone, which is
+ * called a *probe*. The process gets no other records until the probe ends. A handler can run indefinitely, so this
+ * restriction is lifted after one lease duration.
  */
 import { processOf } from "./leases.ts";
 import * as limits from "./limits.ts";
@@ -17,8 +18,8 @@ export function roleOf(
   const process = processOf(group, worker);
   const holder = holders.get(process);
   const waitUntil = (atMs: number): "waits" => {
-    // The poll may be waiting for a lease that this process holds in another group. When that lease ends, only the
-    // other group is woken, so this group must check again periodically.
+    // The worker's process may also hold a lease in another group, and the poll may have to wait for that lease to end.
+    // This group is not notified when the lease ends, so it must check again periodically.
     const isShared =
       holder === undefined ||
       holder.leases !== group.holders.get(worker) ||
@@ -34,8 +35,9 @@ export function roleOf(
   } else if (holder === undefined) {
     return "probes";
   } else if ((holder.probe?.source.group ?? group) === group) {
-    // Choose a process to drain: it gets no new leases, so that it can run the probe alone. Replace the previous choice
-    // if it is a full lease duration past its deadline, because that process may have exited.
+    // A suspect record must run alone in a worker process. Choose a process and stop giving it leases, so that it
+    // becomes idle. If a process was already chosen but its deadline passed a full lease duration ago, it may have
+    // exited, so choose the polling process instead.
     if (group.drain === undefined || nowMs >= group.drain.untilMs + leaseMs) {
       endDrain(group);
       group.drain = { process, untilMs: nowMs + leaseMs };

@@ -54,9 +54,9 @@ export function chooseLetters(
     throw rejected("a dead letter cannot be both redriven and discarded");
   }
   const first = redrive[0]?.from;
-  // To redrive a dead letter below the cursor, the cursor must move back. That is allowed only if no redriven dead
-  // letters are still in progress. Moving back does not redeliver finished dead letters, because the cursor visits only
-  // the offsets in the new selection.
+  // To redrive a dead letter that the group has already read past, its cursor in the dead-letter topic must move back.
+  // Reject this while dead letters from an earlier redrive are still in progress. Moving the cursor back does not
+  // redeliver finished dead letters, because the group reads only the selected offsets.
   if (first !== undefined && first < dead.cursor && dead.lanes.size > 0) {
     throw behindRedrive(group, first);
   }
@@ -112,8 +112,8 @@ function behindRedrive({ name }: Group, offset: number): ProglogError {
 }
 
 /**
- * Whether the group may start reading redriven dead letters. If the group is ordered, each partition's cursor must
- * first reach `endAtRedrive`, because the records from before the redrive are delivered first.
+ * Whether the group may start reading redriven dead letters. An ordered group first delivers the records that were
+ * appended before the redrive began, so it must have read each partition up to `endAtRedrive`.
  */
 export function isRedriveDue({ order, partitions }: Group): boolean {
   return (
@@ -121,7 +121,7 @@ export function isRedriveDue({ order, partitions }: Group): boolean {
   );
 }
 
-/** A view of the dead letters in which all offsets outside `chosen` are gaps. */
+/** Wraps `letters` so that only the dead letters in the `chosen` ranges are visible. Other offsets appear empty. */
 export function onlyChosen(letters: SourceRecords, chosen: Ranges): SourceRecords {
   const nextAt = (offset: number): GroupRange =>
     chosen[firstIndexWhere(chosen.length, (at) => (chosen[at] as GroupRange).to > offset)] ?? {

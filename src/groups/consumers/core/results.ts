@@ -11,7 +11,10 @@ import type { Token } from "./token.ts";
 import type { RetryPolicy } from "./values.ts";
 
 export interface Verdict {
-  /** Whether this result finished the record at its offset. If so, its outputs must go into the same entry. */
+  /**
+   * Whether this result is the first to mark its record as done. If so, the result's output records must be appended in
+   * the same log entry that finishes the record.
+   */
   readonly isFirstDone: boolean;
   /** The reason for rejecting the result, which tells the worker to stop using the lease. Undefined if accepted. */
   readonly rejection: "unknown" | "outside" | "ended" | "outputs" | undefined;
@@ -93,9 +96,11 @@ function continueAfter(lane: Lane, lease: LaneLease, offset: number): void {
 }
 
 /**
- * Applies a result for a lease that has already ended, because the call is a retry or the lease has expired. Records
- * reported as done are still finished. Otherwise a handler that always outlasts its lease would never succeed. If
- * another worker has since leased the lane, it keeps its lease, because its handler may still be running.
+ * Applies a result whose lease has already ended. This happens if the worker retries a call, or if the lease expired.
+ *
+ * A `done` result is still honoured. Otherwise, a handler that always takes longer than its lease could never finish a
+ * record. If the lane has since been leased to another worker, the new lease stays valid, because that worker's handler
+ * may still be running.
  */
 function applyLate(
   lane: Lane | undefined,
@@ -104,12 +109,12 @@ function applyLate(
   hasBadOutputs: boolean,
 ): Verdict {
   const isDone = outcome === "done";
-  // Respond with `ENDED`, so that the worker stops processing the lease's remaining records. The exception is a `done`
-  // result for the last record, which can be accepted because no records remain.
+  // The lease is no longer valid, so the response is normally `ENDED`, which tells the worker not to process the
+  // lease's remaining records. A `done` result for the last record can be accepted instead, because no records remain.
   const isLast = isDone && offset + 1 === token.to;
   if (lane === undefined || offset < lane.from) return isLast ? ACCEPTED : ENDED;
-  // A `done` also finishes all earlier records of its lease. Reject it if the lease was ended explicitly, for example
-  // by a failure, because it would mark the failed record as done.
+  // Reject the result if the lease was ended explicitly, for example because a record failed. A result also finishes
+  // all earlier records of its lease, so accepting the result would mark the failed record as done.
   if (token.serial <= lane.endedSerial || offset >= lane.leasedTo) return ENDED;
   const isFirstDone = isDone && !hasBadOutputs;
   const to = isFirstDone ? offset + 1 : offset;
@@ -133,8 +138,8 @@ function giveBack(
 ): void {
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
-  // If the handler ran and returned, stop suspecting the record of crashing the worker. A `release` result without a
-  // delay does not count, because a worker can return a record that way without running the handler.
+  // If the handler ran and returned, the record did not crash the worker, so stop treating it as a suspect. A `release`
+  // result without a delay does not prove that the handler ran: workers also use it to give back unprocessed records.
   const hasRun = outcome !== "release" || delayMs !== undefined;
   if (hasRun && lane.suspectTo === lane.from + 1) lane.suspectTo = 0;
   if (outcome === "release") {

@@ -10,13 +10,14 @@ import type { KeyRange, SourceRecords } from "./records.ts";
 import type { Lane, Source } from "./state.ts";
 
 /**
- * Searches one range of the log for the lane's first record. Also collects the offsets that other lanes are missing in
- * that range. Returns false if the range is not in memory yet.
+ * Searches the next range of the log for the lane's first record. If the range contains records that other lanes are
+ * searching for, their offsets are added to those lanes too. Returns false if the range is not in memory yet.
  */
 export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boolean {
   const { source } = lane;
-  // Mark the outcomes of deleted records as unknown now. The lane can advance past them long before `dropMissing` runs,
-  // and they would be reported as successful in the meantime.
+  // If records that the lane has yet to find were deleted, mark their outcomes as unknown immediately. Waiting for
+  // `dropMissing` at the end of the scan would be too late: the lane can advance past those records sooner, and job
+  // lookups would then report them as successful.
   if (lane.scanFrom < records.lowest) markUnknown(source.outcomes, records.lowest);
   lane.scanFrom = Math.max(lane.scanFrom, records.lowest);
   budget.steps -= 1;
@@ -32,8 +33,8 @@ export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boo
 }
 
 /**
- * Raises `unknownBelow` past any deleted or erased records that this scan step passes, so that they are not reported as
- * successful. The step can advance every lane in `behind`, so all of them are checked.
+ * Marks the outcomes of deleted or erased records as unknown before the scan moves past them. Otherwise they would be
+ * reported as successful. Scanning `range` can advance any lane in `Source.behind`, so all those lanes are checked.
  */
 function markMissing({ behind, cursor, outcomes }: Source, range: KeyRange, lowest: number): void {
   for (const { scanFrom } of behind) if (scanFrom < lowest) markUnknown(outcomes, lowest);
@@ -48,7 +49,8 @@ function markMissing({ behind, cursor, outcomes }: Source, range: KeyRange, lowe
 
 function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: number): void {
   const end = Math.min(to, source.cursor);
-  // Skip lanes whose scan position is before this range, because they may have earlier records that are not found yet.
+  // Add offsets only to lanes whose own scan has reached this range. Any other lane may have undiscovered records
+  // before the range, and those must be added first.
   const isServed = ({ scanFrom }: Lane): boolean => Math.max(scanFrom, lowest) >= from;
   const full = new Set<Lane>();
   for (let at = 0; at < offsets.length; at++) {

@@ -41,7 +41,7 @@ export interface Holder {
 /** What can happen to a record. */
 export type Outcome = "done" | "failed" | "released" | "expired" | "dead" | "skipped";
 
-/** The number of a group's records that had each outcome in one log entry. */
+/** Counts how many of a group's records were done, failed, skipped and so on in one log entry. */
 export interface Report extends Record<Outcome, number> {
   /**
    * An error message, set if a record is too large to deliver and retries are unlimited. Such a record is never
@@ -77,8 +77,8 @@ export class Lane implements LaneValue {
   /** When the worker started on the lane's first record, in monotonic time. Used to detect slow handlers. */
   runsSinceMs = 0;
   /**
-   * Whether the handler postponed the first record in its latest result. This is not stored, so a new leader treats a
-   * waiting record as postponed only if it has never failed.
+   * Whether the latest result for the lane's first record postponed the record rather than failing it. This flag is
+   * lost in a leader change. The new leader assumes that a waiting record was postponed if the record has no failures.
    */
   wasPostponed = false;
   /**
@@ -108,7 +108,7 @@ export class Lane implements LaneValue {
     return this.laterBelow(this.leasedTo);
   }
 
-  /** The offsets of `later` below `to`; undefined if there are none. */
+  /** Returns the cached offsets (`this.later`) that are less than `to`, or undefined if there are none. */
   laterBelow(to: number): number[] | undefined {
     const { later } = this;
     if (later === undefined || (later.peek() ?? to) >= to) return undefined;
@@ -168,12 +168,14 @@ export class Group implements GroupValue {
   laneCount = 0;
   leaseCount = 0;
   isDeleted = false;
-  /** Whether a cursor has stopped because a lane limit was reached. */
+  /** Whether the group has stopped reading new records because it could not open another lane within its limits. */
   lacksLane = false;
   /**
-   * Whether `restoreOutcomes` raised the partitions' `unknownBelow` because the dead-letter source had no stored
-   * outcomes. If so, the next change must store all sources together. If it stored only the dead-letter source, the
-   * next leader would neither find the raised offsets nor derive them again.
+   * Whether `restoreOutcomes` has raised each partition's `unknownBelow`, and the new values are not stored yet. It
+   * does so when an older release has run a redrive without storing `dead.outcomes`.
+   *
+   * While this flag is set, storing any source must store all of them. If only `dead.outcomes` were stored, the next
+   * leader would skip that correction, and would load the old `unknownBelow` values.
    */
   hasDerivedOutcomes = false;
   /**
@@ -187,9 +189,12 @@ export class Group implements GroupValue {
   /** Lanes that can be leased now. Those in `probes` are suspected of crashing workers; see `probes.ts`. */
   readonly ready: List<Lane> = new List();
   readonly probes: List<Lane> = new List();
-  /** Lanes sorted by offset after a cache miss, so that their records are read sequentially. See `Offer.#beginPass`. */
+  /**
+   * Lanes that are waiting to be leased in offset order. After a cache miss, `Offer.#beginPass` sorts the leasable
+   * lanes into this list, so that their records can be read from the log sequentially.
+   */
   readonly pass: List<Lane> = new List();
-  /** Lanes whose first record was not in the cache. When `pass` becomes empty, these lanes are moved there. */
+  /** Lanes whose first record was not in the cache. They are moved to the `pass` list once that list is empty. */
   readonly unread: List<Lane> = new List();
   /** Lanes that cannot be leased until the scanner has found the offset of their first record. */
   readonly starved: List<Lane> = new List();
@@ -210,8 +215,8 @@ export class Group implements GroupValue {
    */
   drain: { readonly process: string; readonly untilMs: number } | undefined = undefined;
   /**
-   * Round-robin state: the partition whose cursor advances next, and the number of lanes that it has opened since it
-   * was selected.
+   * The group reads its partitions round robin. `visitedPartition` is the partition to read next. `visitLanes` counts
+   * the lanes opened since the group switched to that partition, and determines when it switches again.
    */
   visitedPartition = 0;
   visitLanes = 0;
@@ -219,8 +224,8 @@ export class Group implements GroupValue {
   /** When the group's timer fires, in monotonic time; Infinity if none is set. */
   wakeAtMs: number = Infinity;
   /**
-   * The rate limiter's state, as a monotonic time. Each leased record advances it by 1 / `ratePerSecond` seconds. The
-   * time that has elapsed since then is the credit for further records.
+   * The monotonic time up to which the group has used its rate allowance. Each leased record adds 1 / `ratePerSecond`
+   * seconds. The further this time lies in the past, the more records the group may lease now, up to a burst limit.
    */
   rateUsedUntilMs: number = -Infinity;
   /** The monotonic time at which the most recently rate-limited poll may receive records again. */
@@ -247,7 +252,7 @@ export class Group implements GroupValue {
     return partition === DEAD_LETTERS ? this.dead : this.partitions[partition];
   }
 
-  /** Asks the driver to look for work for this group's polls. */
+  /** Schedules the group for processing, so that the driver tries to lease records to its waiting workers. */
   wake(): void {
     this.context.awake.add(this);
   }
@@ -279,7 +284,7 @@ export class Changes {
   readonly reports: Map<Group, Report> = new Map();
   /** An upper bound on the encoded size of the collected changes. */
   bytes = 0;
-  /** The size of the outputs and dead letters in the same entry. */
+  /** The size of the handler outputs and dead letters that will be appended together with these state changes. */
   attachedBytes = 0;
 
   get hasCapacity(): boolean {
@@ -287,8 +292,9 @@ export class Changes {
   }
 
   /**
-   * Marks the group and all its sources to be stored in the next entry. Even unchanged sources are stored, because a
-   * full rewrite of the group state allows the older records that describe them to be deleted.
+   * Marks the group, and its progress in every partition, to be stored in the next entry. Unchanged partitions are
+   * included, because a rewrite of the state topic deletes all older state records. Any progress that was not stored
+   * again would be lost.
    */
   group(group: Group): void {
     this.groups.add(group);
@@ -336,7 +342,7 @@ export class Changes {
   }
 }
 
-/** The limits that the simulator lowers, so that a few records reach them. */
+/** These limits are configurable so that the simulator can lower them, and hit them with only a few records. */
 export interface LaneLimits {
   readonly laneOffsetsMax: number;
   readonly groupLanesMax: number;
@@ -359,13 +365,13 @@ export class Context {
   serial = 1;
   changes: Changes = new Changes();
   readonly timers: Deadlines<Lane | Group> = new Deadlines();
-  /** Groups that may have work for their polls, or dead letters to write. The longest waiting first. */
+  /** The groups that may have records to lease or dead letters to write, in the order in which they were woken. */
   readonly awake: Set<Group> = new Set();
   readonly lanes: Quota = new Quota(limits.lanesMax);
   readonly letterRanges: Quota = new Quota(limits.allLetterRangesMax);
   /**
-   * The worker processes that hold leases, and those that a group is draining (see `Group.drain`). Both maps are keyed
-   * by `processOf`.
+   * `holders` has the worker processes that hold leases. `draining` has the processes that get no new leases for now,
+   * each with the group that is waiting for it to become idle (see `Group.drain`). The keys come from `processOf`.
    */
   readonly holders: Map<string, Holder> = new Map();
   readonly draining: Map<string, Group> = new Map();

@@ -20,7 +20,10 @@ export function leasesAllowed(group: Group, poll: Throttle): number {
   return group.grants.size < groupConcurrency ? maxLeases : 0;
 }
 
-/** How many records the poll may get. If the rate limit allows none, the group is woken when it allows some. */
+/**
+ * Returns how many records the rate limit allows this poll to receive. If the result is 0, a timer is set to wake the
+ * group once records are allowed again.
+ */
 export function recordsAllowed(group: Group, { maxRecords, ratePerSecond }: Throttle): number {
   if (ratePerSecond === undefined) return maxRecords ?? Infinity;
   const { nowMs } = group.context;

@@ -14,7 +14,10 @@ export interface GroupValue {
   readonly order: ConsumerOrder;
   /** A random number that is hashed into each lease token. A reset changes it, which invalidates all earlier tokens. */
   readonly epoch: number;
-  /** Storing `isPaused` or `choice` requires the feature level `CONTROLS_LEVEL`. */
+  /**
+   * Whether an operator has paused the group. This field and `choice` can be stored only once the log's feature level
+   * is at least `CONTROLS_LEVEL`.
+   */
   readonly isPaused?: boolean;
   /**
    * Present if an operator has redriven or discarded individual dead letters. If it is absent, all dead letters below
@@ -49,8 +52,8 @@ export interface SourceValue {
   /** The number of records that were removed or erased before they were finished. */
   readonly skipped: number;
   /**
-   * The id of the dead-letter topic, and the offset at which the latest redrive ends. Both are 0 unless this is the
-   * `DEAD_LETTERS` source.
+   * `redriveTopicId` is the id of the dead-letter topic, and `redriveTo` is the offset in that topic at which the
+   * latest redrive ends. Both are 0 unless `partition` is `DEAD_LETTERS`.
    */
   readonly redriveTopicId: number;
   readonly redriveTo: number;
@@ -74,7 +77,7 @@ export interface Outcomes {
   discarded: Ranges;
 }
 
-/** The values shared by all leases of one call. */
+/** A grant is the set of leases that one worker call receives. These fields apply to every lease in the grant. */
 export interface GrantValue {
   readonly worker: string;
   readonly requestId: string;

@@ -16,7 +16,7 @@ import { Waits } from "./waits.ts";
 /** The driver's state for a group that is in use. */
 export interface ActiveGroup {
   readonly records: GroupRecords;
-  /** The time of each worker's latest call; the oldest first. */
+  /** Maps each worker to the time of its latest call. The least recently seen worker comes first. */
   readonly workers: Map<string, number>;
   usedAtMs: number;
   /** The earliest time for the next attempt to set up the dead-letter topic. Infinity during an attempt. */
@@ -62,8 +62,8 @@ export class ActiveGroups {
   }
 
   /**
-   * Whether the state topic has reached the feature level `CONTROLS_LEVEL`, which pausing a group requires, for
-   * example.
+   * Whether the state topic's settings enable the feature level `CONTROLS_LEVEL`. Features such as pausing a group
+   * require that level.
    */
   get hasControls(): boolean {
     return allowsControls(this.deps.topics.named(CONSUMERS_TOPIC)?.settings ?? {});

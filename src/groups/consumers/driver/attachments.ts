@@ -86,8 +86,8 @@ export class Attachments {
     }
     const { bytes, attachedBytes } = this.#changes;
     const ownBytes = entryBytesOf(attachments);
-    // Attachments above `resultOutputsBytesMax` might not fit into any entry, so this check ignores their size. They
-    // are added on top of a normal-sized entry, which is then full.
+    // Attachments larger than `resultOutputsBytesMax` might never pass the size check, and would wait forever. Count
+    // their size as 0, which allows them to take the entry over its normal size limit. The entry is then full.
     const countedBytes = ownBytes > limits.resultOutputsBytesMax ? 0 : ownBytes;
     return bytes + attachedBytes + countedBytes <= limits.attachedEntryBytesMax;
   }

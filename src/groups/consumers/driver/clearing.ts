@@ -1,4 +1,4 @@
-/** Drops all unfinished work, and keeps the groups and the schedules. Only a test server does this. */
+/** Lets a test server discard all unfinished work. Consumer groups and cron schedules are not deleted. */
 import { randomId } from "#base";
 import { endLease } from "#groups/consumers/core";
 import type { Due, Group, Source } from "#groups/consumers/core";

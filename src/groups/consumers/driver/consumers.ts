@@ -147,8 +147,9 @@ export class Consumers implements ConsumerControl, WorkControl {
       });
     const known = leadership.groups.find(request.group, request.topic);
     if (leasesWithControls(request, known?.order) && !leadership.groups.hasControls) {
-      // This request needs a higher feature level, which is stored in the state topic's settings. That topic does not
-      // exist until a group is created, so create the group with an empty call before raising the level.
+      // The request needs the feature level `CONTROLS_LEVEL`. The level is raised through a setting of the state topic,
+      // which does not exist until the first group is created. So create the group first, with a call that requests no
+      // leases.
       await this.work({ ...request, results: [], maxLeases: 0 }, caller);
       await table.raiseLevel();
       return submit(undefined);
@@ -263,8 +264,9 @@ export class Consumers implements ConsumerControl, WorkControl {
   }
 
   /**
-   * Unblocks the keys that are waiting on erased records. Resolves once all entries built before this call are
-   * committed, because those entries could contain a copy of an erased record.
+   * Triggers a check for erased records that are blocking later records with the same key. Resolves once all log
+   * entries built before this call are committed. An erasure must wait for those entries, because they could contain a
+   * copy of an erased record.
    */
   async settle(): Promise<void> {
     const { leadership } = this.#current ?? (await this.#state.loaded());
@@ -304,7 +306,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     return leadership.delays;
   }
 
-  /** Undefined if the topic has never had a delayed record. */
+  /** Returns the topic's `DelayedTopic` for a listing, or undefined if the topic has never had a delayed record. */
   async #listed(name: string, signal: AbortSignal | undefined): Promise<DelayedTopic | undefined> {
     const { topics } = this.#deps;
     const topic = topics.named(name);

@@ -4,7 +4,7 @@ import type { Group, Report } from "#groups/consumers/core";
 /** Counts each group's completed records and failed attempts under this leader, so that clients can compute rates. */
 export class Counters {
   readonly #clock: Clock;
-  /** A weak map, so that its size is bounded by the limit on groups. */
+  /** A weak map, so that the counters of deleted groups are garbage collected. */
   readonly #byGroup = new WeakMap<Group, GroupCounters>();
 
   constructor(clock: Clock) {

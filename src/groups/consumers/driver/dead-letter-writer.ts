@@ -48,8 +48,9 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
       break;
     }
     entry.add(letters);
-    // A redriven dead letter has failed again, and could not be read in full. Without its origin headers, the new dead
-    // letter cannot be traced to the job. Mark the outcome as unknown, so that the job does not appear successful.
+    // If a redriven dead letter fails again and cannot be read in full, the headers that identify the original job are
+    // unavailable. A job lookup would then find no new dead letter, and report success. Mark the outcome as unknown
+    // instead.
     if (found.kind !== "record" && lane.source === group.dead) {
       markUnknown(group.dead.outcomes, lane.from + 1);
     }

@@ -102,9 +102,10 @@ export function originOfLetter(headers: readonly RecordHeader[]): LetterOrigin {
 }
 
 /**
- * Two fields of the source partition's `Outcomes`, saved in each dead letter as they were just before it was written.
- * All earlier dead letters of that partition and `generation` are for records below offset `deadBelow`. If those dead
- * letters are lost, this shows which records they could have been for.
+ * Metadata in each dead letter that lets job lookups allow for lost dead letters. It is copied from the `Outcomes` of
+ * the failed record's partition, just before the dead letter is written. All records of that partition that were
+ * dead-lettered earlier in this `generation` are below `deadBelow`. So if earlier dead letters are lost, only records
+ * below that offset can be affected.
  */
 export type LetterTrail = Pick<Outcomes, "generation" | "deadBelow">;
 

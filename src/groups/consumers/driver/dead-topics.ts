@@ -64,9 +64,10 @@ export class DeadTopics {
   }
 
   /**
-   * Returns an error if a topic with the group's dead-letter topic name exists, but the group may not write to it.
-   * Topics created by release 0.3.0 do not record their purpose, and are allowed: either the group dates from that
-   * release too, or `checkNew` checked the topic when the group was created.
+   * Returns an error if the group's dead-letter topic name is taken by a topic that the group may not write to.
+   *
+   * Release 0.3.0 did not mark dead-letter topics in their settings, so topics from that release are accepted here.
+   * Either the group was also created by 0.3.0, or `checkNew` verified the topic when the group was created.
    */
   rejection(group: Owned): ProglogError | undefined {
     const topic = this.#topicOf(group);
@@ -110,8 +111,9 @@ export class DeadTopics {
   }
 
   /**
-   * Creates the dead-letter topic if needed, and stores the source topic's name in its settings. Dead letters are
-   * copies of source records, so the server needs that name to apply the source topic's protections to them.
+   * Creates the dead-letter topic if needed. Also stores the name of the group's source topic in the dead-letter
+   * topic's settings. The server uses that link to protect dead letters in the same way as the records that they were
+   * copied from.
    */
   async prepare(group: Group): Promise<void> {
     const { topics, changeTopic, clock } = this.#deps;
@@ -177,7 +179,7 @@ export class DeadTopics {
     }
   }
 
-  /** Checks all tracked topics, because there are no events for topic changes. */
+  /** Calls `follow` for every tracked dead-letter topic. Polling is needed because topic changes emit no events. */
   sweep(): void {
     for (const { group } of this.#created.values()) this.follow(group);
   }

@@ -1,6 +1,6 @@
 /**
- * A handler's error can quote the failed record, so both must be erased together. Each error therefore has its own
- * state record, whose key is the position of the failed record.
+ * A handler's error message can quote the record that failed, so erasing that record must also erase the message. Each
+ * message is therefore stored as a separate record in the state topic, keyed by the failed record's position.
  */
 import { DEAD_LETTERS } from "#groups/consumers/core";
 import type { Source, StoredError } from "#groups/consumers/core";

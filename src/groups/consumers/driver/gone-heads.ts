@@ -64,8 +64,9 @@ export class GoneHeads {
       for (const lane of source.lanes.values()) {
         const { from, hasHead, lease } = lane;
         if (!hasHead) continue;
-        // Always track a lane whose lease covers several records, even if the first record still exists. A later record
-        // may have been removed, and it becomes the lane's first record if its handler fails.
+        // If a lease covers several records, track its lane even if the first record still exists. One of the later
+        // records may have been removed. If the handler fails on that record, the lane would wait to retry a record
+        // that no longer exists.
         const isRun = lease !== undefined && lease.to > from + 1;
         if (isRun || from < Math.max(lowestOffset, unsureTo) || log.isErased(from)) {
           this.#suspects.set(lane, lease?.to ?? from + 1);
@@ -76,8 +77,8 @@ export class GoneHeads {
   }
 
   /**
-   * Advances the lanes collected by `find` past their removed records, and returns the steps of work used. If the work
-   * budget or the entry's space runs out, the group is scheduled for another round.
+   * Checks the lanes that `find` has collected, and skips their records that no longer exist. Returns the cost in steps
+   * of the work budget. If that budget is used up or the log entry is full, the remaining lanes wait for a later round.
    */
   free(recordsOf: (source: Source) => SourceRecords): number {
     let steps = 0;

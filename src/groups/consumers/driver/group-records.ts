@@ -13,7 +13,10 @@ import { PartitionRecords } from "./partition-records.ts";
 import type { RecordsOwner } from "./partition-records.ts";
 import type { RecordCache } from "./record-cache.ts";
 
-/** The records of all sources of a group. Use it only while their topics exist. */
+/**
+ * Reads records for one group, from its topic's partitions and from its dead-letter topic. It must not be used to read
+ * a topic that has been deleted.
+ */
 export class GroupRecords implements RecordsOwner {
   readonly cache: RecordCache;
   readonly clock: Clock;

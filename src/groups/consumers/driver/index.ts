@@ -7,12 +7,12 @@
  *
  * Invariants:
  *
- * - A result or a lease is committed before its response. Outputs and dead letters are in the entry that finishes their
- *   record.
+ * - Results and new leases are committed before the worker gets a response. A record's outputs or dead letter are
+ *   appended in the same entry that marks the record as finished.
  * - Each append carries its expected offset, so a deposed leader cannot overwrite its successor's state. After any
  *   failed append, the state is read again.
- * - A lease extension writes no entry. Its response follows a read barrier, and a new leader restarts every lease
- *   timer.
+ * - A lease extension writes no entry. This is safe because the leader confirms its leadership with a read barrier
+ *   before it responds, and a new leader restarts every lease timer.
  * - Time, randomness, turns of the event loop and decompression come from the options.
  *
  * Begin with `leadership.ts` and `round.ts`. Permissions and forwarding are not in this folder.

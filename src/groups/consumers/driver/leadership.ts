@@ -57,9 +57,9 @@ export class Leadership {
   /** Calls and commands that have been processed, and whose responses wait for a commit or a read barrier. */
   readonly #unconfirmed = new Set<readonly Pick<Call, "reject">[]>();
   /**
-   * Whether this leader has committed a state record, which fences off previous leaders. Until then, a previous
-   * leader's append can still succeed, because 0.4.0 servers forward it to the new leader. Afterwards its expected
-   * offset is outdated, so it is rejected.
+   * Whether this leader has fenced off previous leaders by committing a record to the state topic. A deposed leader
+   * running 0.4.0 forwards its appends to the new leader, where they could still succeed. Each append specifies its
+   * expected offset, so such appends are rejected once this leader has written a record of its own.
    */
   #isFenced = false;
   #isBusy = false;
@@ -238,9 +238,9 @@ export class Leadership {
       for (const each of settles) each();
     };
     const mustFence = !this.#isFenced && log.exists && (round.hasCalls || command !== undefined);
-    // A record must wait while its destination topic is being deleted or gaining partitions. In that case, append an
-    // entry even if it is empty. The entry commits after the topic change, so the next round sees the result of the
-    // change.
+    // A record cannot be appended while its destination topic is being deleted or gaining partitions. To wait for that
+    // topic change, append an entry, even an empty one. Entries commit in order, so the topic change has taken effect
+    // by the time the next round retries the record.
     const { awaitsChange } = round.attachments;
     // If any topic uses delayed records, a new leader appends an entry immediately to fence off the previous leader
     // (see `#isFenced`). Otherwise, a late append from the previous leader could add a delayed record that this leader
@@ -303,9 +303,11 @@ export class Leadership {
   }
 
   /**
-   * Prevents the leases that a call extends or receives again from expiring during a slow commit or read. The worker
-   * can neither use nor extend them while it waits for the response. Returns a function that restarts the lease timers,
-   * to be called when the response is ready.
+   * Keeps leases from expiring while the response to a call is delayed by a slow commit or read. This applies to the
+   * leases that the call extends, and to those that are resent because the call is a retry. The worker can neither use
+   * nor extend these leases until it has the response.
+   *
+   * Returns a function that restarts the lease timers. Call that function when the response is ready.
    */
   #holdLeases({ call, group, offered, repeated }: PendingResponse): () => void {
     const { core, deps } = this.#options;
@@ -318,8 +320,8 @@ export class Leadership {
     restart(decidedAtMs + baseLimits.workTimeoutMs);
     return () => {
       const nowMs = deps.clock.monotonic();
-      // After a slow commit, also restart the timers of the newly granted leases. They cannot have expired meanwhile,
-      // because leases expire only in a round, and no round runs during the commit.
+      // A slow commit has used up part of each newly granted lease, so restart those timers too. The leases still
+      // exist: only a `ConsumerRound` expires leases, and none runs during the commit.
       if (nowMs - decidedAtMs > limits.promptResponseMsMax) {
         for (const { token } of offered) tokens.push(token);
       }
@@ -365,9 +367,9 @@ export class Leadership {
   }
 
   /**
-   * Durably marks the outcomes below offset `below` as unknown, because leased records there no longer exist. The
-   * worker's result for a later record also finishes the missing ones. Without the mark, this leader or its successor
-   * would report them as successfully processed.
+   * Durably marks the outcomes of the records before offset `below` as unknown. Called when some records of a lease no
+   * longer exist. Results are cumulative, so the worker's result for a later record will also finish the missing
+   * records. Without this mark, this leader or the next one would report them as successfully processed.
    */
   async #storeUnknown(source: Source, below: number): Promise<void> {
     if (below === 0) return;

@@ -12,30 +12,37 @@ export const queuedCallsMax = 50_000;
 /** A poll with `waitMs` 0 still waits up to this long for reads in progress, so that it does not miss records. */
 export const pollGraceMs = 500;
 /**
- * Lease timers start before the lease is committed. If the commit takes longer than this, they are restarted when the
- * response is sent. After a faster commit, the worker loses too little time to justify that work.
+ * A lease's timer starts before the lease is committed, so the commit uses up part of the lease. If the commit takes
+ * longer than this limit, the timer is restarted when the response is sent. Shorter delays are not worth correcting.
  */
 export const promptResponseMsMax = 100;
 /**
- * When a worker's poll waits on a follower, the follower repeats it to the leader every second. The leader treats the
- * worker as still waiting for up to this long after each repeat.
+ * If a worker polls a follower, the poll waits there, and the follower resends it to the leader every second. Each time
+ * the leader receives the poll, it counts the worker as waiting for up to this long.
  */
 export const heldPollKnownMs = 2_000;
 /**
- * The CPU budget of one round, in steps. A step is the work of examining one record (see `groupStepsPerTurn`).
- * Processing worker calls and serving groups each get this budget.
+ * The CPU budget for building one log entry, measured in steps. One step is the work of examining one record (see
+ * `groupStepsPerTurn`). The budget applies separately to each of two phases: processing worker calls, and then doing
+ * the groups' own work, such as granting leases.
  */
 export const roundStepsMax = 20_000;
-/** The round-robin quantum: after this many steps or entry bytes, the next subject's calls or groups are served. */
+/**
+ * Authenticated clients are served round robin. The leader switches to the next client after spending `quantumSteps` of
+ * its CPU budget on the current client, or after adding `quantumEntryBytes` to the entry for that client.
+ */
 export const quantumSteps = 512;
 export const quantumEntryBytes: number = 16 * KiB;
-/** The fixed cost, in steps, of processing one worker call or serving one group. */
+/** The fixed amount of the CPU budget (`roundStepsMax`) that is charged for processing a worker call or a group. */
 export const stepsPerCall = 16;
 /** The interval at which a server with active groups checks for deleted topics and added partitions. */
 export const consumerSweepMs = 1_000;
 /** An open transaction is reported to workers once it has blocked their group this long. Most end much sooner. */
 export const transactionWaitMsMin = 10_000;
-/** A worker without leases stays listed this long after its last call, if `workersListedMax` allows. */
+/**
+ * A worker without leases stays in its group's worker list for `workerListedMs` after its last call. `workersListedMax`
+ * limits the combined size of those lists.
+ */
 export const workerListedMs = 60_000;
 export const workersListedMax = 20_000;
 
@@ -56,13 +63,17 @@ export const resultOutputsBytesMax: number = 1728 * KiB;
 export const deadLetterBytesMax: number = largeBatchBytesMax - 1 * KiB;
 export const smallDeadLetterBytesMax: number = resultOutputsBytesMax;
 /**
- * The maximum size of an entry with outputs or dead letters. It leaves space for the state change that they belong to.
+ * The size up to which handler outputs and dead letters may fill a log entry. The limit leaves room for the group state
+ * changes that must be committed in the same entry.
  */
 export const attachedEntryBytesMax: number = 1984 * KiB;
 /** An upper bound for the header of a batch plus its framing in an entry. */
 export const attachedBatchBytes = 96;
 
-/** The consumer state is rewritten once the bytes appended since the last rewrite exceed its size plus this margin. */
+/**
+ * The leader writes a new snapshot of the consumer state once the changes appended since the last snapshot are this
+ * much larger than the state itself.
+ */
 export const stateRewriteEveryBytes: number = 4 * MiB;
 /** The estimated size of one item in the stored consumer state. Each group, partition and lane is one item. */
 export const storedValueBytes = 64;
@@ -77,11 +88,14 @@ export const reloadPauseMsMax = 2_000;
 export const recordCacheMeterFraction: number = 1 / 4;
 /** Unused records are evicted from the cache after one to two times this interval. */
 export const recordCacheIdleMs = 5_000;
-/** The size of one cache chunk. Each counts as at least `chunkBytesMin`, which limits the number of chunks. */
+/**
+ * `chunkBytesMax` limits the size of one chunk in the record cache. Even a small chunk is charged `chunkBytesMin`
+ * against the cache's capacity, which limits the number of chunks.
+ */
 export const chunkBytesMax: number = 256 * KiB;
 export const chunkBytesMin: number = 8 * KiB;
 export const chunkRecordsMax = 4_096;
-/** The memory for the index of one record in a chunk. */
+/** The memory overhead of each record in a cache chunk, for its place in the chunk's index. */
 export const chunkRecordBytes = 48;
 /** The size of a read that fetches the first record of a lane. */
 export const headReadBytes: number = 32 * KiB;
@@ -92,7 +106,10 @@ export const consumerReadsMax = 4;
  * turn.
  */
 export const roundParseBytes: number = 512 * KiB;
-/** The maximum attempts to read one record for a retried call. Other reads can evict the record before it is used. */
+/**
+ * How many times the leader tries to load a record in order to resend it for a retried call. One attempt may not be
+ * enough, because other reads can evict the record from the cache before it is used.
+ */
 export const fetchAttemptsMax = 100;
 /** The largest key that is kept when a record is too large to deliver or to copy into a dead letter. */
 export const unfitKeyBytesMax: number = 64 * KiB;
@@ -153,7 +170,8 @@ export const listWindowIdleMs = 60_000;
 /** The maximum number of listing windows per topic. */
 export const listWindowsMax = 8;
 /**
- * The number of cron schedules that the leader reads at a time when it checks them after an election or a clock change.
+ * After an election or a clock change, the leader rechecks the due times of all cron schedules. It reads this many
+ * schedules at a time.
  */
 export const reviewedSchedulesMax = 256;
 /**
@@ -166,7 +184,10 @@ export const delayedListedMax = 100;
 
 /** The length of the key or value prefix that a list or a description shows. */
 export const previewBytesMax = 256;
-/** The maximum number of key reads for one group description, and the total time to wait for them. */
+/**
+ * To show a lane's key, a request that describes a group must read one of the lane's records. These constants limit the
+ * number of such reads per request, and the total time that the request waits for them.
+ */
 export const laneKeyReadsMax = 100;
 export const laneKeysWaitMsMax = 1_000;
 /**

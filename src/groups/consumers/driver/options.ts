@@ -10,7 +10,10 @@ export type InflateBatch = (
   subject: string,
 ) => Promise<{ readonly records: Uint8Array }>;
 
-/** A topic change that the server itself makes. With an id, it applies only to the topic with that id. */
+/**
+ * A topic change that the server itself requests. If the change specifies a topic id, it does not apply to another
+ * topic that has the same name.
+ */
 export type OwnTopicChange =
   | {
       readonly kind: "create" | "set";

@@ -20,7 +20,7 @@ export interface RecordsOwner {
   readonly readBytes: number;
   /** Signals that a lookup which had to wait should be retried after `afterMs`. */
   onRead(afterMs: number): void;
-  /** Called only once if the same failure recurs. */
+  /** Reports a failed read. If retries of the read fail with the same error, they are not reported again. */
   onUnreadable(log: PartitionReader, offset: number, error: ProglogError): void;
 }
 
@@ -107,7 +107,8 @@ export class PartitionRecords implements SourceRecords {
       this.#failures.delete(purpose);
     } catch (caught) {
       const error = failureOf(caught);
-      // These two codes need no report, because the next lookup sees that the records were removed.
+      // `OFFSET_OUT_OF_RANGE` and `UNKNOWN_LOG` mean that the records or their topic were deleted. Do not report these
+      // as read failures: the next lookup detects the deletion.
       if (error.code !== "OFFSET_OUT_OF_RANGE" && error.code !== "UNKNOWN_LOG") {
         const isKnown = this.#failures.get(purpose)?.error.message === error.message;
         if (!isKnown) this.#owner.onUnreadable(this.log, offset, error);

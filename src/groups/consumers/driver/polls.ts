@@ -8,8 +8,8 @@ import * as limits from "./limits.ts";
 interface Waiting {
   readonly group: Group;
   /**
-   * The abort listener, set if the poll cannot be served immediately. From then on, the poll counts against its
-   * client's quota.
+   * The listener that fails the poll if the client cancels it. Set only if the poll has to wait for records. The poll
+   * counts against the client's quota of waiting polls only once this listener is set.
    */
   onAbort: (() => void) | undefined;
 }
@@ -67,8 +67,8 @@ export class Polls {
   }
 
   /**
-   * Lets a poll wait for records until `untilMs`. Fails the poll if its client has too many waiting polls, or cancels
-   * the call.
+   * Lets a poll wait for records until `untilMs`. The poll fails if the client has too many waiting polls, or if the
+   * client cancels the call.
    */
   keep(call: Call, untilMs: number, observer: Observer): void {
     const waiting = this.#waiting.get(call);

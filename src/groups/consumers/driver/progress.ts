@@ -1,4 +1,4 @@
-/** The progress of a group, for its workers and for operators. The group's topic must exist. */
+/** Computes a group's lag and progress for workers and operators. Call these functions only if its topic exists. */
 import { deadTopicOf, heldRange, partitionEnds } from "#base";
 import type { GroupLane, GroupProgress, TopicState, WorkResponse } from "#base";
 import {
@@ -34,8 +34,8 @@ export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProg
   waits.push(...unreadableWaitOf(group, groups.peek(group)?.records));
   waits.push(...groups.waits.deletionWaits(group, topics));
   const why = waits.length > 0 && { waits };
-  // A worker may exit when its lag is 0, so 0 must be exact. If a partition has an open transaction, the records that
-  // precede it can be undercounted. Report at least 1 until the group's cursor has reached the transaction.
+  // A worker may exit when the lag is 0, so never report 0 while records may remain. `lagOf` can undercount the records
+  // that precede an open transaction. Report a lag of at least 1 until the group has read up to that transaction.
   const isUnsure = ({ partition, stableOffset, highWatermark }: PartitionReader): boolean =>
     stableOffset < highWatermark && (group.partitions[partition]?.cursor ?? 0) < stableOffset;
   const lagRecords = lagOf(topics, group) || Number(logs.some(isUnsure));
@@ -168,9 +168,9 @@ export function descriptionOf(
   const lanes = shown.slice(0, lanesMax).map((lane) => laneOf(topics, lane, nowMs));
   const omittedLanes = shown.length - lanes.length;
   const letters = lettersOf(topics, group);
-  // `settled` lists the offset ranges of dead letters that were redriven or discarded. A client may skip a range by
-  // reading from its end offset, `to`. That read would be out of range if `to` is below the dead-letter topic's lowest
-  // offset, so omit such ranges.
+  // `settled` lists the offset ranges of dead letters that were redriven or discarded. A client that lists dead letters
+  // skips such a range by continuing at its end. Omit ranges that end before the topic's lowest offset, because reading
+  // there would fail as out of range.
   const settled = settledIn(letters, group).filter(({ to }) => to >= (letters?.lowestOffset ?? 0));
   return Object.assign(summaryOf(groups, group), {
     partitions,
@@ -213,7 +213,7 @@ function settledIn(letters: PartitionReader | undefined, group: Group): Ranges {
   return letters?.topicId === group.dead.redriveTopicId ? settledOf(group) : [];
 }
 
-/** Excludes erased dead letters, because a redrive skips them. */
+/** Counts the dead letters in `ranges`. Erased dead letters are not counted, because a redrive skips them. */
 export function countLetters(topics: Topics, letters: PartitionReader, ranges: Ranges): number {
   let count = 0;
   for (const { from, to } of ranges) {

@@ -102,8 +102,8 @@ export class RecordCache {
     if ((await withFetches(() => own.reads.run(small), subject)) === "done") return;
     const large = (): Promise<void> =>
       this.#largeLock.run(() => this.#loadLarge(log, offset, subject), subject);
-    // Take the group's lock before fetching from the archive. A fetched batch stays in memory only briefly, and could
-    // be evicted while this read waits behind the group's other large reads.
+    // Acquire the group's lock first, and fetch from the archive afterwards. A fetched batch is cached only briefly. In
+    // the opposite order, the batch could be evicted while this read is still waiting for the lock.
     await own.largeLock.run(() => withFetches(large, subject));
   }
 
@@ -158,8 +158,8 @@ export class RecordCache {
   }
 
   /**
-   * Decompresses batches in order, stopping before one that is too large or unreadable. If the very first batch is too
-   * large, returns no batches. If it is unreadable, rejects.
+   * Decompresses batches in order, and stops before any batch that is too large or unreadable. The result is empty if
+   * the first batch is too large. The promise rejects if the first batch is unreadable for another reason.
    */
   async #openSmall(
     batches: readonly Uint8Array[],
@@ -221,7 +221,10 @@ export class RecordCache {
     return undefined;
   }
 
-  /** Caches the chunks, and returns the one with `offset`, which is kept even if it exceeds the cache's capacity. */
+  /**
+   * Adds the chunks to the cache, and returns the chunk that contains `offset`. This call never evicts that chunk, even
+   * if the cache is over capacity.
+   */
   #keep(log: PartitionReader, chunks: readonly Chunk[], offset: number): Chunk | undefined {
     if (this.#isClosed) return undefined;
     for (const chunk of chunks) this.#insert(log, chunk);
@@ -289,7 +292,8 @@ async function readFrom(
   offset: number,
   readBytes: number,
 ): Promise<[Uint8Array, ...Uint8Array[]]> {
-  // On failure, retry with a single batch, so that a damaged batch does not block the batches before it.
+  // If the read fails, read only the first batch. The damage may be in a later batch, and must not prevent the intact
+  // batches before it from being delivered.
   const [first, ...rest] = await log.read(offset, readBytes).catch((error: unknown) => {
     if (error instanceof ColdRead) throw error;
     return log.read(offset, 1);

@@ -71,7 +71,7 @@ export function pollOf(request: WorkRequest): Poll {
   });
 }
 
-/** Whether the outputs exceed the limits of one call. */
+/** Whether these output records exceed the count or size that one worker call may contain. */
 export function exceedsCall(outputs: readonly WorkOutput[]): boolean {
   return (
     outputs.length > baseLimits.workOutputsMax || bytesOf(outputs) > baseLimits.workOutputsBytesMax

@@ -74,7 +74,7 @@ export class ConsumerRound {
   readonly #delays: Delays;
   readonly #changes: Changes;
   readonly #nowMs: number;
-  /** The polls that were taken from the backlog in this round. */
+  /** The calls that started waiting for records (polls) during this round. */
   readonly #arrived: Call[] = [];
   /** The groups that have no more records to lease in this round, and are not still searching for any. */
   readonly #idle = new Set<Group>();
@@ -132,15 +132,16 @@ export class ConsumerRound {
   #serveGroups(backlog: Backlog): void {
     const { calls, groups, queued } = backlog;
     const { core } = this.#groups;
-    // A worker call that is still queued may extend a lease. So do not expire a lease yet if its group has queued
-    // calls, and the oldest queued call of any group arrived before the lease's deadline.
+    // A queued worker call may contain a lease extension that arrived in time. So postpone a lease's expiry if its
+    // group has queued calls that may have arrived before the lease's deadline. As a lower bound for their arrival, use
+    // the oldest queued call across all groups.
     let untilMs = this.#nowMs;
     for (const { arrivedAtMs } of calls.firsts()) untilMs = Math.min(untilMs, arrivedAtMs);
     core.expire(this.#nowMs, (group, dueAtMs) => dueAtMs > untilMs && backlog.hasCallsFor(group));
     this.#steps = limits.roundStepsMax;
     const { awake } = core.context;
-    // Queue the groups that have work before serving any of them. A group that still has work after being served then
-    // waits for the next round, where it joins the back of the queue.
+    // Queue all groups that have work now, before serving any of them. No group is queued later in this round, so a
+    // group with work left over must wait for the next round, behind the groups that are already queued.
     for (const group of awake) {
       if (!queued.has(group)) groups.push(group.owner, group);
       queued.add(group);
@@ -158,8 +159,8 @@ export class ConsumerRound {
   }
 
   /**
-   * The cost incurred so far, in the unit of the round-robin queues. `quantumSteps` steps of work cost 1, and so do
-   * `quantumEntryBytes` added to the entry.
+   * The work done so far, measured in round-robin quanta. It is the sum of two parts: the CPU steps used divided by
+   * `quantumSteps`, and the bytes added to the entry divided by `quantumEntryBytes`.
    */
   get #used(): number {
     const { bytes, attachedBytes } = this.#changes;

@@ -24,8 +24,8 @@ const CHECKED = { isChecked: true, isOfServer: true };
 const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FORMAT"];
 
 /**
- * The state of all groups, as records of a topic. Only the leader writes to it, and specifies the expected offset of
- * each record. If another server has written since, the append is rejected.
+ * Stores the state of all consumer groups in an internal topic. Only the leader writes to that topic. Each append
+ * specifies the offset that it expects, so it is rejected if another server has written in the meantime.
  */
 export class StateLog {
   readonly #deps: Dependencies;
@@ -39,9 +39,9 @@ export class StateLog {
    */
   readonly growth: StateGrowth;
   /**
-   * Used while loading the state: the timestamp of the last record read, and the total by which timestamps have jumped
-   * backward. Such a jump means that a clock was wrong. Stored times are adjusted by it, so that a retry delay that
-   * began before the jump does not become longer.
+   * These fields detect clock corrections while the state is loaded. `#latestMs` is the timestamp of the last record
+   * read, and `#setBackMs` is the sum of all backward jumps between timestamps. Stored times are adjusted for those
+   * jumps. Otherwise, setting the clock back would lengthen the retry delays that had already begun.
    */
   #latestMs = 0;
   #setBackMs = 0;

@@ -37,7 +37,7 @@ import {
 import { checkOrder, checkRange } from "./request.ts";
 import { attempt } from "./round.ts";
 
-/** The groups as operators see and change them. */
+/** Implements the admin operations that inspect and modify consumer groups. */
 export class OperatorTable implements ConsumerTable {
   readonly #leadership: Leadership;
   readonly #groups: ActiveGroups;
@@ -78,7 +78,7 @@ export class OperatorTable implements ConsumerTable {
     return this.#leadership.whenCommitted(read);
   }
 
-  /** Prevents Kafka clients from taking the name. Returns a function that releases the reservation. */
+  /** Reserves a group name, so that Kafka clients cannot use it. Returns a function that ends the reservation. */
   reserve({ group, topic }: ConsumerKey): () => void {
     const key = { group, topic };
     const keys = this.#reserved.get(group) ?? new Set<ConsumerKey>();
@@ -185,8 +185,8 @@ export class OperatorTable implements ConsumerTable {
   async raiseLevel(): Promise<void> {
     const { changeTopic } = this.#groups.deps;
     if (this.#groups.hasControls) return;
-    // The consumer state topic is created by the first group's entry, which may still be in flight. Run an empty
-    // command to wait for that commit before changing the topic's settings.
+    // The consumer state topic must exist before its settings can change. The log entry that stores the first group
+    // creates that topic, and may not be committed yet. Run an empty command to wait for that entry.
     await this.#leadership.command(() => undefined);
     await changeTopic({ kind: "set", name: CONSUMERS_TOPIC, settings: CONTROLS_SETTINGS });
   }

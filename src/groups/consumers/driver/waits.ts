@@ -16,7 +16,7 @@ export class Waits {
    * leader first noticed the blockage.
    */
   readonly #stops = new WeakMap<Source, { readonly offset: number; readonly sinceMs: number }>();
-  /** The latest deletion of a group's unfinished records, and until when it is reported to the group's workers. */
+  /** For each group, the latest warning that unfinished records were deleted. Workers receive it until `untilMs`. */
   readonly #deletions = new WeakMap<
     Group,
     { readonly wait: GroupWait; readonly untilMs: number }

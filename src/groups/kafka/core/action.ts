@@ -15,7 +15,7 @@ export interface JoinReply {
   readonly leader: string;
   readonly skipAssignment: boolean;
   readonly memberId: string;
-  /** For the leader of the group: all members with their subscriptions. */
+  /** All members with their subscriptions. Only the response to the group leader includes them. */
   readonly members: readonly {
     readonly memberId: string;
     readonly groupInstanceId: string | null;
@@ -109,7 +109,10 @@ export interface AppendAction {
   readonly payload: Uint8Array;
 }
 
-/** Asks for the event `tick` at this time. Replaces an earlier `wakeAt`; an early tick is harmless. */
+/**
+ * Asks the caller to send a `tick` event at `atMs`. This action supersedes any previous `wakeAt` action. Sending the
+ * event too early is harmless.
+ */
 export interface WakeAction {
   readonly kind: "wakeAt";
   readonly atMs: number;

@@ -9,8 +9,8 @@ import type { GroupTable } from "./table.ts";
 import type { OffsetChange } from "./stored.ts";
 
 /**
- * The state of the classic protocol. `preparing` waits for JoinGroup of all members, `completing` for the
- * leader's SyncGroup.
+ * The state of a classic group. In `preparing`, the coordinator waits for every member to send JoinGroup. In
+ * `completing`, it waits for the group leader to send the assignments in SyncGroup.
  */
 export type GroupState = "empty" | "preparing" | "completing" | "stable";
 
@@ -40,7 +40,10 @@ export interface PendingMember {
  */
 export const PHASE = { kind: "phase" } as const;
 
-/** The deadline at which a KIP-848 group resumes computing its target assignment, or appending its member changes. */
+/**
+ * A key in `deadlines`. When this deadline passes, a KIP-848 group continues computing its target assignment, or
+ * retries appending its member changes.
+ */
 export const RESUME = { kind: "resume" } as const;
 
 /** An OffsetCommit or OffsetDelete request whose response waits until its changes are committed to the log. */
@@ -116,8 +119,8 @@ export class GroupContext {
     bytes: 0,
   };
   /**
-   * The ids of the topics whose offsets will enlarge the group table once they are committed to the log. Permission
-   * checks include these topics. Cleared when `reserved.bytes` returns to 0.
+   * The ids of the topics for which new offsets have been accepted, but are not in the group table yet. Permission
+   * checks already count these topics as the group's. The list is cleared when `reserved.bytes` returns to 0.
    */
   comingTopicIds: readonly number[] = [];
   /** Offset changes that are queued behind the offsets entry in flight. */
@@ -147,8 +150,8 @@ export class GroupContext {
   }
 
   /**
-   * Whether a KIP-848 group has member changes that are not committed yet. An entry that affects the whole group must
-   * not be appended ahead of them.
+   * Whether a KIP-848 group has uncommitted member changes. While it does, the group must not be deleted or switched to
+   * the classic protocol, because that entry could reach the log before the member changes.
    */
   get hasJournal(): boolean {
     return (this.modern?.journal.bytes ?? 0) > 0;

@@ -56,7 +56,7 @@ export class GroupCore {
     return useOf(this.#group);
   }
 
-  /** The bytes by which the group's in-flight entries enlarge the table. */
+  /** The number of bytes that the group's uncommitted changes will add to the `GroupTable`. */
   get reservedBytes(): number {
     return this.#group.reserved.bytes;
   }

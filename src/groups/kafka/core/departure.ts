@@ -6,7 +6,7 @@ import { dismiss, endSession } from "./modern/sessions.ts";
 import { replyAfter } from "./modern/storing.ts";
 import { completeIfJoined, endPhase, rebalance, removeMember } from "./rebalance.ts";
 
-/** The first version with several members in one request. */
+/** The first LeaveGroup version in which one request can remove several members. */
 const SEVERAL_SINCE = 3;
 
 /** LeaveGroup. Several members that leave together cause one rebalance. */

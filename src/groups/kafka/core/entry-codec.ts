@@ -43,7 +43,7 @@ export type GroupEntry =
   | {
       readonly kind: "members";
       readonly groupId: string;
-      /** The group epoch, encoded as the `generation` of a classic group without members. See `decodeGroup`. */
+      /** An encoded classic group without members, whose `generation` holds the group epoch. See `decodeGroup`. */
       readonly group: Uint8Array;
       readonly changes: readonly MemberChange[];
     }
@@ -222,7 +222,8 @@ export function splitGroup(bytes: Uint8Array): {
 function readMemberChange(reader: FieldReader): MemberChange {
   const id = reader.text();
   const member = reader.bytes();
-  // A malformed member must not reach the table, where it would make every new leader fail.
+  // Decode the member only to validate it. If malformed bytes were stored in the group table, every new leader would
+  // fail when it loads the group.
   if (member.length > 0) decodeMember(member);
   return [id, member];
 }

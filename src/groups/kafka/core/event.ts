@@ -1,7 +1,7 @@
 import type { TopicPartitions } from "./modern/partitions.ts";
 import type { GroupProtocol, StoredGroup } from "./stored.ts";
 
-/** Identifies a request of a client in its reply. The driver chooses it; it must be unique. */
+/** A unique id that the driver gives each client request, so that it can match a `reply` action to its request. */
 export type RequestId = number;
 
 /** The sender of a request. */
@@ -65,12 +65,12 @@ export interface ConsumerHeartbeatEvent extends Sender {
   readonly names: readonly string[] | null;
   /** The subscription pattern. An empty string removes the member's current pattern. */
   readonly pattern: string | null;
-  /** The driver adds the topics that match the member's pattern, even if the pattern itself is unchanged. */
+  /** The topics that match the member's pattern. The driver fills in this field even if the pattern is unchanged. */
   readonly matched?: readonly string[];
   readonly owned: readonly TopicPartitions[] | null;
 }
 
-/** LeaveGroup. An empty member id with an instance id is a removal by an administrator. */
+/** LeaveGroup. An administrator removes a static member by sending its instance id with an empty member id. */
 export interface LeaveEvent {
   readonly kind: "leave";
   readonly request: RequestId;
@@ -101,7 +101,9 @@ export interface CommitEvent extends Sender {
   readonly kind: "commit";
   readonly request: RequestId;
   readonly version: number;
-  /** The member epoch in a modern group. Negative for clients that are not members. */
+  /**
+   * The generation of a classic group, or the member epoch in a KIP-848 group. Negative if the client is not a member.
+   */
   readonly generationId: number;
   readonly offsets: readonly CommittedPartition[];
   /**
@@ -144,5 +146,5 @@ export type GroupEvent =
   | { readonly kind: "appended"; readonly token: number; readonly isCommitted: boolean }
   /** Restores the group's stored state. For a group that exists in the table, this must be the first event. */
   | { readonly kind: "elected"; readonly group: StoredGroup }
-  /** The last event: this server is no longer the leader. */
+  /** Reports that this server is no longer the Raft leader. The group receives no further events. */
   | { readonly kind: "deposed" };

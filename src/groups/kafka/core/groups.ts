@@ -90,7 +90,7 @@ export class Groups {
     return this.#cores.size;
   }
 
-  /** The approximate memory for members. */
+  /** The approximate memory that all active groups and their members use, in bytes. */
   get heldBytes(): number {
     return this.#host?.quota.held.total ?? 0;
   }
@@ -102,7 +102,7 @@ export class Groups {
     return this.#host?.quota.usage;
   }
 
-  /** Undefined until this server leads and has the table. */
+  /** The resources that all groups share. Undefined until this server is the leader and has loaded the group table. */
   get #host(): GroupHost | undefined {
     return typeof this.#standing === "string" ? undefined : this.#standing;
   }
@@ -261,7 +261,8 @@ export class Groups {
   #rejectionOf(groupId: string, { kind }: GroupRequest): number | undefined {
     if (this.#standing === "follower") return GROUP_ERROR.notCoordinator;
     if (this.#standing === "loading") {
-      // Heartbeats succeed, because some clients rejoin after any error, which would cause a needless rebalance.
+      // While the groups are loading, respond to classic heartbeats with success. Some clients rejoin after any
+      // heartbeat error, which would cause a needless rebalance.
       return kind === "heartbeat" ? GROUP_ERROR.none : GROUP_ERROR.coordinatorLoading;
     }
     const isNameless = groupId === "" && MEMBER_REQUESTS.has(kind);

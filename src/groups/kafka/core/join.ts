@@ -175,7 +175,7 @@ function replace(group: GroupContext, previous: Member, id: string, event: JoinE
 function storeReplacements(group: GroupContext): void {
   if (group.isAppending("replacements")) return;
   const replacements = group.replacements.splice(0);
-  // If a rebalance has started meanwhile, it will respond to these members.
+  // If a rebalance has started in the meantime, these members get their JoinGroup responses as part of that rebalance.
   if (replacements.length === 0 || group.state !== "stable") return;
   if (storeGroup(group, { kind: "replacements", replacements }) === undefined) rebalance(group);
 }

@@ -24,11 +24,14 @@ export const groupSharesOfFree: Readonly<Record<"offsets" | "members" | "assignm
   assignments: 1,
 };
 /**
- * The memory that the leader may use for the members of all groups, including rebalance state that is not in the group
- * table yet. An owner's usage may not exceed the amount that remains free, so a sole owner can use half of this limit.
+ * The memory that the leader may use for the members of all groups, including rebalance state that is not stored yet.
+ * Each group owner may use only as much of this memory as it leaves free. A single owner can therefore use half.
  */
 export const groupsHeldBytesMax: number = 128 * MiB;
-/** Groups with no members or offsets expire after this time, as in Kafka, or once their total exceeds this size. */
+/**
+ * A group with no members and no offsets is deleted after `groupUnusedMs`, as in Kafka. Such groups are deleted sooner
+ * if their combined size exceeds `groupsUnusedBytesMax`.
+ */
 export const groupUnusedMs: number = 10 * 60 * 1000;
 export const groupsUnusedBytesMax: number = 512 * KiB;
 /** The default range of session timeouts that a member may request; the same as in Kafka. */
@@ -66,12 +69,12 @@ export const groupAppendPauseMs = 1_000;
 /** A group looks for new topics and partitions at most this often. */
 export const groupLookUpEveryMs = 1_000;
 /**
- * A modern (KIP-848) group computes its target assignment in steps, so that it does not block the event loop. These
- * limit the units of work (generator yields) in one step, and the number of groups that run a step in one `tick`.
+ * A KIP-848 group computes its target assignment in steps, to avoid blocking the event loop. One step advances the
+ * computation's generator at most `groupWorkUnitsPerStep` times. One `tick` runs at most `groupStepsPerTick` steps.
  */
 export const groupWorkUnitsPerStep = 4_000;
 export const groupStepsPerTick = 8;
-/** The bytes of stored members that a new leader decodes in one step. */
+/** A new leader that is decoding the stored group members lets other work run after about this many bytes. */
 export const groupRestoreStepBytes: number = 256 * KiB;
 
 /** The minimum rebalance timeout. With a timeout of 0, a group would rebalance in a busy loop. */

@@ -132,7 +132,8 @@ function rejectionOfCommit(group: GroupContext, event: CommitEvent): number | un
   // `rebalanceInProgress`.
   if (isTransactional) return undefined;
   group.renew(sender);
-  // Commits are accepted in `preparing`, because rejoining members commit before they give up their partitions.
+  // Accept offset commits in the first phase of a rebalance (`preparing`), because members commit their offsets just
+  // before they give up their partitions and rejoin.
   return group.state === "completing" ? GROUP_ERROR.rebalanceInProgress : undefined;
 }
 
@@ -192,7 +193,7 @@ function sizeOf(changes: readonly OffsetChange[]): number {
   return bytes;
 }
 
-/** The topics subscribed to under the current protocol. Undefined if a subscription is unreadable. */
+/** Returns the topics that the group's members subscribe to, or undefined if any subscription cannot be parsed. */
 function subscribedIn(group: GroupContext): ReadonlySet<string> | undefined {
   const subscribed = new Set(group.modern?.subscribers.topics);
   for (const member of group.members) {

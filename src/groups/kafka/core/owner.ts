@@ -1,4 +1,4 @@
-/** Tracks which subject owns a group, and the facts that permission checks for the group rely on. */
+/** Tracks which authenticated client owns a group. Also provides the group's owner and topics for permission checks. */
 import type { GroupContext } from "./context.ts";
 import { encodeOwnerEntry } from "./entry-codec.ts";
 import type { GroupRequest } from "./event.ts";
@@ -20,9 +20,8 @@ export interface GroupUse {
    */
   readonly topicIds: readonly (readonly number[])[];
   /**
-   * Access to a group normally depends on the permissions for its topics. If the group has no topics and this is true,
-   * the group is reserved for its owner. False for a consumer group without members, so that another client can reuse
-   * it.
+   * Whether only the owner may use the group while the group has no topics. (If it has topics, the permissions for
+   * those topics decide.) False for a consumer group without members, so that another client can reuse the group.
    */
   readonly isTaken: boolean;
 }
@@ -46,9 +45,9 @@ export function canGrowBy(request: GroupRequest): boolean {
 }
 
 /**
- * Makes the requesting client the group's owner, if the group has no owner, is unused, or should be transferred for
- * quota reasons (see `suggestsTakeover`). The client must be a member, or be joining or committing offsets to a group
- * that has no members.
+ * Makes the requesting client the group's owner if two conditions hold. First, the group has no owner, is unused, or
+ * should be transferred for quota reasons (see `suggestsTakeover`). Second, the client is a member of the group. If the
+ * group has no members, a request to join or to commit offsets is enough.
  */
 export function claim(group: GroupContext, request: GroupRequest): void {
   const { id, owner, subject, hasMembers, host } = group;

@@ -96,17 +96,18 @@ export class GroupQuota {
         Math.max(this.#storedRatio(owner, growth, bytes), this.#heldRatio(owner, bytes)) <= ratioMax
       );
     }
-    // The offsets quota is checked against the current usage, without `bytes`. The offset commit that crosses the quota
-    // is therefore accepted in full, provided that it stays within the larger quota for assignments.
+    // An offset commit may overshoot the offsets quota: that quota rejects a request only if it is already used up. The
+    // usage after adding `bytes` is checked against the assignments quota instead, which is larger.
     const isFull = growth === "offsets" && this.#storedRatio(owner, growth, 0) >= ratioMax;
     return !isFull && this.#storedRatio(owner, "assignments", bytes) <= ratioMax;
   }
 
   /**
-   * Whether a group of size `bytes` should be transferred to the requesting client. This is needed when the owner's
-   * quota usage has reached `NON_OWNER_RATIO_MAX`, because other clients can then no longer add offsets to the group.
-   * The new owner must stay below that ratio with the group included, or two clients could pass the group back and
-   * forth.
+   * Whether the requesting client should become the owner of a group of size `bytes`.
+   *
+   * Once the owner has used `NON_OWNER_RATIO_MAX` of its quota, other clients cannot add offsets to the group unless
+   * they take it over. The new owner's usage, including this group, must stay below that same ratio. Otherwise two
+   * clients could keep taking the group from each other.
    */
   suggestsTakeover({ owner, subject }: Asking, bytes: number): boolean {
     return (

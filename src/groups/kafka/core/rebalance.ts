@@ -25,7 +25,7 @@ function prepare(group: GroupContext): void {
   completeIfJoined(group);
 }
 
-/** Ends the wait for assignments. Members with a parked SyncGroup get `errorCode`. */
+/** Discards the members' assignments, and fails all waiting SyncGroup requests with `errorCode`. */
 export function dropAssignments(group: GroupContext, errorCode: number): void {
   group.assigning = undefined;
   for (const member of group.members) {
@@ -36,7 +36,7 @@ export function dropAssignments(group: GroupContext, errorCode: number): void {
   }
 }
 
-/** Completes the rebalance as soon as no member is missing. */
+/** Ends the join phase of the rebalance if every member has sent JoinGroup and any initial delay is over. */
 export function completeIfJoined(group: GroupContext): void {
   const { state, initial, members, pending } = group;
   const isAwaited = initial !== undefined || members.joining < members.size || pending.size > 0;

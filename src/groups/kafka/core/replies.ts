@@ -5,7 +5,10 @@ import type { GroupRequest } from "./event.ts";
 import type { Member } from "./members.ts";
 import { NO_BYTES } from "./stored.ts";
 
-/** The first JoinGroup versions whose response allows a null protocol name, and has `skipAssignment`, respectively. */
+/**
+ * `NULL_PROTOCOL_SINCE` is the first JoinGroup version whose response may have a null protocol name.
+ * `SKIP_ASSIGNMENT_SINCE` is the first version whose response has the `skipAssignment` field.
+ */
 const NULL_PROTOCOL_SINCE = 7;
 const SKIP_ASSIGNMENT_SINCE = 9;
 

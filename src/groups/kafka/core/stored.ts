@@ -34,7 +34,7 @@ export interface StoredGroup {
   readonly modern?: ReadonlyMap<string, Uint8Array>;
 }
 
-/** The group before its first rebalance, and a group that only stores offsets. */
+/** The stored state of a group that has never rebalanced, such as a group that is used only to store offsets. */
 export const NEW_GROUP: StoredGroup = {
   generation: 0,
   protocolType: "",
@@ -43,7 +43,7 @@ export const NEW_GROUP: StoredGroup = {
   members: [],
 };
 
-/** A missing subscription, assignment or group. */
+/** An empty array that stands in for an absent subscription, assignment or encoded group. */
 export const NO_BYTES: Uint8Array = new Uint8Array(0);
 
 export interface GroupPartition {

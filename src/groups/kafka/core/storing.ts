@@ -29,7 +29,8 @@ export function storeGroup(
   // The entry that marks the group as empty must be stored even if it exceeds a limit. Shrink it by clearing the
   // protocol type, which is the only part of an empty group's state that can be long.
   if (!fits) payload = encodeGroupEntry(group.id, { ...stored, protocolType: "" });
-  // Flush offsets first, so that a partition's new owner sees all commits accepted before the reassignment.
+  // Append the queued offset commits before the new assignments. A member that takes over a partition then sees every
+  // offset that was accepted before the reassignment.
   flushOffsets(group);
   if (fits) group.reserve(growth);
   return group.append(payload, purpose);

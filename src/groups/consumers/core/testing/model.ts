@@ -197,8 +197,8 @@ export class Model {
   #rewrite(): void {
     const fixture = this.#fixture;
     const from = fixture.log.length;
-    // Write an entry after the rewrite starts, but before it stores the group. Replay must tolerate this entry, even
-    // though the earlier state records that define its group will have been deleted.
+    // Write a lease entry between the start of the rewrite and the new copy of the group. Once the older records are
+    // deleted, replay sees this entry before any record that defines its group, and must tolerate that.
     this.#lease();
     Array.from(fixture.core.rewrite());
     this.#commit();

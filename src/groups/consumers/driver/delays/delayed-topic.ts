@@ -30,7 +30,7 @@ export interface DelayHost {
 
 type Task = PendingLog | "fetch" | "review";
 
-/** A due record. It has no content if it was erased or compacted away. */
+/** A due delayed record that was read from the log. `pending` is undefined if it was erased or compacted away. */
 export interface Fetched {
   readonly position: Position;
   readonly pending: Pending | undefined;
@@ -87,7 +87,10 @@ export class DelayedTopic {
     return !this.#closing.signal.aborted && ids.every((id) => topics.withId(id) !== undefined);
   }
 
-  /** Begins the scans and reads that are needed now. */
+  /**
+   * Starts any background work that the topic needs now: loading its index, checking its cron schedules, or reading its
+   * due records.
+   */
   advance(): void {
     const { deps, fetches } = this.host;
     const isFetching = this.#running.has("fetch") || this.fetched.length > 0;

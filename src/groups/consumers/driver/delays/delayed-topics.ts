@@ -124,8 +124,8 @@ export class DelayedTopics implements DelayHost {
   }
 
   /**
-   * Updates the number of pending records that are indexed in memory. While it exceeds the limit, positions are evicted
-   * from the largest timetable, so that topics with few pending records stay fully indexed.
+   * Adds `change` to the number of delayed records that are indexed in memory. If the total exceeds the limit, the
+   * largest indexes are shrunk first, so that topics with few delayed records stay fully indexed.
    */
   countPositions(change: number): void {
     const { positionsMax, positionsMin } = this.deps.delayLimits;

@@ -361,8 +361,9 @@ export class Delays implements PlanContext {
   }
 
   /**
-   * Returns undefined if the topic has never had a delayed record. The caller then responds without committing an
-   * entry, so a read barrier first ensures that this server's topic list is current.
+   * Returns the topic's `DelayedTopic`, or undefined if the topic has never had a delayed record. In that case the
+   * caller responds without committing an entry, so it would not notice if this server's topic list were stale. This
+   * method therefore waits for a read barrier before it returns undefined.
    */
   async #existing(name: string): Promise<DelayedTopic | undefined> {
     const { topics } = this.deps;
@@ -413,9 +414,11 @@ export class Delays implements PlanContext {
   }
 
   /**
-   * Adds the records to the entry. If a cron schedule with `overlap` produced them, `#storeOffset` must update that
-   * schedule after the commit. A `Watch` on the schedule is started before the records are added. It keeps the
-   * schedule's new version in memory, so that `#storeOffset` need not read it from the log.
+   * Adds the records to the entry.
+   *
+   * If a cron schedule with the `overlap` option produced the records, they include a new version of the schedule
+   * itself. `#storeOffset` has to update that version after the commit. So a `Watch` is started first, which keeps the
+   * new version in memory and saves reading it from the log.
    */
   #add(entry: Attachments, topic: DelayedTopic, attachments: readonly Attachment[]): void {
     const [attachment] = attachments;
@@ -427,8 +430,9 @@ export class Delays implements PlanContext {
   }
 
   /**
-   * Saves the offset of a just-committed occurrence in its schedule, for the next `overlap` check. A failure is
-   * ignored, because the next leader then saves an offset range that contains the occurrence (see `repairOf`).
+   * After a cron schedule's record has been committed, saves the record's offset in the schedule for the next `overlap`
+   * check. A failure to save the offset is ignored: the next leader notices the missing offset, and saves an offset
+   * range that contains the record (see `repairOf`).
    */
   #storeOffset({ topic, attachment, watch }: Occurrence, offset: number | undefined): void {
     const plan = (): Plan => {
@@ -470,9 +474,9 @@ export class Delays implements PlanContext {
   }
 
   /**
-   * Adds a topic's due records, and tombstones for its expired `dedupeId` markers, to the entry. Stops after about
-   * `quantumSteps` of each, so that other topics are served too. Returns the steps used, or undefined if the next
-   * record must wait for another entry.
+   * Adds a topic's due records to the entry, along with tombstones that delete its expired `dedupeId` markers.
+   * `quantumSteps` limits both kinds of work, so that one topic cannot starve the others. Returns the cost in steps of
+   * the work budget, or undefined if the next record must wait for another entry.
    */
   #release(topic: DelayedTopic, entry: Attachments, endBytes: number): number | undefined {
     if (!topic.exists) return 1;
@@ -516,7 +520,8 @@ async function withOriginalResults(
     offset === undefined ? [] : { offset, sizeBytes: limits.storedValueBytes },
   );
   const found = await markers.read(positions, decodeMarker).catch((caught: unknown) => {
-    // The call was applied, so the error must not have `notAppended`.
+    // The call's changes are already committed. Throw an error without the `notAppended` flag, which would tell the
+    // client that nothing was written.
     throw new ProglogError("UNAVAILABLE", failureOf(caught).message);
   });
   return results.map(({ id, atMs, duplicate, markerOffset = -1 }) => {

@@ -80,8 +80,8 @@ export class Listing {
       const table = this.#tableAt(from, onlySchedules);
       return take(from, table ?? (await this.#log.windows.open(from, onlySchedules)));
     };
-    // This loop terminates even under memory pressure: a table evicts only its latest positions, so each scan yields
-    // some positions and advances `from`.
+    // This loop terminates even if the in-memory indexes are shrunk to save memory. An index evicts only the records
+    // that are due last, so each scan still finds the earliest records and advances `from`.
     for (let from = start; positions.length <= limit && isBefore(from, NEVER);) {
       const table = this.#tableAt(from, onlySchedules);
       if (table !== undefined) from = take(from, table);

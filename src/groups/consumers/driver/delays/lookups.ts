@@ -62,8 +62,9 @@ export class Watch {
   }
 
   /**
-   * Reads the record at `last`, keeping either its metadata ("terms") or all of it. The read may find nothing: a scan
-   * can see a record just before compaction removes both the record and its tombstone. `found` is then undefined.
+   * Loads the key's latest record, to make it available as `found`. If `part` is "terms", only the record's metadata is
+   * kept. `found` can still be undefined afterwards, because compaction may have removed the record and its tombstone
+   * just after the scan saw the record.
    */
   async read(part: "terms" | "whole"): Promise<void> {
     const { last } = this;
@@ -84,7 +85,7 @@ export class Lookups {
     this.#log = log;
   }
 
-  /** The caller must pass the watch to `end`. */
+  /** Starts tracking the latest record with this key. The caller must stop the returned `Watch` by calling `end`. */
   begin(key: Uint8Array): Watch {
     const watch = new Watch(this.#log, key);
     this.#byHash.set(hashOf(key), (this.#byHash.get(hashOf(key)) ?? new Set<Watch>()).add(watch));

@@ -1,6 +1,7 @@
 /**
- * Implements two rules for cron schedules. The `overlap` option checks whether the schedule's previous record (an
- * "occurrence") is still unfinished. Repair corrects a due time that was computed while the clock was wrong.
+ * Helpers for cron schedules. Each run of a schedule appends one record, called an occurrence. For the `overlap`
+ * option, this file checks whether consumers have finished the previous occurrence. It also corrects due times that
+ * were computed while the clock was wrong.
  */
 import { hashBytes, ProglogError } from "#base";
 import { hasFinished, NO_KEY } from "#groups/consumers/core";
@@ -30,8 +31,8 @@ export function previousOf(topic: Topic, { partition, record }: Attachment): Pre
 }
 
 /**
- * Fills in `to` if the occurrence's exact offset was never stored. The range then extends to the partition's high
- * watermark, because any record since `from` could be the occurrence.
+ * Returns an offset range that contains the schedule's previous record. If only the lower bound `from` was stored, the
+ * record could be at any later offset, so the range extends to the partition's high watermark.
  */
 export function bounded(topic: Topic, previous: Previous): Required<Previous> {
   const { partition, from } = previous;
@@ -85,11 +86,13 @@ export function repairOf(
 }
 
 /**
- * Corrects a schedule's due time `atMs` after the clock was set back. A time that was computed while the clock was
- * ahead can skip occurrences. Returns the first skipped occurrence, or undefined if `atMs` should stay.
+ * Corrects a cron schedule's due time `atMs` after the clock was set back. If the due time was computed while the clock
+ * was ahead, the schedule would miss the runs between now and `atMs`. Returns the time of the first such run, or
+ * undefined if `atMs` needs no correction.
  *
- * If the clock moved only a little and just one occurrence is skipped, that occurrence is assumed to have run early,
- * and is not repeated. Schedules from release 0.4.0 have no `fromMs`, so they are always checked.
+ * If the clock moved only a little and just one run would be missed, that run is assumed to have happened early, and is
+ * not repeated. Release 0.4.0 did not store when a due time was computed (`fromMs`), so schedules from that release are
+ * always checked.
  */
 function timeAfterSetBack(atMs: number, terms: Terms, nowMs: number): number | undefined {
   const { cron, timeZone, fromMs } = terms;

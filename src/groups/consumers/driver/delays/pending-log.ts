@@ -43,8 +43,8 @@ export class PendingLog implements AttachmentIndex {
   readonly reader: PartitionReader;
   table: Timetable = new Timetable(NEVER, 0);
   /**
-   * Like `table`, but it indexes only cron schedules. The first scan of the partition fills it and writes update it.
-   * Unlike `table`, it is not refilled by later scans.
+   * An in-memory index of the cron schedules alone, by due time. It is filled by the first scan of the partition, and
+   * updated on each write. Later scans refill only `table`.
    */
   schedules: Timetable = new Timetable(NEVER, 0);
   readonly windows: Windows;
@@ -55,8 +55,8 @@ export class PendingLog implements AttachmentIndex {
    */
   uncommitted: Required<Written>[] = [];
   /**
-   * Whether the partition's floor record has been read, which states a time before which no pending record is due. No
-   * records may be written until then.
+   * Whether the leader has read the partition's "floor" record, which stores a lower bound for all due times in the
+   * partition. Nothing may be written to the partition while this flag is false.
    */
   isOpen = false;
   hasScanned = false;

@@ -73,8 +73,8 @@ export function planChanges(
     }
     const result = planChange(context, topic, change, nowMs, attachments, watch);
     firsts.set(dedupeId, result);
-    // Store the id only if the server generated it. Erasing a record does not erase its `dedupeId` marker, so the
-    // marker must not contain text from the client.
+    // The `dedupeId` marker stores the delayed record's id only if the server generated that id. Markers remain after
+    // their records are erased, so they must not contain any text that the client supplied.
     const originalResult = [result.atMs, id === undefined ? result.id : ""] as const;
     attachments.push(markers.attachment(encodeMarker(key, nowMs + dedupeMs, originalResult)));
     return result;
@@ -89,9 +89,11 @@ export function planChanges(
 }
 
 /**
- * Builds the error for a full `dedupeId` table. It names the topic with the most ids only if that is the caller's
- * topic, or the caller may produce to it. For a handler's output, `subject` is undefined and no other topic is named,
- * because that error is stored where other clients can read it.
+ * Builds the error for reaching the limit on stored `dedupeId`s. The message names the topic that stores the most ids,
+ * but only if the call is for that topic or the client `subject` may produce to it.
+ *
+ * For a handler's output, the error is stored where other clients can read it. `subject` is then undefined, so that the
+ * message never reveals another topic's name.
  */
 function tooManyMarkers(topic: DelayedTopic, subject: string | undefined): ProglogError {
   const { deps, markerQuota, largestByMarkers: largest = topic } = topic.host;
@@ -244,7 +246,10 @@ export function planMove(
   return replacement(topic, position.key, timeOf(time, Math.ceil(nowMs)), { terms: moved, record });
 }
 
-/** Stores the offset at which an occurrence was appended, unless the schedule has a later occurrence by now. */
+/**
+ * Returns the records that update a cron schedule with the offset of the record that it last produced. Returns an empty
+ * list if the schedule has produced a newer record in the meantime.
+ */
 export function planOffset(
   topic: DelayedTopic,
   { position, record, terms }: Found,
@@ -258,8 +263,8 @@ export function planOffset(
 
 export function planRepair({ deps }: PlanContext, topic: DelayedTopic, found: Found): Attachment[] {
   const { position, record, terms } = found;
-  // Skip the repair if the entry being built has already rewritten the schedule. That entry may also append an
-  // occurrence, which the repair would overlook because it uses only committed offsets.
+  // Skip the repair if the schedule's latest version is not committed yet. The entry with that version may also contain
+  // a new record produced by the schedule. `repairOf` uses only committed offsets, so it would miss that record.
   if (position.offset >= topic.records.reader.highWatermark) return [];
   const repair = repairOf(topic, position.atMs, terms, Math.ceil(deps.clock.now()));
   if (repair === undefined) return [];

@@ -17,11 +17,14 @@ export interface Terms {
   /** The reason why the leader could not append the record to its destination topic at the due time. */
   readonly problem?: string | undefined;
   /**
-   * The wall-clock time at which the leader computed the schedule's due time. If `fromMs` is in the future, the
-   * leader's clock was ahead. `fromMs` is 0 if a client set the due time with `reschedule`.
+   * The wall-clock time at which the leader computed the schedule's due time. A value in the future shows that the
+   * clock was ahead then, so the due time may be wrong. 0 if a client set the due time with `reschedule`.
    */
   readonly fromMs?: number | undefined;
-  /** Storing `overlap` or `previous` requires the feature level `OVERLAP_LEVEL`. */
+  /**
+   * The schedule's `overlap` option, which applies when its previous record is still unfinished. This field and
+   * `previous` can be stored only once the log's feature level is at least `OVERLAP_LEVEL`.
+   */
   readonly overlap?: string | undefined;
   readonly previous?: Previous | undefined;
 }
@@ -103,7 +106,7 @@ export function isScheduleAt(cursor: RecordCursor): boolean {
   const nameBytes = headerReader.read();
   headerReader.at += nameBytes;
   const termsBytes = headerReader.read();
-  // Drop the reference to the read buffer, so that the shared `headerReader` does not keep it in memory.
+  // Point the shared `headerReader` at an arbitrary small array, so that the read buffer can be garbage collected.
   headerReader.bytes = FLOOR_KEY;
   return hasCron(cursor.bytes, headerReader.at, headerReader.at + termsBytes);
 }

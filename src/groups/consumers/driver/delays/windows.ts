@@ -15,7 +15,7 @@ interface Window {
   readonly table: Timetable;
   readonly from: Due;
   readonly onlySchedules: boolean;
-  /** The position at which the window's latest reader will continue. */
+  /** The position at which the next page starts, for the client that most recently listed from this window. */
   next: Due;
   usedAtMs: number;
 }

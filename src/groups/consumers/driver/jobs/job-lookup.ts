@@ -55,7 +55,7 @@ export interface Job extends Tracked {
 }
 
 export interface Finding extends Omit<JobReport, "partition" | "offset"> {
-  /** Present only for an unfinished job: a cheap test of whether the lookup is worth repeating. */
+  /** Set only if the job is unfinished. Cheaply checks whether the job may have ended since this lookup. */
   readonly mayHaveEnded?: () => boolean;
 }
 

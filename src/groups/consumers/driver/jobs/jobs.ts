@@ -38,7 +38,10 @@ export class Jobs {
     });
   }
 
-  /** Resolves with the jobs that have ended, as soon as there are any, and with none after `waitMs`. */
+  /**
+   * Waits until at least one of the jobs has ended, and returns the ended jobs. Returns an empty list if no job ends
+   * within `waitMs`.
+   */
   waitFor(
     key: ConsumerKey,
     positions: readonly JobPosition[],

@@ -53,9 +53,9 @@ export class LetterIndex {
     if (known === undefined) return "unknown";
     const at = positionIn(known.origins, offset);
     if (known.origins[at] === offset) return known.letters[at] as number;
-    // No dead letter is indexed for this record, but one may have been lost. That is possible if the dead-letter topic
-    // has a gap after this partition's last indexed dead letter. It is also possible if the record's offset is above
-    // all indexed ones, for example because a restore lost the end of the dead-letter topic.
+    // The index has no dead letter for this record. In two cases, the record may have had one that was lost. First, the
+    // dead-letter topic has a gap after the last dead letter from this partition. Second, the index has no dead letter
+    // for any later record of the partition either, as when a restore has lost the end of the dead-letter topic.
     const mayBeMissing = known.last < this.completeFrom || at === known.origins.length;
     return mayBeMissing || offset < known.unknownBelow ? "unknown" : "none";
   }
@@ -99,8 +99,9 @@ export class LetterIndex {
       last: -1,
     };
     this.#partitions.set(partition, known);
-    // Dead letters may be missing between this one and the partition's previous one, so earlier outcomes are unknown.
-    // This also applies to the first one found, because the dead-letter topic may have been deleted and recreated.
+    // If the dead-letter topic has a gap since the previous dead letter from this partition, records below
+    // `trail.deadBelow` may have lost their dead letters. Treat their outcomes as unknown. Do the same for a
+    // partition's first indexed dead letter, because the dead-letter topic may have been deleted and recreated.
     if (known.last < this.completeFrom) {
       known.unknownBelow = Math.max(known.unknownBelow, trail.deadBelow);
     }

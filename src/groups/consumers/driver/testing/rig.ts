@@ -30,7 +30,10 @@ export class Rig {
   readonly clock: FakeClock = new FakeClock();
   readonly meter: Meter = new Meter();
   readonly events: string[] = [];
-  /** The sum of the events' `record_count`. The logger would hide a field with the name `records`. */
+  /**
+   * The sum of the `record_count` fields of all logged events. The field is not named `records`, because the logger
+   * would redact it.
+   */
   loggedRecords = 0;
   /** `consumer_records_total` by outcome. */
   readonly counts: Record<string, number> = {};

@@ -48,7 +48,10 @@ interface Pool {
   readonly free: Set<PartitionKey>;
 }
 
-/** A member keeps a partition unless another subscriber of its topic has at least two partitions fewer. */
+/**
+ * Spreads partitions evenly while avoiding needless moves. A partition moves from its current member only to a
+ * subscriber of its topic that has at least two fewer partitions.
+ */
 function* uniform(assignments: readonly MemberKeys[], topics: readonly SubscribedTopic[]): Steps {
   const pools = new Map<string, Pool>();
   const poolsByTopic = new Map<number, Pool>();
@@ -106,8 +109,8 @@ function* distribute(pool: Pool): Steps {
 }
 
 /**
- * A prime stride for choosing partitions to move. Moving adjacent partitions would give a new member whole topics,
- * whose loads can differ widely.
+ * The distance between the partitions that are picked to move to another member. A large prime spreads the picks over
+ * the topics. Picking adjacent partitions would give a new member whole topics, and topics can differ widely in load.
  */
 const STRIDE = 7_919;
 

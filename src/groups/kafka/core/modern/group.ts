@@ -26,11 +26,15 @@ export interface ModernMember extends MemberState {
    */
   revokeByMs: number;
   /**
-   * Connection sequence numbers, which `mayBeDelayed` uses to detect stale heartbeats. `last` is the connection of the
-   * last accepted heartbeat. `suspected` is an older connection whose heartbeat has been rejected since then, or 0.
+   * Lets `mayBeDelayed` detect stale heartbeats. Connections are numbered in the order in which the server accepted
+   * them. `last` is the connection that carried the last accepted heartbeat. If a heartbeat has since been rejected for
+   * arriving on an older connection, `suspected` is that connection. Otherwise `suspected` is 0.
    */
   readonly connections: { last: number; suspected: number };
-  /** The sequence number of the member's last journal change, and the member's encoded size. */
+  /**
+   * `lastChange` is the sequence number of the member's latest change in the `Journal`. `storedBytes` is the size of
+   * the encoded member.
+   */
   lastChange: number;
   storedBytes: number;
 }

@@ -37,7 +37,8 @@ export function consumerHeartbeat(group: GroupContext, event: Heartbeat): void {
   const modern = group.modern ?? new ModernGroup();
   const rejection = rejectionOfFields(event);
   const body = rejection ?? respond(group, modern, event);
-  // The response to a member that has left waits until its removal is committed.
+  // Find the journal change that must commit before the response is sent. For a member that has left the group, use the
+  // journal's latest change, so that the response waits until the member's removal is committed.
   const change = modern.members.get(event.memberId)?.lastChange ?? modern.journal.last;
   // A client that retries a leave treats `unknownMember` as success. That response must therefore also wait until the
   // removal is committed. Otherwise, a new Raft leader could restore a member that believes it has left.
@@ -129,8 +130,8 @@ function advance(
   if (modern.computation === undefined) updateTargets(group, modern);
   const { owned } = report;
   const { assigned } = member;
-  // Whether the client has yet to take over some of its assigned partitions. `reconcile` may be about to revoke those
-  // partitions, so the response must then include the assignment.
+  // Whether the member has assigned partitions that its heartbeat does not report as owned yet. The client may still be
+  // acquiring those partitions while `reconcile` revokes them, so the response must include the current assignment.
   const isTaking = owned !== undefined && !isSubset(assigned.keys(), owned);
   const { hasChanged, isFull } = reconcile(group, modern, member, report);
   if (isUpdated || hasChanged) storeMember(group, modern, member, previousId);

@@ -23,7 +23,7 @@ export class Journal {
     return this.#bytes;
   }
 
-  /** The number of the last change. */
+  /** The sequence number of the most recently added change, whether or not it is committed. */
   get last(): number {
     return this.#committed + this.#changes.length;
   }

@@ -55,7 +55,8 @@ export function replyAfter(
 
 export function flushMembers(group: GroupContext, { journal }: ModernGroup): void {
   if (journal.bytes === 0 || group.isAppending("members")) return;
-  // Flush offsets first, so that a partition's new owner sees all commits accepted before the reassignment.
+  // Append the queued offset commits before the member changes. A member that takes over a partition then sees every
+  // offset that was accepted before the reassignment.
   flushOffsets(group);
   const changes = journal.oldest(limits.groupEntryBytesMax - textFieldBytes(group.id));
   const payload = encodeMembersEntry(group.id, group.generation, changes);
