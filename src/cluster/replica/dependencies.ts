@@ -2,9 +2,9 @@ import type { Clock, ConfigurationMember, JobRunner, Observer, Random } from "#b
 import type { PeerMessage } from "#cluster/raft";
 
 /**
- * Links to the other replicas. Messages may be lost, duplicated, delayed and reordered; Raft
- * repeats what matters. Received messages are passed to `Consensus.receive`.
- * `Consensus.unreachable` may report undelivered messages.
+ * The connections to the other replicas. Messages may be lost, duplicated, delayed and reordered, because Raft
+ * retransmits as needed. An implementation passes received messages to `Consensus.receive`, and may call
+ * `Consensus.unreachable` if it cannot deliver a message.
  */
 export interface Peers {
   /** Sends a message without waiting. Drops it if the link's buffer is full. */

@@ -33,7 +33,10 @@ export class FeatureLevels {
     return levelRejection(level, this.#deps);
   }
 
-  /** The highest level passed to `raise` since startup. Background work waits while the log is below this level. */
+  /**
+   * The highest feature level that a background task has requested through `raise` since startup. That task cannot do
+   * its work until the log reaches this level.
+   */
   get wanted(): number {
     return this.#wanted;
   }

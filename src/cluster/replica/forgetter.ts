@@ -26,9 +26,13 @@ export interface ForgetterDeps {
 }
 
 /**
- * The result of one attempt to shrink the erasure table. `processed` is the number of erasure ranges dropped. It includes
- * ranges that another entry replaced or dropped first, because a new attempt may then find more room. `waiting` is the
- * number of ranges whose records are gone from the log, but which cannot be dropped yet. `waitsFor` is the reason.
+ * The result of one attempt to shrink the erasure table.
+ *
+ * `processed` counts the erasure ranges that the attempt tried to delete. A range counts even if a concurrent log entry
+ * replaced or deleted it first, because another attempt may then find more room.
+ *
+ * `waiting` counts the ranges that cannot be deleted yet, although their records are gone from the log. `waitsFor`
+ * gives the reason.
  */
 interface Outcome {
   readonly processed: number;
@@ -37,17 +41,17 @@ interface Outcome {
 }
 
 /**
- * Frees space in the erasure table, which lists the offset ranges of erased records. It runs on the leader, and appends
- * entries that drop ("forget") ranges from the table. See `storage/log/topics/forgetting.ts`.
+ * Frees space in the erasure table, which lists the offset ranges of erased records. On the leader, this class appends
+ * log entries that delete ("forget") ranges from the table. See `storage/log/topics/forgetting.ts`.
  *
  * Ranges are kept until space runs low, because a backup can apply an erasure only while its range is in the table.
- * Dropping a range makes every server rewrite the segments that contain the range's removed batches. To share that
- * cost, many ranges are dropped together.
+ * After a range is deleted, every server rewrites the segments that still contain batches from that range. Many ranges
+ * are deleted together, so that one rewrite covers them all.
  */
 export class Forgetter {
   /** Set this if the log has a continuous archive. */
   archive: ErasingArchive | undefined;
-  /** The erasure table is "crowded" once it has this many ranges. Only then does the background loop drop ranges. */
+  /** The background loop deletes ranges from the erasure table only if the table has at least this many. */
   crowdedRanges: number = logLimits.erasedRangesMax / 2;
   readonly #deps: ForgetterDeps;
   readonly #loop: BackgroundLoop;
@@ -147,10 +151,12 @@ export class Forgetter {
   }
 
   /**
-   * Appends an entry that forgets those of `ranges` that are unchanged at the entry's position in the log.
+   * Appends a log entry that deletes `ranges` from the erasure table. A range is left out if another entry changes it
+   * first, for example by erasing adjacent records.
    *
-   * Forgetting a changed range would give its span an index that the archive may not have reached (see
-   * `Erasures.forget`). Servers would then drop removed batches that a point-in-time restore needs.
+   * For a changed range, `Erasures.forget` cannot look up the log index of the erasure, and would record the index of
+   * the new entry instead. The archive may not have reached that index yet. Servers would then discard batches that
+   * were removed from the log, but that the archive still needs for a point-in-time restore.
    */
   async #forgetUnchanged(ranges: readonly KnownErasure[]): Promise<void> {
     const { log, appends } = this.#deps;
@@ -166,7 +172,8 @@ export class Forgetter {
       await appends.propose({ kind: "removal", payload, verify }, {});
     } catch (error) {
       if (unchanged.length === ranges.length) throw error;
-      // Retry here, so that a range that keeps growing cannot hold up the others. Each retry has fewer ranges.
+      // Retry without the ranges that changed. Otherwise, one range that new erasures keep extending would block the
+      // deletion of all the others. The recursion ends because each retry has fewer ranges.
       if (unchanged.length > 0) await this.#forgetUnchanged(unchanged);
     }
   }

@@ -8,7 +8,10 @@ export const topicEntryBytes: number = 16 * KiB;
 
 /** The maximum number of pending appends. `proposalsBytesMax` alone would not bound the memory for tiny records. */
 export const proposalsMax = 100_000;
-/** The maximum number of appends decided in one turn of the event loop. This many take a few ms. */
+/**
+ * The maximum number of appends that the leader accepts or rejects in one event loop turn. Processing this many takes a
+ * few milliseconds.
+ */
 export const roundProposalsMax = 2_048;
 /** The round-robin quantum: how much of one subject's appends is decided or forwarded before the next subject's. */
 export const quantumAppendsMax = 128;
@@ -26,7 +29,10 @@ export const raftChunksMax = 8;
  * budget for clients, so keeping them could make requests wait.
  */
 export const raftLargeKeptMs = 5_000;
-/** The read rate per lagging follower while no commit depends on it; protects append latency. */
+/**
+ * The maximum rate at which the leader reads its log for each lagging follower, to keep append latency low. The limit
+ * is lifted if the leader needs that follower for a commit.
+ */
 export const catchUpBytesPerSecond: number = 32 * MiB;
 /**
  * If the commit index stalls for this long while entries are pending, the catch-up rate limit is lifted, because the
@@ -43,7 +49,10 @@ export const raftReadRetryMs = 1_000;
 export const raftApplyBytesMax: number = 8 * MiB;
 /** The maximum number of queued messages from other replicas. Further messages are dropped. */
 export const raftInboxMax = 4_096;
-/** A wait for a leader or a commit lasts at least two election timeouts, which grow with slow disks and networks. */
+/**
+ * Extends a timeout for finding a leader or committing an entry to at least two election timeouts. The election timeout
+ * grows when disks or networks are slow, so the result grows too.
+ */
 export function adaptedMs(waitMs: number, electionTimeoutMs: number): number {
   return Math.max(waitMs, 2 * electionTimeoutMs);
 }
@@ -58,7 +67,10 @@ export const replacedSilentMs = 10_000;
  * time, it keeps those durations instead of starting from zero.
  */
 export const absenceKeptMs = 30_000;
-/** A re-elected leader counts a replica's earlier absence only if the replica stays silent for this long. */
+/**
+ * For this long after an election, the leader ignores how long a replica was unresponsive in earlier terms. The replica
+ * may have recovered in the meantime, and needs time to respond.
+ */
 export const absenceConfirmedMs = 1_000;
 /** A learner is promoted when it has everything that was committed this long ago. */
 export const promotedBehindMs = 1_000;
@@ -153,11 +165,11 @@ export const transientReuseRatio: number = 1 / 8;
  */
 export const transientRowsRatioMax: number = 1 / 2;
 /**
- * If the `ProducerPartitions` table is below this fraction of `producerPartitionBytesMax`, it has evicted no row since
- * transient producers were last expired.
+ * A threshold for ruling out evictions from the `ProducerPartitions` table. If the table is smaller than this fraction
+ * of `producerPartitionBytesMax`, no row was evicted since transient producers were last expired.
  *
- * The table evicts rows only when it is full, and a full table cannot shrink this far without an expiry. The only other
- * way to shrink is that a new producer epoch resets a row, and the row then keeps at least 2/7 of its size.
+ * The reason is that only a full table evicts rows. Between expiries, the table shrinks only when a new producer epoch
+ * resets a row to a single batch. Such a row keeps at least 2/7 of its size, so a table that was full stays above 1/4.
  *
  * Changing this value affects stored data, because `evictedIndexMax` depends on it.
  */
@@ -187,9 +199,9 @@ export const transientExpiryIntervalMs = 10_000;
  */
 export const transientCrowdedRatio: number = 1 / 2;
 /**
- * Transient producers' quota in `ProducerPartitions` counts as full once this fraction of it is used. From then on,
- * `transientShareOfFree` rejects new rows even if there is only one client. The leader then expires idle producers
- * without the usual grace period for pending retries.
+ * The fraction of the transient producers' quota in `ProducerPartitions` at which the quota counts as full. At this
+ * usage, even a lone client reaches the `transientShareOfFree` limit and cannot add rows. To free space, the leader
+ * then expires idle producers without the usual grace period for pending retries.
  */
 export const transientFullRatio: number = transientShareOfFree / (transientShareOfFree + 1);
 /**
@@ -235,15 +247,16 @@ export const relocatedFractionMax = 0.25;
  */
 export const transactionalIdsSparedRatio: number = 1 / 100;
 /**
- * Transactional ids that were used only once are evicted first, regardless of prefix, if they make up more than this
- * fraction of a subject's ids. This is higher than `transactionalIdsSparedRatio`, so that an application that floods
- * the table is identified by its prefix before this rule applies.
+ * If more than this fraction of a client's transactional ids were used only once, those ids are evicted first, whatever
+ * their names. The value is higher than `transactionalIdsSparedRatio`, so that the rule based on name prefixes triggers
+ * earlier. That rule can single out the application that is flooding the table.
  */
 export const singleUseIdsSparedRatio: number = 1 / 10;
 /** The maximum number of subjects for which the leader caches which transactional ids to evict next. */
 export const evictionPlansMax = 100;
 /**
- * How many times one transaction can commit offsets. Each commit is a record in the entry that ends the transaction.
+ * The maximum number of consumer offset commits in one transaction. Each offset commit adds a record to the log entry
+ * that ends the transaction.
  */
 export const transactionOffsetEntriesMax = 10_000;
 /** One subject's open transactions may use this fraction of the capacity that other subjects leave free. */
@@ -337,9 +350,9 @@ export const compactionWaitMsMax: number = 7 * 24 * 60 * 60_000;
  */
 export const compactionSampleBytes: number = 1 * MiB;
 /**
- * Partitions that are due for compaction are read together in one pass over the log, as long as their combined size
- * fits in this fraction of the log's window cache. The fraction is only a half because a tiny batch occupies twice its
- * own size in the cache.
+ * Compaction reads several partitions in one scan of the log, and keeps their batches in the log's read cache
+ * (`windowCacheBytes`). The partitions' uncompacted bytes may add up to this fraction of that cache. The fraction is
+ * one half because a tiny batch occupies twice its own size in the cache.
  */
 export const compactionSharedFraction = 0.5;
 export const compactionSharedPartitionsMax = 256;
@@ -384,14 +397,17 @@ export const lossesLoggedMax = 1_000;
 export const progressReserveFraction: number = 1 / 2;
 
 /**
- * The cost of creating a topic, in proposals. It counts toward a decision round's limit, because a round blocks the event
- * loop.
+ * Creating a topic counts as this many appends toward `roundProposalsMax`. This keeps a burst of topic creations from
+ * blocking the event loop for too long.
  */
 export const proposalsPerTopic = 32;
-/** How many later proposals of a stream are scanned, to create their topics together with the first proposal's. */
+/**
+ * When an append auto-creates a topic, the leader looks at up to this many queued appends of the same stream, and
+ * creates their missing topics too. The batches of all these appends can then share one log entry.
+ */
 export const topicsAheadMax = 127;
 /**
- * The cost of creating a topic for one of those later proposals, relative to a normal creation. It is lower because all
- * these topics are passed to the log in one call.
+ * The cost of creating a topic in advance (see `topicsAheadMax`), as a fraction of `proposalsPerTopic`. Such topics are
+ * cheaper to create, because their entries are all passed to the log in one call.
  */
 export const topicAheadCost: number = 1 / 8;

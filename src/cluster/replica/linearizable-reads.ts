@@ -11,7 +11,7 @@ export interface ReadRoundsDeps {
   readonly wake: () => void;
   /** A round without a response for this long is repeated. */
   readonly roundMs: number;
-  /** The time after which a read fails. */
+  /** How long a linearizable read may wait before it fails. */
   readonly timeoutMs: () => number;
 }
 
@@ -34,9 +34,11 @@ interface ReadRound {
 }
 
 /**
- * Linearizable reads (Raft thesis 6.4). A round is one ReadIndex request, shared by all reads that arrived before the
- * turn that starts it. It never confirms a read that arrived later. If a round times out, another one starts. A late
- * response to the earlier round is still accepted, because on a slow network every response is late.
+ * Implements linearizable reads (Raft thesis 6.4). All waiting reads share one ReadIndex request, called a round. The
+ * response confirms only the reads that arrived before the request was made.
+ *
+ * If a request times out, a new one is sent. A late response to the old request is still accepted. Otherwise, no read
+ * would succeed on a network whose latency exceeds the timeout.
  */
 export class ReadRounds {
   readonly #deps: ReadRoundsDeps;

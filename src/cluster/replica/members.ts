@@ -56,8 +56,8 @@ export class Members {
   }
 
   /**
-   * Makes a learner a voter; it replaces an earlier replica with its name. Rejects with
-   * `UNAVAILABLE` if it is behind, or still copies entries that the archive has lost.
+   * Promotes a learner to voter, and removes any older replica with the same name. Rejects with `UNAVAILABLE` if the
+   * learner has not caught up, or is still copying entries that the archive has lost.
    */
   async promote(replicaId: ReplicaId): Promise<void> {
     const isComplete = !this.#learners.mayBeIncomplete || (await this.#learners.ping(replicaId));
@@ -109,7 +109,9 @@ export class Members {
     return matched !== undefined && matched >= this.#committedLately();
   }
 
-  /** Time since the last message from a replica, or since this replica started. */
+  /**
+   * The time since the last message from `replicaId`. If none has arrived, the time since the local replica started.
+   */
   silentMs(replicaId: ReplicaId): number {
     return this.#consensus.heard.silentMs(replicaId);
   }

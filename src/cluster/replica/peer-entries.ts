@@ -4,11 +4,11 @@
  *
  * One message, `fetchEntries`, serves three purposes, so that older releases can decode all of them:
  *
- * - Entries for a repair or a sparse snapshot (`ask`): `fromIndex` and `toIndex` are the first and the last. The
+ * - Entries for a repair or a sparse snapshot (`ask`): `fromIndex` and `toIndex` form an inclusive range. The
  *   response contains a prefix of that range.
- * - Entries that the archive has lost (`fromAny`): the range is reversed, so `toIndex` is the first and `fromIndex` the
- *   one after the last. The response begins with the first of them that is intact on that disk.
- * - Whether a replica is running and complete (`ping`): both are 0. The response has no entries.
+ * - Entries that the archive has lost (`fromAny`): the two fields are swapped, so the requested range is
+ *   `[toIndex, fromIndex)`. The response begins with the first entry in that range that the responder has intact.
+ * - A liveness check (`ping`, see also `isIncomplete`): both indexes are 0. The response has no entries.
  *
  * A response can contain skips (placeholders for runs of removed entries). Skips are never split, so they can begin
  * before the range and end after it.
@@ -51,7 +51,7 @@ type FetchResult = readonly Entry[] | undefined;
 /** The response of a replica whose log starts after the first requested entry. Compare it by object identity. */
 export const DELETED: readonly Entry[] = [];
 
-/** No entry has this index, so replicas of all releases respond to a request for it immediately. */
+/** A ping is a request for the entry at this index. No such entry exists, so every release responds immediately. */
 const PING_INDEX = 0;
 
 export class PeerEntries {
@@ -136,10 +136,11 @@ export class PeerEntries {
   }
 
   /**
-   * Fetches the earliest entries of the range that another voter still has on disk. Resolves with undefined if no voter
-   * has any. Throws `UNAVAILABLE` while a voter that has not responded may have earlier entries than those found.
+   * Asks the other voters for entries that the archive has lost, and returns the response that starts closest to
+   * `from`. Resolves with undefined if no voter has any entry of the range. Throws `UNAVAILABLE` while an unresponsive
+   * voter may have earlier entries than those found.
    *
-   * If a voter's response begins after `from`, the next voter is asked only for the entries missing before it.
+   * If a response starts after `from`, the next voter is asked only for the gap between `from` and that response.
    */
   async fromAny({ from, to }: IndexRange): Promise<ReplicaEntries | undefined> {
     const { log, consensus } = this.#deps;
@@ -156,8 +157,8 @@ export class PeerEntries {
     let found: ReplicaEntries | undefined;
     let end = to;
     let hasAllResponses = true;
-    // Ask the leader first, because the loop can end early and the leader must see the request. The request prompts its
-    // archive writer to check the pack that should contain these entries (see `doubt`).
+    // Ask the leader first, so that it gets the request even if the loop ends early. The request tells the leader that
+    // these entries are missing from the archive, and the leader then checks the affected pack (see `tiering.doubt`).
     const rankOf = ({ replicaId }: ConfigurationMember): number =>
       Number(replicaId !== consensus.leader);
     for (const { replicaId, name: server } of voters.toSorted((a, b) => rankOf(a) - rankOf(b))) {
@@ -245,7 +246,8 @@ export class PeerEntries {
     const others = this.#otherVoters();
     const responses = await Promise.all(others.map((voter) => this.ping(voter.replicaId)));
     const atMs = clock.monotonic();
-    // A voter may have been up while no pings were sent, so restart the silence timers after a long pause.
+    // If the previous pings were long ago, a voter that missed both those and the current pings may have been running
+    // in between. So measure each voter's downtime from zero again.
     if (ageMs > limits.silentVoterWaitMs) this.#silentSinceMs.clear();
     const silent = others.filter((_, at) => !responses[at]).map((voter) => voter.replicaId);
     this.#silentSinceMs = new Map(silent.map((id) => [id, this.#silentSinceMs.get(id) ?? atMs]));
@@ -282,7 +284,8 @@ export class PeerEntries {
       : this.#read(fromIndex, toIndex, to);
     const entries = await reading.catch((error: unknown) => {
       if (!(error instanceof ProglogError)) throw error;
-      // An empty response can make readers skip lost entries permanently, so a temporary failure sends no response.
+      // If the request is for entries that the archive has lost, do not respond after a temporary read failure. An
+      // empty response would mean that this replica lacks them too, and readers could then skip them permanently.
       return isForLost && error.code === "UNAVAILABLE" ? undefined : [];
     });
     if (this.#isClosed || entries === undefined) return;

@@ -29,12 +29,12 @@ export class RangeEraser {
   }
 
   /**
-   * Erases the content of records permanently; see `EraseRecords` of the protocol. It first does a dry run in memory,
-   * because a committed erasure cannot be revoked, and each server must be able to carry it out. `prepare` runs between
-   * these checks and the erasure.
+   * Erases the content of records permanently; see `EraseRecords` in the protocol. A committed erasure cannot be
+   * revoked, and every server must be able to apply it, so this method first does a dry run in memory. `prepare` is
+   * called after the dry run, and before the erasure is proposed.
    *
-   * Rejects with `UNKNOWN_LOG`, with `OFFSET_OUT_OF_RANGE` unless all of the records were appended, and with the errors
-   * of `tryErasure`.
+   * Rejects with `UNKNOWN_LOG` if the partition does not exist, and with `OFFSET_OUT_OF_RANGE` if the range includes
+   * offsets that have not been appended. Errors from `tryErasure` are passed on.
    */
   async eraseRecords(
     of: TopicPartition,

@@ -5,11 +5,11 @@ import type { Log } from "#storage/log";
 import { encodeConfigurationEntry } from "#cluster/raft";
 
 /**
- * Makes a replica the only voter of its log, at the operator's request, after a majority was permanently lost.
- * Everything on its disk becomes committed.
+ * Makes a replica the only voter of its log, at the operator's request, after a majority was permanently lost. Every
+ * entry on its disk becomes committed.
  *
- * Reads of damaged records still fail with `DATA_LOSS`. The same happens if the other replicas had removed records and
- * merged their segments, and this replica received neither those records nor the entry that removed them.
+ * Reads of damaged records still fail with `DATA_LOSS`. So do reads of records for which this replica received only
+ * skip entries, unless it also received the later entry that removed those records.
  *
  * The new configuration entry has a new term and must not reach replicas of the old cluster, so the caller first
  * assigns a new cluster id. An interrupted recovery is repeated from the start.

@@ -17,14 +17,14 @@
  *      │ │ a start finds damage, and stores `damaged` in `raft.state`
  *      │ ▼
  *      │ damaged ──► repaired, not cured ──┐    repaired: no committed entry is damaged
- *      │    └──────► cured, not repaired ──┤    cured: it has an entry that the leader has
- *      │                                   │           committed without it since this start
+ *      │    └──────► cured, not repaired ──┤    cured: it has received an entry that the other
+ *      │                                   │           voters committed after its last restart
  *      └── both: `damaged` is cleared ◄────┘
  * ```
  *
  * A running replica keeps its vote, because it still knows its term, its vote and its last entry. After a restart, it
- * cannot know whether the damage has destroyed some of that state too (`openStorage`). A sole voter is never marked,
- * because no leader could cure it. It repairs from its archive, if it has one.
+ * cannot know whether the damage has destroyed some of that state too (`openStorage`). A sole voter is never marked
+ * `damaged`, because clearing the flag requires another server as leader. It repairs from its archive, if any.
  *
  * In every state, an _attempt_ runs `repairRetryMs` after the previous one, and repairs at most one segment from one
  * _source_. After a failure, the next source is used: the leader, the other voters, the archive, and then the leader
@@ -131,11 +131,11 @@ export interface RepairDeps {
    * treats those entries as absent (`visibleEnd`).
    */
   readonly keepIndex: () => number;
-  /** Runs work on the log's files while nothing is appended. */
+  /** Runs a function that modifies the log's files, and blocks appends until the function has finished. */
   readonly exclusively: Exclusively;
   /** Called after a repair leaves no committed entry damaged, and by each attempt that finds none damaged. */
   readonly onRepaired: () => void;
-  /** Called if this disk has failed, so that further attempts cannot succeed. */
+  /** Called if the local disk has failed. No further repair attempt can succeed after that. */
   readonly onFailed: (error: ProglogError) => void;
   /** Called after each attempt, because `lacksTopics` may have changed. */
   readonly onTried: () => void;
@@ -152,7 +152,10 @@ interface Failures {
   stuckAtIndex?: number | undefined;
 }
 
-/** Restores damaged entries from other copies of the log, and reports which operations must wait for the repair. */
+/**
+ * Restores damaged entries from other replicas or the archive. It also tells the replica whether appends
+ * (`holdsAppends`) and reads (`lacksTopics`) must wait for the repair.
+ */
 export class Repair {
   readonly #deps: RepairDeps;
   readonly #loop: BackgroundLoop;
@@ -178,9 +181,9 @@ export class Repair {
   }
 
   /**
-   * Whether the committed topic table is incomplete, because it was built without damaged entries that a repair may
-   * still restore. A sole voter can repair only from its archive. After two failed attempts, it stops waiting and
-   * continues without those entries.
+   * Whether the committed topic table may be wrong, because damaged entries were skipped when it was built, and a
+   * repair may still restore them. A sole voter can restore entries only from its archive. After two failed attempts,
+   * the sole voter uses the table as it is.
    */
   get lacksTopics(): boolean {
     return this.#awaitsSkippedEntries || this.#deps.log.committedTopics.lacksEntries;
@@ -202,8 +205,8 @@ export class Repair {
   }
 
   /**
-   * Whether a repair may still succeed for some damaged range that readers need. A range counts as repairable until
-   * every source has failed twice to supply it.
+   * Whether a repair may still succeed for a damaged range of entries that readers need. A range counts as repairable
+   * until each source (the other voters and the archive) has failed twice to supply it.
    */
   get hasUntriedSources(): boolean {
     const visible = new Set(this.#deps.log.repairs.damage);
@@ -274,17 +277,18 @@ export class Repair {
       await this.#checkSourceHas(next, source);
       if (!(await log.repairs.run(source, keepIndex(), exclusively, fromIndex))) return;
       this.#failures.delete(fromIndex);
-      // Make a follower reload the Raft terms of its entries. It does so after every `exclusively` call, but repairing
-      // a sealed segment does not trigger that reload, so run an empty task here.
+      // A follower must now reload its cached entry terms, which happens at the end of each `exclusively` call. The
+      // repair of a sealed segment does not trigger that reload, so call `exclusively` with a no-op.
       await exclusively(() => Promise.resolve());
       observer.count("log_segments_mended_total");
       observer.log("info", "replica.segment-mended");
       if (!this.isNeeded()) onRepaired();
     } catch (caught) {
-      // An attempt also counts as failed if the segment was truncated or replaced while it ran. The next attempt looks
-      // up the damaged range again, and keeps this failure count only if the range still starts at the same index.
+      // Count every error as a failed attempt, even if the cause is that the segment was truncated or replaced during
+      // the repair. If the damage now starts at a different index, `#nextTarget` discards the count.
       const error = problemOf(caught);
-      // A range that no source has would otherwise be logged twice a second, forever.
+      // Stop logging once every source has failed twice. An unrepairable range would otherwise cause two warnings per
+      // second, forever.
       const isLogged = this.#isUntried(next);
       failures.count += 1;
       this.#failures.delete(fromIndex);

@@ -177,7 +177,10 @@ export class ReplicaPartition {
     });
   }
 
-  /** Clients retry `UNAVAILABLE` but not `DATA_LOSS`, so a loss is reported only when repair has failed. */
+  /**
+   * Converts `DATA_LOSS` to `UNAVAILABLE` while a repair may still restore the records. Clients retry after
+   * `UNAVAILABLE`, but give up after `DATA_LOSS`.
+   */
   #temporaryIfRepairable(error: unknown): unknown {
     if (!(error instanceof ProglogError) || error.code !== "DATA_LOSS") return error;
     if (!this.#deps.repair.hasUntriedSources || "cold" in error.details) return error;

@@ -384,7 +384,7 @@ export class Replica implements AsyncDisposable {
    */
   #reportIfRepaired(): void {
     if (!this.#consensus.damaged || this.repair.isNeeded()) return;
-    // A repaired entry may have advanced the log start, so trim the log to that start again.
+    // One of the restored entries may have advanced the log start, so delete any segments before the log start.
     this.#consensus.trim();
     this.#consensus.repaired();
   }
@@ -412,12 +412,15 @@ export class Replica implements AsyncDisposable {
     this.#tellChange();
   }
 
-  /** Notifies the change listeners if the configuration has changed, or the leader has become ready to change it. */
+  /**
+   * Notifies the change listeners if the Raft configuration or `Consensus.isEstablished` has changed. `isEstablished`
+   * matters because a new leader cannot change the membership until it has committed an entry.
+   */
   #configured(): void {
     const { configuration, isEstablished } = this.#consensus;
     if (configuration === this.#configuration && isEstablished === this.#wasEstablished) return;
     this.#configuration = configuration;
-    // A replica that was alone now has other replicas to repair from.
+    // Make sure that the repair loop runs: a former sole voter may now have peers to fetch intact entries from.
     if (!this.#consensus.isAlone) this.repair.start();
     this.#tellChange();
   }

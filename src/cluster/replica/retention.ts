@@ -127,7 +127,7 @@ export class Retention {
     return { retentionBytes, retentionMs };
   }
 
-  /** The limit for the size of all segments that this replica applies while it leads; 0: none. */
+  /** The limit on the total size of all segments, or 0 for no limit. This replica enforces it only as the leader. */
   get totalBytesMax(): number {
     return this.#deps.total?.bytesMax ?? 0;
   }
@@ -304,8 +304,8 @@ export class Retention {
       if (this.#appends.isLeading && planned() === undefined) await this.#expire();
       const { hasTopics, finished, backlogs } = await this.#removals.survey();
       this.#appends.admitsProgress = hasTopics;
-      // A leader running an older release may have stored `retention.unfinished=keep` without raising the feature
-      // level.
+      // Topics with `retention.unfinished=keep` need `KEEP_UNFINISHED_LEVEL`. A leader of an older release may have
+      // stored that setting without raising the feature level, so raise the level now.
       if (hasTopics && this.#log.control.featureLevel < KEEP_UNFINISHED_LEVEL) {
         await this.#deps.levels.raise(KEEP_UNFINISHED_LEVEL);
       }

@@ -53,14 +53,14 @@ export class TotalRetention {
   readonly #deps: TotalRetentionDeps;
   readonly #options: TotalRetentionOptions;
   /**
-   * The log index before which the latest cut (size-based deletion) deleted records. It only affects when the next cut
-   * happens. It need not be persisted, because each cut covers the whole log before its own index.
+   * The latest size-based deletion removed the records before this log index. The value only affects when the next
+   * deletion happens. Losing it in a restart is harmless, because every deletion starts at the beginning of the log.
    */
   #cutIndex = 0;
   /**
-   * Like `#cutIndex`, but for the latest deletion that fully succeeded: it left no unfinished records behind, and no
-   * rewrite of consumer group state failed. While this index is below `#cutIndex`, retention passes retry the remaining
-   * work. The two indexes are separate so that an incomplete deletion does not delay new ones.
+   * Like `#cutIndex`, but counts only deletions that completed (see `#carryOut`). While this index is below
+   * `#cutIndex`, each retention pass retries the incomplete deletion. The two indexes are separate so that these
+   * retries do not delay new deletions.
    */
   #completeIndex = 0;
 
@@ -70,7 +70,7 @@ export class TotalRetention {
     deps.observer.count("retention_total_deleted_records_total", 0);
   }
 
-  /** Makes at most one cut. If the cut fails partway, the next pass retries the remaining work. */
+  /** Deletes the oldest records if the log is too large. If that fails partway, the next call retries the rest. */
   async pass(finished: FinishedOffsets = NOTHING_FINISHED): Promise<void> {
     const { log, appends, observer } = this.#deps;
     if (!appends.isLeading) {
@@ -101,8 +101,8 @@ export class TotalRetention {
   }
 
   /**
-   * Plans the removals for partitions that must keep unfinished records from before the cut. Each removal covers only
-   * the records that all consumer groups have finished.
+   * Plans the removals for partitions in which `retention.unfinished=keep` protects some of the records that are due
+   * for deletion. Each removal covers only the records that all consumer groups have finished.
    */
   async #finishedIn({ held = [] }: TotalCut, finished: FinishedOffsets): Promise<Removal[]> {
     const removals: Removal[] = [];
@@ -115,8 +115,8 @@ export class TotalRetention {
   }
 
   /**
-   * Deletes the records before the cut. Resolves with false if old segments are still needed, because they contain
-   * unfinished records, or consumer group state whose rewrite failed.
+   * Deletes the records before the log index `cut.index`. Resolves with false if some old segments must stay: either a
+   * consumer group has not finished their records, or copying group state out of them failed.
    */
   async #carryOut(cut: TotalCut, removals: readonly Removal[]): Promise<boolean> {
     const { log, remove } = this.#deps;
@@ -145,9 +145,9 @@ export class TotalRetention {
   }
 
   /**
-   * Rewrites the records that must survive a cut (group state and compacted topics) at the end of the log, so that the
-   * segments before the cut can be deleted. This is needed only below `SPARSE_LEVEL`. From that level on, segment
-   * merges reclaim the space without moving the records.
+   * Copies consumer group state and compacted topics to the end of the log, so that their old segments can be deleted
+   * without losing these records. This is needed only below feature level `SPARSE_LEVEL`. From that level on, merging
+   * segments frees the space instead.
    */
   async #moveKept({ internalTopics, compacted }: TotalCut): Promise<boolean> {
     let isComplete = true;
@@ -166,9 +166,9 @@ export class TotalRetention {
   }
 
   /**
-   * Rewrites compacted partitions at the end of the log, so that their old segments can be deleted. If their total size
-   * is large, rewriting them would push the log over its size limit again. In that case they stay in place, and
-   * `Reclaim` shrinks their segments instead.
+   * Copies compacted partitions to the end of the log, so that their old segments can be deleted. Does nothing if the
+   * compacted partitions are large in total, because copying would push the log over its size limit again. `Reclaim`
+   * then shrinks the old segments instead.
    */
   #relocate(partitions: readonly Partition[]): void {
     if (partitions.length === 0) return;

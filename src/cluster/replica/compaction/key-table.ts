@@ -80,7 +80,7 @@ export class KeyTable {
   /** The same memory as `#words`. */
   #bytes: Uint8Array;
   #countMax = 0;
-  /** The second result of `#hash`. */
+  /** The hash that selects a key's slot. `#hash` sets it as a side effect. */
   #slotHash = 0;
 
   constructor(state: KeyTableState) {
@@ -111,7 +111,7 @@ export class KeyTable {
     return state.recordBytes * ((HASHES - state.hashesFrom) / (state.hashesTo - state.hashesFrom));
   }
 
-  /** Whether no keys are left for another pass. */
+  /** Whether the current hash range extends to the highest hash, so that no further pass over the records is needed. */
   get isLastHashRange(): boolean {
     return this.#state.hashesTo === HASHES;
   }

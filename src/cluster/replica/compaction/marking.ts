@@ -32,7 +32,7 @@ export interface Tally {
   removedRecords: number;
   keptBytes: number;
   recordBytes: number;
-  /** The number of records without a key that are kept and were not in the previous copy. */
+  /** The number of surviving keyless records, excluding those that an earlier compaction already copied. */
   newKeylessRecords: number;
   hasNewTombstone: boolean;
   passes: number;

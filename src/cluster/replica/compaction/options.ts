@@ -25,7 +25,7 @@ export interface CompactionOptions {
    * is how many more bytes it may copy, per topic and hour. Default: 0, which means no limit.
    */
   readonly extraBytesPerHour?: number | undefined;
-  /** Without codecs, a round ends before the first compressed batch. */
+  /** If unset, compaction cannot decompress batches, so it stops at a partition's first compressed batch. */
   readonly codecs?: CompactionCodecs | undefined;
   /** Default: the memory is not counted. */
   readonly memory?: CompactionMemory | undefined;

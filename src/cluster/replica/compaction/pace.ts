@@ -58,7 +58,7 @@ export class Pace {
   #restMs = 0;
   #appendedRecords: number;
   #busyUntil = -Infinity;
-  /** The monotonic time from which the rate limit allows the next write of the copy. */
+  /** The earliest time, on the monotonic clock, at which the rate limit allows another write to the compacted copy. */
   #copiedUntil = -Infinity;
 
   constructor(deps: PaceDeps, loop: BackgroundLoop) {

@@ -17,12 +17,15 @@ export function resizableWords(length: number, lengthMax: number): Resizable {
   return new ResizableBuffer(4 * Math.min(length, lengthMax), { maxByteLength: 4 * lengthMax });
 }
 
-/** A view of fixed length, which is faster than one that follows the buffer. */
+/** Returns a view of the buffer at its current size. A fixed-length view is faster than a length-tracking view. */
 export function wordsIn(buffer: Resizable): Int32Array {
   return new Int32Array(buffer, 0, buffer.byteLength / 4);
 }
 
-/** Returns a view of all words. New ones are 0, and take memory only when they are written. */
+/**
+ * Grows the buffer to `length` 32-bit words, and returns a view of the whole buffer. The added words are 0, and use no
+ * physical memory until they are written.
+ */
 export function growWords(buffer: Resizable, length: number): Int32Array {
   buffer.resize(4 * length);
   return wordsIn(buffer);

@@ -46,8 +46,8 @@ import { Spans } from "./spans.ts";
 import type { Span } from "./spans.ts";
 
 /**
- * Compaction merges older and newer records into one batch, which delays the deletion of the older ones. The delay is
- * limited to this fraction of `retention.ms`.
+ * The maximum age difference between records that compaction merges into one batch, as a fraction of `retention.ms`.
+ * Older records expire only with the rest of their batch, so this limits how much merging delays their deletion.
  */
 const PERIOD_FRACTION = 1 / 16;
 
@@ -100,7 +100,7 @@ export type RoundResult =
 /** The result of marking, apart from the bitmap of removed records. */
 interface Marked {
   readonly extent: Extent;
-  /** The spans that together contain every surviving record. */
+  /** The ranges of batches that the copy phase must read. No record outside them survives compaction. */
   readonly spans: readonly Span[];
   readonly tally: Readonly<Tally>;
 }
@@ -111,8 +111,8 @@ interface Extent {
   endOffset: number;
   last: Source | undefined;
   /**
-   * `ownBytes` is the original size of the batches that have never been compacted before. `hiddenBytes` counts only
-   * those of these batches that contain no record visible to consumers.
+   * `ownBytes` is the total original size of the batches that are being compacted for the first time. `hiddenBytes` is
+   * the part of `ownBytes` that comes from batches in which consumers see no record.
    */
   ownBytes: number;
   hiddenBytes: number;
@@ -168,8 +168,8 @@ export class RunningCompactionRound {
   #rejection: ProglogError | undefined;
 
   /**
-   * `companions` are the partitions that will be compacted next. This round's reads also cache their batches (see
-   * `groupsForOneScan`).
+   * `companions` are the partitions that will be compacted next. While this round reads its own partition, the log also
+   * caches the companions' batches, so that they need no separate scan (see `groupsForOneScan`).
    */
   constructor(
     deps: CompactorDeps,
@@ -294,8 +294,9 @@ export class RunningCompactionRound {
       lowestOffset: this.#lowestOffset,
       ownLowestOffset: this.#ownLowestOffset,
       expiredOffset: Math.min(expiredOffset, lastOffset),
-      // If the current copy has no `delete.retention.ms` timer, treat its tombstones as new too. It can contain one
-      // that started no timer because it was the partition's last record (see `#switch`).
+      // Tombstones from this offset on still need their `delete.retention.ms` timer to be started. If the existing
+      // compacted copy has no timer, include the copy's tombstones. The copy can contain a tombstone without a timer,
+      // because `#switch` starts none for the partition's last record.
       newTombstonesOffset: partition.copy?.state.tombstones ? this.#ownLowestOffset : 0,
       erased: log.committedTopics.table.erasures.within(this.of, range),
       stepBytes: limits.stepBytes,
@@ -361,7 +362,10 @@ export class RunningCompactionRound {
     if (record !== extent.spans.recordCount) throw otherRecords();
   }
 
-  /** Runs marking jobs until the feeder is empty. `fed` is the offset range of the batches in the feeder. */
+  /**
+   * Finds the records to remove in all batches that are queued in `#feeder`, which may take several worker-thread jobs.
+   * `fed` is the offset range of those batches.
+   */
   async #markFed(
     marker: Marker,
     all: MarkingRules,
@@ -532,9 +536,9 @@ export class RunningCompactionRound {
       endOffset === nextOffset
         ? appendedBytes
         : Math.min(appendedBytes, partition.removedBytes + ownBytes);
-    // A compacted copy has only one `delete.retention.ms` timer. If the new copy still contains old tombstones for
-    // which the timer is running, carry the timer over. It restarts for newer tombstones only after the old ones are
-    // removed.
+    // All tombstones of a compacted copy share one `delete.retention.ms` timer. If the running timer still covers a
+    // tombstone in the new copy, keep that timer. Newer tombstones get a timer only after a later compaction has
+    // removed the covered ones.
     const tombstones = firstTombstone < (keptTombstones?.offset ?? 0) ? keptTombstones : undefined;
     // Start no timer if the only tombstone is the partition's last record. Compaction always keeps that record, so an
     // idle partition would be compacted in vain each time the timer expired.
@@ -544,7 +548,7 @@ export class RunningCompactionRound {
     await this.#propose({ step: { kind: "switch", ...this.of, ...fields }, startsTombstones });
   }
 
-  /** Deletes the unfinished copy. If that fails, the next search for due rounds cleans it up. */
+  /** Deletes the partly written compacted copy. If that fails, the compactor's next periodic scan deletes the copy. */
   async #cancel(): Promise<void> {
     const copyId = this.#copyId;
     if (copyId === undefined || this.#isClosed) return;
@@ -595,7 +599,8 @@ export class RunningCompactionRound {
   /** The reason why the round is obsolete; undefined if the error is a real failure. */
   #whyObsolete({ code }: ProglogError): string | undefined {
     if (this.#isClosed) return "the server is stopping";
-    // A full disk also ends the leader's term, so check for it first to report it as a failure.
+    // Check for a full disk before checking leadership. A full disk makes the leader step down, so the next check would
+    // report this real failure as a harmless leader change.
     if (code === "RESOURCE_EXHAUSTED") return undefined;
     if (!this.#leads) return "the leader's term has ended";
     const isSame = basisOf(this.#deps.log.topics, this.of) === this.#plan.basis;

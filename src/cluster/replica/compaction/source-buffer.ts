@@ -34,8 +34,8 @@ export function emptySourceBuffer(): SourceBuffer {
 }
 
 /**
- * Copies a batch into the buffer. Yields the work done, in bytes. `usualBytes` is the size at which the caller empties
- * the buffer.
+ * Copies a batch into the buffer, and yields the work done, in bytes. `usualBytes` is how much the caller normally adds
+ * before it drains the buffer, and limits how much spare capacity is allocated.
  */
 export function* addSource(
   buffer: SourceBuffer,
@@ -57,7 +57,7 @@ export function* addSource(
   buffer.end = end;
 }
 
-/** Removes the oldest batch. It is a view, and valid until the next `addSource`. */
+/** Dequeues the oldest batch. The result shares the buffer's memory, so the next `addSource` invalidates it. */
 export function takeSource(buffer: SourceBuffer): SourceBatch | undefined {
   if (buffer.end === 0) return undefined;
   const head = new DataView(buffer.bytes.buffer, buffer.start);

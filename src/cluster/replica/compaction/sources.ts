@@ -23,8 +23,8 @@ export function isUndecodable(error: unknown): error is ProglogError {
 }
 
 /**
- * The consecutive batches of a range, in groups. The next group is read while the caller works on one.
- * Throws `DATA_LOSS` if offsets are missing.
+ * Yields the batches of an offset range in order, one array per read. The next read runs while the caller processes the
+ * current array. Throws `DATA_LOSS` if offsets are missing.
  */
 export async function* batchesIn(
   records: Pick<CommittedPartition, "readFound">,

@@ -210,7 +210,7 @@ export class Consensus {
   get agreedIndex(): number {
     return this.damaged ? this.#commitIndex : Math.max(this.#core.commitIndex, this.#commitIndex);
   }
-  /** The term of an entry; undefined if it is compacted or does not exist. */
+  /** The term of the entry at `index`; undefined if the index is before the start or after the end of the log. */
   termAt(index: number): number | undefined {
     return this.#core.termAt(index);
   }
@@ -345,12 +345,12 @@ export class Consensus {
   }
 
   /**
-   * Runs work that changes the log's files, and blocks appends meanwhile. Afterwards, a follower reloads its cache of
-   * entry terms, because the work may have restored lost entries.
+   * Runs `work`, which modifies the log's files, and blocks appends meanwhile. A follower then reloads its cached entry
+   * terms, because `work` may have restored lost entries.
    *
-   * A leader does not reload the cache, and instead corrects it as it reads entries. A reload guesses the terms of
-   * damaged entries. If it guessed the leader's own term, a follower could wrongly conclude that its log has diverged
-   * (see `contradictedIndex`).
+   * A leader skips the reload, and corrects cached terms as it reads entries. A reload has to guess the terms of
+   * damaged entries, and could wrongly guess the leader's current term. Followers trust that term, so they could
+   * conclude that their logs have diverged (see `contradictedIndex`).
    */
   readonly exclusively: Exclusively = (work) =>
     this.#persister.exclusively(() =>
@@ -530,7 +530,7 @@ export class Consensus {
     }
   }
 
-  /** Storage has loaded entries that were unavailable. */
+  /** Tells the Raft core that `RaftStorage` has finished loading entries that the core requested earlier. */
   #entriesAvailable(): void {
     if (this.#isStopped) return;
     this.#core.reportEntriesAvailable();
@@ -668,8 +668,8 @@ export class Consensus {
     this.#wasLeader = false;
     this.#core = this.#newCore();
     this.#mail.forget();
-    // If a configuration was being saved when the old core stopped, the new core starts with it and does not apply its
-    // entry again. So update the peer connections and the tick timer here.
+    // Update the peer connections and the tick timer, in case the old Raft core stopped while a configuration change
+    // was being saved. The new core starts with the saved configuration, so it never reports that change.
     this.#configured();
     this.#isStopped = false;
     this.#handler?.coreRestarted();
@@ -729,9 +729,9 @@ export class Consensus {
 interface ConsensusHandler {
   /** Called in each turn after the input was processed. */
   turn(): void;
-  /** This replica leads and has nothing to write: decide the pending proposals. */
+  /** Called when this replica is the leader and has no pending write. The handler then processes queued proposals. */
   decide(): void;
-  /** A majority has the log up to `index`; it is applied next. */
+  /** Called when a majority has stored the entries up to `index`, before this replica applies them. */
   agreed(index: number): void;
   /** The commit index has advanced, and the entries are applied. */
   committed(): void;

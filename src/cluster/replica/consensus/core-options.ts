@@ -22,7 +22,7 @@ export function coreOptions(parts: {
     preVote: true,
     checkQuorum: true,
     stepDownOnRemoval: true,
-    // `Forwarder` forwards appends instead of the core, because forwarding needs to know each append's caller.
+    // The Raft core does not know which caller made an append, so `Forwarder` does the forwarding instead.
     forwardProposals: false,
     messageBytesMax: baseLimits.raftMessageBytesMax,
     committedBytesMax: limits.raftApplyBytesMax,

@@ -20,13 +20,13 @@ export interface MailDeps extends Pick<ReplicaPorts, "peers" | "clock" | "observ
   readonly core: () => Raft;
   readonly timing: ReplicaTiming;
   readonly log: Pick<Log, "space">;
-  /** The offset after an entry, if it is in memory. */
+  /** Returns the next record offset after the entry at `index`, or undefined if that would take a disk read. */
   readonly offsetAfter: (index: number) => number | undefined;
   /**
    * Called when the leader's commit index shows that this replica has lost acknowledged entries.
    */
   readonly onStateLost: () => void;
-  /** Called for each message that the core rejects because its log has diverged. */
+  /** Called whenever the Raft core rejects a leader's message for contradicting a locally committed entry. */
   readonly onDiverged: (index: number) => void;
 }
 
@@ -60,7 +60,10 @@ export class Mail {
     this.#peers.send({ kind: "raft", log: this.#deps.name, from, to, freeBytes, message });
   }
 
-  /** Passes a message to the core, unless its entries do not continue the log. */
+  /**
+   * Passes a received message to the Raft core. Drops the message if its sender is inconsistent, or if the indexes or
+   * offsets of its entries are not consecutive.
+   */
   take(envelope: RaftEnvelope): void {
     const { from, message, freeBytes } = envelope;
     if (message.from !== from) {
@@ -94,7 +97,9 @@ export class Mail {
     this.#absences.heard(from);
   }
 
-  /** Time since the last message from a replica, or since this replica started. */
+  /**
+   * The time since the last message from `replicaId`. If none has arrived, the time since the local replica started.
+   */
   silentMs(replicaId: ReplicaId): number {
     const since = this.#heardAt.get(replicaId) ?? this.#startedAt;
     return this.#deps.clock.monotonic() - since;
@@ -146,7 +151,7 @@ export class Mail {
     }
   }
 
-  /** Clears the reported state when leadership changes. */
+  /** Discards the peers' free space reports and the snapshot timeouts. Call this when leadership changes. */
   forget(): void {
     this.#freeBytes.clear();
     this.#markersSentAt.clear();

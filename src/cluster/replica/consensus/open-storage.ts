@@ -46,15 +46,15 @@ export async function openStorage(
   const end = visibleEnd(log, damaged, commitIndex);
   const initial = isAlone ? firstState(log, hard, replicaId) : initialState(hard, commitIndex);
   const storage = await RaftStorage.open(withFields(deps, { onAvailable }), initial, end);
-  // Loading the terms can reveal more damage, and the log guesses the terms of damaged entries. At or above the commit
-  // index, a wrong guess would look like a conflict with the leader, and this replica would truncate entries that it
-  // has acknowledged. So check for damage again.
+  // Check for damage again, because `RaftStorage.open` may have found more while reading the entry terms. The log has
+  // to guess the term of a damaged entry. At or above the commit index, a wrong guess would look like a conflict with
+  // the leader's log, and this replica would truncate entries that it has acknowledged.
   if (log.repairs.damage.some(({ toIndex }) => toIndex >= commitIndex)) {
     storage.cut(visibleEnd(log, await markIfDamaged(log, hard, replicaId), commitIndex) + 1);
   }
-  // `lacked` is a range of entries that was missing when `startAsOf` rebuilt the committed topic table. The rebuild
-  // does not register the range for repair, but a failed read does, so read the range's first entry. Do this after
-  // `markIfDamaged`, which would otherwise see the damage and stop this replica from voting.
+  // `startAsOf` had to rebuild the committed topic table without the entries in `lacked`, so they must be repaired. The
+  // log schedules a repair when a read fails, so try to read the first of them. This must come after `markIfDamaged`,
+  // which would otherwise see the damage and stop this replica from voting.
   if (lacked !== undefined && lacked.fromIndex <= commitIndex) {
     await intactEntry(log, lacked.fromIndex);
   }
@@ -125,8 +125,9 @@ export async function offsetAfter(log: Log, index: number): Promise<number> {
   const local = log.tiering.localFrom(index).start;
   if (local.index > index) return local.offset;
   const entry = await intactEntry(log, index);
-  // A skip entry stands for a range of dropped entries. If `entry` is one, the commit index is always the last index of
-  // that range, because the `.side` file after a sparse segment marks the whole segment as committed.
+  // `entry` may be a skip entry, which stands for several dropped entries. The offset after it is the right result only
+  // if `index` is the last of those entries. That always holds for the commit index, because the next segment's side
+  // file marks a sparse segment as committed in full.
   if (entry !== undefined && indexAfter(entry) === index + 1) return cursorAfter(entry).offset;
   return offsetInDamage(log.repairs.damage, index) ?? log.records.lowestOffset;
 }

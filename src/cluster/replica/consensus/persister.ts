@@ -17,8 +17,8 @@ export interface PersisterDeps {
   /** Called when a task is durable, in the order of tasks. */
   readonly onDurable: (task: StorageAppend) => void;
   /**
-   * The log has rejected a sparse snapshot, and is unchanged. All tasks were dropped, because they depend on the sparse
-   * snapshot.
+   * Called if the log refuses to install a sparse snapshot. The log is unchanged. All queued storage tasks have been
+   * discarded, because they assume that the snapshot was installed.
    */
   readonly onRejected: () => void;
   /** `RESOURCE_EXHAUSTED`: the log truncated its unsynced tail. Any other error: the log has failed. */
@@ -37,21 +37,22 @@ interface ExclusiveWork {
 }
 
 /**
- * Makes the core's storage tasks durable, in order. Tasks that only append are passed to the log immediately, so that
- * those that arrive during an fsync share the next one. Tasks that change term or vote, truncate, or install a marker
- * or a sparse snapshot run alone. Therefore an fsync of truncated entries can never acknowledge the entries that
- * replaced them.
+ * Makes the Raft core's storage tasks durable, in order. A task that only appends entries is passed to the log
+ * immediately, so that tasks that arrive during an fsync share the next fsync.
+ *
+ * A task that changes the term or vote, truncates the log, or installs a snapshot never overlaps with another task.
+ * Otherwise, an fsync that began before a truncation could be taken as proof that the replacement entries are durable.
  */
 export class Persister {
   readonly #log: PersisterLog;
   readonly #hard: HardStateKeeper;
   readonly #deps: PersisterDeps;
   #waiting: StorageAppend[] = [];
-  /** Tasks passed to the log, in order. A task is reported only after its predecessors. */
+  /** The storage tasks that were passed to the log and await `onDurable`, which is called in this order. */
   #syncing: Syncing[] = [];
   #exclusive: ExclusiveWork | undefined;
   #alone = false;
-  /** The last task that ran alone. */
+  /** Resolves when the latest task that needed exclusive access to the log has finished. */
   #ranAlone: Promise<void> = Promise.resolve();
   /** Incremented when all tasks are dropped. Results of earlier tasks are then ignored. */
   #life = 0;
@@ -111,8 +112,8 @@ export class Persister {
   }
 
   /**
-   * Call this after `restart` to wait until earlier operations have stopped modifying the log. Even after rejecting an
-   * entry, the log may still be truncating the entries before it. Resolves with the error if the log has failed.
+   * Call this after `restart` to wait until earlier operations have stopped modifying the log. When an append fails,
+   * the log may still be rolling back earlier unsynced entries. Resolves with the error if the log has failed.
    */
   async settled(): Promise<ProglogError | undefined> {
     await this.#ranAlone;
@@ -245,7 +246,8 @@ export class Persister {
     }
     await this.#hard.idle();
     this.#hard.reload();
-    // Restore the snapshot's configuration if a save during the installation overwrote it with the previous one.
+    // A concurrent write of the hard state may have replaced the snapshot's Raft configuration with the older
+    // configuration. If so, save the snapshot's configuration again.
     const { configuration, configurationIndex } = marker;
     if (
       marker.sparseSnapshot !== undefined &&

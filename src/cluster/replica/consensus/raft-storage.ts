@@ -84,8 +84,8 @@ export class RaftStorage implements Storage {
   }
 
   /**
-   * `end` is the last visible index. It is lower than the log's last index if the entries after it
-   * are damaged.
+   * Loads the entry terms and creates the storage. The Raft core sees `end` as the last index of the log. `end` is
+   * lower than the real last index if later entries are damaged.
    */
   static async open(
     deps: RaftStorageDeps,
@@ -97,7 +97,10 @@ export class RaftStorage implements Storage {
     return storage;
   }
 
-  /** Prepares for a new core after all unsynced entries were lost. */
+  /**
+   * Clears the cached entries and reloads the entry terms from the log. Call this before restarting the Raft core from
+   * the durable state.
+   */
   async restart(initial: InitialState, end: number): Promise<void> {
     this.#generation++;
     this.#initial = initial;
@@ -109,9 +112,7 @@ export class RaftStorage implements Storage {
     this.#cutRuns(end + 1);
   }
 
-  /**
-   * Adds entries that are now durable. They replace existing entries from the first one's index.
-   */
+  /** Adds entries that have been fsynced. First truncates any existing entries at or after `entries[0].index`. */
   stable(entries: readonly Entry[]): void {
     const [first] = entries;
     if (first === undefined) return;
@@ -179,7 +180,10 @@ export class RaftStorage implements Storage {
     this.#dropLarge();
   }
 
-  /** Call this after each change of the entries in memory. */
+  /**
+   * Updates `heldEntries` with the memory that cached large entries use. If `added` contains a large entry, also
+   * restarts the timer that evicts large entries. Call this whenever the cached entries change.
+   */
   #countLarge(added: readonly Entry[] = []): void {
     if (added.some(isLarge)) {
       this.#cancelLargeDrop?.();
@@ -350,8 +354,8 @@ export class RaftStorage implements Storage {
    * - A server that joined while an archive pack was lost uses the term of the pack's last entry for the whole pack.
    * - If startup finds damaged entries without an index, it uses the term of the entry that follows them.
    *
-   * Terms higher than both the guessed and the actual term keep their cached values. Appends continue during the
-   * reload, so the reloaded list may lack the newest terms.
+   * Appends continue during the reload, so the reloaded list may lack the newest terms. The cache is therefore replaced
+   * only up to the guessed or the actual term, whichever is higher.
    */
   async #correctTerms({ index, term: actual }: Entry): Promise<void> {
     if (index > this.#log.commitIndex) return;
@@ -438,7 +442,7 @@ export class RaftTail {
     return this.#largeBytes;
   }
 
-  /** Removes the large entries, and those before them. */
+  /** Evicts entries, oldest first, until the cache contains no large entry. */
   dropLarge(): void {
     while (this.#largeBytes > 0) this.#count(this.#entries.shift() as Entry, -1);
   }

@@ -1,13 +1,13 @@
 /**
- * Lets a follower catch up across entries that its leader has replaced with skips (`storage/log/sparse/merge.ts`). They
- * cannot be appended, so the leader sends `installSnapshot` with the state after their segment, marked as a *sparse
- * snapshot*.
+ * Lets a follower catch up across entries that its leader has replaced with skip entries (see
+ * `storage/log/sparse/merge.ts`). Skip entries cannot be sent in AppendEntries. The leader instead sends a *sparse
+ * snapshot*: an `installSnapshot` message with the log's state at the end of the segment that contains them.
  *
- * 1. The receiver holds the message back. The core keeps running, and responds to heartbeats and vote requests.
- * 2. It fetches the entries and skips up to that state, and writes them to a file beside the log.
+ * 1. The receiver withholds the message from the Raft core, which keeps responding to heartbeats and vote requests.
+ * 2. The receiver fetches all entries up to the snapshot's index, including skip entries, into a file beside the log.
  * 3. If the core can still install the snapshot, the receiver passes the message on. The core treats it as an ordinary
  *    snapshot.
- * 4. The persister replaces the end of the log by the file. Only then does the core acknowledge it.
+ * 4. The persister replaces the end of the log by the file. Only then does the core acknowledge the snapshot.
  *
  * ## Why this is safe
  *
@@ -20,7 +20,8 @@
  * - Before step 4, nothing has changed. After a crash or a failure, the leader sends the message again.
  *
  * The leader repeats the message after four election timeouts. That does not disturb a running transfer. The leader may
- * also merge again meanwhile: its skips then reach beyond the sparse snapshot, and are clipped.
+ * also merge more segments during the transfer. A skip entry can then extend past the snapshot's last index, and is
+ * shortened to end there.
  */
 import { Deferred, problemOf, ProglogError, sleep, withFields } from "#base";
 import type { Clock, Entry, Observer } from "#base";
@@ -145,8 +146,8 @@ export class SparseSnapshotReceiver {
     const first = core();
     const fits = (): boolean => core() === first && this.#fits(offer, fromIndex);
     if (!fits() || log.entries.syncedIndex < fromIndex - 1) return;
-    // Check the term on disk too: the core commits entries before they are written, so the disk may still hold the
-    // entries that they replace.
+    // The entry before the snapshot must have the same term on disk as in the Raft core. A follower's core can commit
+    // an entry before it is written, so the disk may still contain an older, conflicting entry at that index.
     const writtenTerm = await log.entries.termAt(fromIndex - 1);
     if (!fits() || writtenTerm !== first?.termAt(fromIndex - 1)) return;
     if (marker.firstIndex !== snapshot.index + 1 || marker.previousTerm !== snapshot.term) {
@@ -175,7 +176,10 @@ export class SparseSnapshotReceiver {
     }
   }
 
-  /** Whether the core would install the sparse snapshot in place of its entries from `fromIndex` on. */
+  /**
+   * Whether the Raft core, in its current state, would still accept the offered sparse snapshot. The snapshot replaces
+   * the local entries from `fromIndex` on, so none of them may be committed.
+   */
   #fits(offer: Offer, fromIndex: number): boolean {
     const core = this.#deps.core();
     const { term, snapshot } = offer.message;

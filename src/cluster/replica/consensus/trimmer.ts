@@ -62,7 +62,8 @@ export class Trimmer {
         }
       }
     } catch (error) {
-      // A segment could not be deleted, which the log has already reported. Count it as left over, so `more` retries.
+      // `UNAVAILABLE` means that a segment could not be deleted, and has already been reported. Keep `#segmentsLeft`
+      // above 0, so that the next call to `more()` retries the deletion.
       if (hasCode(error, "UNAVAILABLE")) this.#segmentsLeft = Math.max(1, this.#segmentsLeft);
       else this.#onFailed(error);
     } finally {

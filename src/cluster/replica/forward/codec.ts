@@ -37,7 +37,10 @@ import type {
 } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 
-/** `record` is a batch of one record, which the leader may pack with others into one entry. */
+/**
+ * The kinds of forwarded request. A `record` request is encoded as a batch of one record. The leader may combine
+ * several such records into one log entry.
+ */
 export const FORWARD_KINDS = ["batch", "record", "producer", "batches"] as const;
 export type ForwardKind = (typeof FORWARD_KINDS)[number];
 

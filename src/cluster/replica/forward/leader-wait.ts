@@ -8,7 +8,7 @@ export interface LeaderView {
   readonly leader: ConfigurationMember | undefined;
   /** Provides the current election timeout. Without it, the wait has a fixed length. */
   readonly consensus?: { readonly timeoutMs: number };
-  /** Registers a listener that is called when the leader changes, and on other changes. */
+  /** Registers a listener for leader changes. The listener may also be called when the leader has not changed. */
   onChange(listener: () => void): () => void;
 }
 
@@ -38,9 +38,9 @@ export function changeOrTimeout(
 }
 
 /**
- * Retries appends during an election for a short time, so that clients need not retry. It retries only appends that
- * certainly were not appended, and never an append on a stream, because later appends of the stream have been rejected
- * by then.
+ * Retries appends for a short time during an election, so that clients need not retry. An append is retried only if it
+ * certainly wrote nothing. An append on a stream is never retried, because its failure has already caused the stream's
+ * later appends to be rejected.
  */
 export class LeaderWait {
   readonly #view: LeaderView;
@@ -48,14 +48,14 @@ export class LeaderWait {
   #changes = 0;
   #waiting = 0;
 
-  /** Subscribes to the view for its whole lifetime. */
+  /** Registers a change listener on `view`. The listener is never removed. */
   constructor(view: LeaderView, clock: Clock) {
     this.#view = view;
     this.#clock = clock;
     view.onChange(() => (this.#changes += 1));
   }
 
-  /** Increases with each reported change. */
+  /** The number of times that `LeaderView.onChange` has fired. */
   get changes(): number {
     return this.#changes;
   }

@@ -38,10 +38,10 @@ interface FollowedStream {
 }
 
 /**
- * The leader's side of forwarding. Forwarded appends are decided here or rejected; they are never forwarded again.
+ * Handles, on the leader, the appends that other servers have forwarded. An append is never forwarded a second time.
  *
- * The appends of a stream may arrive in several requests, and the network may lose one. Each append has a position, so
- * that everything after a gap is rejected.
+ * The appends of one client stream may arrive in several requests, and the network may lose a request. The sender
+ * therefore numbers the appends of each stream. If a number is missing, the leader rejects the stream's later appends.
  */
 export class ForwardedAppends {
   readonly #deps: ForwardedDeps;
@@ -153,7 +153,7 @@ export class ForwardedAppends {
   }
 
   #streamOf({ stream, subject }: ForwardedAppend, from: ReplicaId): AppendStream {
-    // Appends without a stream have no order among each other.
+    // An append that is not part of a stream has no ordering guarantee, so there is no position to check.
     if (stream === undefined) return {};
     const key = `${from}/${stream.id}`;
     const known = this.#streams.get(key) ?? { stream: {}, next: 0 };

@@ -141,7 +141,10 @@ export class Forwarder {
     this.#nextStream = below(deps.random, 2 ** 31) * 2 ** 16;
   }
 
-  /** Whether an append must be forwarded: another server leads, or has pending appends of the same stream. */
+  /**
+   * Whether an append must go through the forwarder. It must if this server is not the leader, or if earlier appends of
+   * the same stream are still being forwarded.
+   */
   isNeeded(options: AppendOptions): boolean {
     return !this.#local.decides || this.#isElsewhere(options);
   }
@@ -269,7 +272,7 @@ export class Forwarder {
     this.#pumpSoon();
   }
 
-  /** Appends of the same event loop turn share a request. */
+  /** Schedules the sending of queued appends. The delay lets appends from one event loop turn share a request. */
   #pumpSoon(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;

@@ -80,7 +80,7 @@ const textDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
  *
  * An id of 0 creates a producer whose id is the index of this entry. Any other id is that of a
  * known producer, which continues with a higher epoch. The name also holds the producer's owner
- * (`storedName`): released servers check the length of the payload, so it cannot have a field of its own.
+ * (`storedName`): the owner cannot be a separate field, because older releases check the payload's length.
  */
 export function encodeProducerCreated(created: ProducerCreated): Uint8Array {
   const writer = new FieldWriter();
@@ -296,7 +296,8 @@ export function ownerOf(subject: string | undefined): string {
  */
 export function storedName(name: string, owner: string, index: number): string {
   if (owner !== "") return `\0${name === "" ? index : ""}\0${owner}\0${name}`;
-  // If the client's name looks like a stored name with an owner, escape it by prepending an empty owner.
+  // A client could choose a producer name that looks as if it had an owner prefix. Escape such a name by adding the
+  // prefix for an empty owner.
   return OWNED.test(name) ? `\0\0\0${name}` : name;
 }
 

@@ -89,9 +89,9 @@ export class ProducerExpiry {
   }
 
   /**
-   * Proposes an entry that expires the producers that were idle at `asOfMs`. A producer whose last entry is after
-   * `indexMax` is always kept. Otherwise, one whose last entry is at or before `idleIndex` expires regardless of the
-   * wall clock.
+   * Proposes a log entry that removes idle transient producers. A producer is idle if it had been unused for
+   * `transientIdleMs` at the time `asOfMs`, or if its last entry is at or before `idleIndex`. A producer with an entry
+   * after `indexMax` is never removed.
    */
   async #expire(indexMax: number, idleIndex: number, asOfMs: number): Promise<void> {
     const { producers, appends, levels } = this.#deps;

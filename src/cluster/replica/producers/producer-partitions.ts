@@ -121,7 +121,10 @@ export class ProducerPartitions {
     return this.bytes / this.#capacityBytes;
   }
 
-  /** How much of the table's capacity recent rows occupy, in total and per subject, as of the last `beginRound`. */
+  /**
+   * The space that recently written rows occupy, in total and per authenticated client. Rows stop counting as recent
+   * only when `beginRound` runs.
+   */
   get usage(): RowUsage {
     return this.#recent;
   }
@@ -136,9 +139,9 @@ export class ProducerPartitions {
   }
 
   /**
-   * No row evicted since the last `removeTransient` contained a batch with a log index above this value. Rows are
-   * evicted oldest first, so the value comes from the oldest remaining row. It is 0 if the table is so far from full
-   * that no row can have been evicted.
+   * An upper bound on the log index of any batch whose row was evicted since the last `removeTransient`. Rows are
+   * evicted oldest first, so the bound is the index of the last batch in the oldest remaining row. It is 0 if the table
+   * is so far from full that no row can have been evicted.
    */
   get evictedIndexMax(): number {
     if (this.#oldest === undefined || this.filledRatio < limits.onceFullRowsRatioMin) return 0;
@@ -246,8 +249,9 @@ export class ProducerPartitions {
   }
 
   /**
-   * Whether the batch continues a sequence that its producer began in a topic that has since been deleted. The batch
-   * must have the next sequence number, or be a retry of a batch appended there. Scans all rows.
+   * Whether the producer's sequence number carries on from a topic that has since been deleted. That is the case if it
+   * is the next number expected in the deleted topic, or repeats the number of a batch appended there. This method
+   * scans the whole table.
    */
   continues(
     { id, epoch, sequence }: ProducerStamp,

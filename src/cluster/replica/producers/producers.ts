@@ -82,8 +82,8 @@ interface MutableProducer extends Producer {
   lastIndex: number;
   readonly batches: ProducerBatch[];
   /**
-   * This producer's stored name with the owner stripped. If the table contains an ownerless producer with that name,
-   * the ownerless producer is newer and fences this producer.
+   * This producer's name without the owner prefix, used to detect that the producer has been replaced. A producer with
+   * the same name and no owner is always newer. If the table contains one, this producer is fenced.
    */
   readonly successorName: string | undefined;
 }
@@ -130,16 +130,17 @@ export class ProducerTable implements SideState {
   /** The producers' last batches in topics other than `default`. */
   readonly #partitions: ProducerPartitions;
   /**
-   * The transient producers for which a row of the current epoch may have been evicted. Only `decide` reads this set;
-   * it does not affect the result of `apply`.
+   * The transient producers whose batch history may be incomplete, because `#partitions` may have evicted a row of
+   * their current epoch. Only `decide` reads this set, so it does not affect the replicated state.
    */
   readonly #withEvictedRows = new WeakSet<Producer>();
   /**
-   * The _eviction bound_: no row that `#partitions` evicted before the last expiry entry contained a batch with a log
-   * index above this value. `restore` uses the bound to find the transient producers that may have had a row evicted.
+   * The _eviction bound_: an upper bound on the log index of any batch that `#partitions` evicted before the last
+   * `producersExpired` entry. `restore` assumes that transient producers created before this index may have lost a row.
+   * The value is 0 if no such producer survived the expiry.
    *
-   * The bound must be stored: it is normally derived from the oldest row, but expiry can remove that row. The value is
-   * 0 if the expiry left no transient producer that was created before the bound.
+   * `#partitions` normally derives such a bound from its oldest row. An expiry can remove that row, so the bound is
+   * saved here, and in the encoded table.
    */
   #evictionBound = 0;
   #mayHaveOrphans = false;
@@ -194,7 +195,10 @@ export class ProducerTable implements SideState {
     return this.#byId.get(id);
   }
 
-  /** How much of `ProducerPartitions` recent rows occupy, in total and per subject, as of the last `beginRound`. */
+  /**
+   * The space that recently written rows occupy in `ProducerPartitions`, in total and per authenticated client. Rows
+   * stop counting as recent only when `beginRound` runs.
+   */
   get batchesUsage(): RowUsage {
     return this.#partitions.usage;
   }
@@ -268,10 +272,12 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * Decides whether `subject` may append a batch of `recordCount` records; undefined is a client without a certificate.
+   * Decides whether `subject` may append a batch of `recordCount` records. `subject` is undefined if the client has no
+   * certificate.
+   *
    * Batches above `committedIndex` count as pending. All errors except `DUPLICATE_SEQUENCE` have `notAppended`.
    *
-   * - `UNKNOWN_PRODUCER`: the producer does not exist, was forgotten or belongs to another subject,
+   * - `UNKNOWN_PRODUCER`: the producer does not exist, was evicted or belongs to another subject,
    *   or the epoch was never assigned. All cases have the same error, so that clients cannot probe
    *   ids.
    * - `PRODUCER_FENCED`: a later `CreateProducer` with the same name replaced it.
@@ -327,8 +333,9 @@ export class ProducerTable implements SideState {
     if (stamp.sequence === expected) {
       return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
     }
-    // If `batches` is below its maximum length, no batch has been dropped from it since its row was created. In that
-    // case, report an earlier sequence number that is not in `batches` as a gap rather than as a duplicate.
+    // Choose the error for a sequence number that is too low and matches no stored batch. If `batches` is not full, it
+    // still lists every batch since its row was created, so nothing suggests that this batch was appended. In that
+    // case, report `SEQUENCE_GAP` instead of `DUPLICATE_SEQUENCE`.
     const isFirstMissing =
       canForget && to.acceptsAnySequence === true && batches.length < baseLimits.producerBatchesMax;
     return decideOutOfOrder(batches, expected, stamp, recordCount, committedIndex, isFirstMissing);
@@ -351,9 +358,9 @@ export class ProducerTable implements SideState {
     if (expected === stamp.sequence) {
       return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
     }
-    // If the table has no row for this producer and partition, the row may have been evicted, so accept the sequence
-    // number unchecked. A row from an earlier epoch, by contrast, proves that the current epoch has appended nothing
-    // here, so the sequence number can be checked below.
+    // If `#partitions` has no row for this producer and partition, the row may have been evicted. The expected sequence
+    // number is then unknown, so accept any. If there is a row from an earlier epoch, the current epoch has not
+    // appended to this partition yet, so the batch must start at sequence 0.
     if (acceptsAnySequence && batches.length === 0 && !this.#partitions.has(stamp, partition)) {
       return APPEND;
     }
@@ -417,7 +424,9 @@ export class ProducerTable implements SideState {
     return this.#byId.get(stamp.id)?.batches ?? [];
   }
 
-  /** How many of the producer's batches in the partition are uncommitted. `decide` must have accepted the stamp. */
+  /**
+   * Counts the producer's uncommitted batches in the partition. Call this only after `decide` has validated `stamp`.
+   */
   unanswered(
     stamp: ProducerStamp,
     committedIndex: number,
@@ -561,8 +570,9 @@ export class ProducerTable implements SideState {
       if (this.#hasEnded(producer)) this.#mayHaveOrphans = true;
       else this.#transient.restoreUse(producer.id, batch);
     }
-    // The encoded table does not say whose rows were evicted, so mark every producer that may be affected. Marking too
-    // many is safe: it only makes their clients register a new producer.
+    // The encoded table does not record which producers had a row evicted from `#partitions`. So assume that every
+    // transient producer that is old enough has lost a row. A wrong assumption is safe: it only makes the client
+    // register a new producer.
     for (const producer of this.#transientBefore(this.#evictedIndexMax)) {
       this.#withEvictedRows.add(producer);
     }

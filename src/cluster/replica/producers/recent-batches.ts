@@ -12,9 +12,11 @@ const GROWS_UP_TO = 7 / 8;
  */
 const GROWS_ALONE_UP_TO = 79 / 80;
 /**
- * A row in constant use stays recent, so limiting growth alone would never free space for other subjects. If the
- * largest subject exceeds this fraction of the capacity that the others do not use, its newest producers are paused:
- * their batches are rejected until their rows are no longer recent.
+ * The threshold at which a client must give table space back, as a fraction of the capacity that other clients do not
+ * use. `GROWS_UP_TO` only stops growth, so a client that keeps writing to its existing rows would never free any space.
+ *
+ * If the client with the highest usage exceeds this threshold, the leader pauses that client's newest producers by
+ * rejecting their batches. Their rows then age, and stop counting toward the client's usage.
  */
 const KEEPS_UP_TO = 15 / 16;
 /** Choosing the producers to pause requires a sort, so the choice is cached for this long. */
@@ -48,7 +50,7 @@ export class RecentBatches {
   readonly #capacityBytes: number;
   readonly #byOwner = new Map<string, Usage>();
   #bytes = 0;
-  /** The bytes reserved for batches that are decided but not in the table yet. */
+  /** The table space reserved for batches that the leader has accepted but not yet appended, in bytes. */
   readonly #reserved = new UsageBySubject();
   #pause: { readonly owner: string; readonly fromId: number } | undefined;
   #pauseChosenAtMs = -Infinity;

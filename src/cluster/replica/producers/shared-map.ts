@@ -7,8 +7,8 @@ interface Owned<V> {
 const SLACK = 1.25;
 
 /**
- * A map of limited size whose entries belong to subjects. When it is full, the subjects with the most
- * entries lose their least recently set ones. One subject alone can use all of it.
+ * A size-limited map in which each entry has an owner (an authenticated client). A full map evicts the least recently
+ * written entries of the owners that have the most entries. If there is only one owner, it may fill the whole map.
  */
 export class SharedMap<V> {
   readonly #sizeKept: number;

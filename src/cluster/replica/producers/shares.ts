@@ -36,7 +36,7 @@ export class ProducerShares {
     return this.#byOwner.get(owner)?.size ?? 0;
   }
 
-  /** Adds the most recently used producer. */
+  /** Adds a producer, which must have been used more recently than all producers added before it. */
   add(producer: Producer): void {
     let owned = this.#byOwner.get(producer.owner);
     if (owned === undefined) {

@@ -31,8 +31,8 @@ export class TransientProducers {
   readonly #table: ReadonlyMap<number, Producer>;
   readonly #producersMax: number;
   /**
-   * Chooses the transient producer to replace. Every owner exceeds a share of 0, so the choice is always a producer of
-   * the owner that has the most.
+   * Chooses which transient producer to replace. The allowance per owner is set to 0, so that `firstAboveShare` always
+   * picks from the owner with the most transient producers.
    */
   readonly #shares = new ProducerShares(0);
   #count = 0;

@@ -1,4 +1,7 @@
-/** Divides the transactional ids and the state of open transactions among subjects. */
+/**
+ * Shares the transaction table's capacity fairly among authenticated clients. There are separate limits for
+ * transactional ids and for the state of open transactions.
+ */
 import { UsageBySubject } from "#base";
 import { transactionRowBytes } from "#storage/log";
 import type { TransactionRow, TransactionTable } from "#storage/log";
@@ -16,7 +19,9 @@ export interface TransactionCapacity {
 export type IdEviction =
   /** Evict the idle transactional ids of these producers. The list is empty if the table already has room. */
   | { readonly kind: "drop"; readonly producerIds: readonly number[] }
-  /** Every row of the largest owner has an open transaction, so this row's transaction is aborted first. */
+  /**
+   * The client that uses most of the table has too few idle ids. Abort the transaction of `row` to make its id idle.
+   */
   | { readonly kind: "abort"; readonly row: TransactionRow }
   | { readonly kind: "full" };
 
@@ -40,9 +45,9 @@ export function evictionFor(
   if (excessIds <= 0 && excessBytes <= 0) return { kind: "drop", producerIds };
   const [shares, added] = excessBytes > 0 ? [table.idBytes, addedBytes] : [table.ids, 1];
   const { largest = owner } = shares;
-  // Evict ids of the owner with the highest usage only if that usage exceeds the requester's including the new id, or
-  // if the requester has no ids. Otherwise evict the requester's own ids, so that a client cannot gain the largest
-  // share of the table by evicting other clients' ids.
+  // Choose the client whose transactional ids are evicted. Normally this is the client that uses most of the table. But
+  // if the requester already has ids, and the new id would bring it to at least the same usage, the requester loses its
+  // own ids. This keeps a client from becoming the largest user by evicting other clients' ids.
   const loser =
     shares.of(largest) > shares.of(owner) + added || shares.of(owner) === 0 ? largest : owner;
   let open: TransactionRow | undefined;
@@ -57,8 +62,9 @@ export function evictionFor(
     excessBytes -= sizeOf(row);
     if (excessIds <= 0 && excessBytes <= 0) return { kind: "drop", producerIds };
   }
-  // There are not enough idle ids to evict, so abort a transaction of the larger subject. Otherwise one subject could
-  // lock out all others by keeping a transaction open on each of its ids.
+  // `loser` has too few idle transactional ids to make room. If it uses more of the table than the requester would,
+  // abort one of its transactions. Otherwise one client could lock out all others by keeping a transaction open on each
+  // of its ids.
   const isAboveShare = shares.of(loser) > shares.of(owner) + added;
   return open !== undefined && isAboveShare ? { kind: "abort", row: open } : { kind: "full" };
 }

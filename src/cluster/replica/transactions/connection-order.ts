@@ -16,8 +16,8 @@ export type RequestPath = "transaction" | "offsets";
  */
 export class ConnectionOrder {
   /**
-   * For each transactional id and request path, the highest connection number seen. A restarted producer gets a new
-   * `TransactionRow` object, so its tracking starts over.
+   * The number of the newest connection that each transactional id has used, for each `RequestPath`. A restarted
+   * producer gets a new `TransactionRow` object as its key, so connections from before the restart no longer count.
    */
   readonly #newest = new WeakMap<TransactionRow, Record<RequestPath, number>>();
 

@@ -82,8 +82,8 @@ export class ReplicaTransactions {
   }
 
   *allPendingOffsets(): Generator<Uint8Array, void> {
-    // Include the committed table, because an uncommitted end entry can still be lost, and the next leader can end the
-    // transaction with a different result.
+    // Check both the latest and the committed transaction table. A transaction's offsets remain pending until the entry
+    // that ends it is committed. Until then, a new leader can discard that entry and choose a different outcome.
     for (const { transactions } of [this.#deps.log.topics, this.#committed]) {
       for (const { open } of transactions.open) yield* open?.offsets ?? [];
     }

@@ -298,8 +298,8 @@ export class TransactionRules {
     }
     if (raisesEpoch && known.open === undefined && isSame(producer, known.previous)) {
       if (known.lastResult !== undefined) return repeatedEnd(known, result);
-      // A delayed abort was overtaken by the same producer's next `init`. That `init` has already bumped the epoch,
-      // which fences the transaction's batches, so report success without appending an entry.
+      // This request was delayed, and arrived after the producer's next `init`. That `init` bumped the epoch, so the
+      // old transaction's batches are already fenced. An abort therefore succeeds without a log entry.
       if (!commit) return { kind: "answer", producer: known.producer };
     }
     const row = this.#current(request, subject, "transaction");
@@ -347,7 +347,10 @@ export class TransactionRules {
     return { kind: "append", payload, producer: resolved(next, at), ends: "abort" };
   }
 
-  /** Encodes the pending offsets as records for the groups topic. If that topic was deleted, so were the groups. */
+  /**
+   * Encodes the consumer offsets that the transaction commits as records for `GROUPS_TOPIC`. Returns nothing if that
+   * topic was deleted, because the consumer groups were deleted with it.
+   */
   #offsetParts({ open }: TransactionRow, { term, appendedAt }: NextEntry): TopicPart[] {
     const to = this.#log.topics.named(GROUPS_TOPIC)?.partitions[0];
     if (to === undefined || open === undefined || open.offsets.length === 0) return [];

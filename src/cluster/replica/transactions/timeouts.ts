@@ -15,7 +15,10 @@ export interface TransactionTimeoutsDeps {
  */
 export class TransactionTimeouts {
   readonly #deps: TransactionTimeoutsDeps;
-  /** Undefined unless this replica leads, or is a sole voter whose disk was full. */
+  /**
+   * The deadline of each open transaction. The map exists only on the leader, and on a sole voter that has lost
+   * leadership because its disk was full.
+   */
   #deadlines: WeakMap<OpenTransaction, number> | undefined;
   /**
    * The time that each open transaction had left when this replica lost leadership. If the replica is re-elected, the

@@ -23,7 +23,10 @@ export class Holds {
   readonly #deps: HoldsDeps;
   /** Caches each partition's latest lookup result: the offset and append time of its oldest unfinished record. */
   readonly #oldest = new WeakMap<Partition, RetentionHold>();
-  /** Where the next pass resumes reading, so that busy partitions cannot use up `holdReadsMax` in every pass. */
+  /**
+   * The position in the list of backlogs at which the next `update` resumes. One call makes at most `holdReadsMax`
+   * reads. If every call started at 0, the first partitions could use up all the reads each time.
+   */
   #resumeAt = 0;
 
   constructor(deps: HoldsDeps) {

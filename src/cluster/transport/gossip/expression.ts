@@ -38,7 +38,7 @@ export function compileExpression(expression: string): Matcher | undefined {
   const { RE2JS, RE2JSException } = require("re2js") as typeof Re2;
   try {
     const compiled = RE2JS.compile(text);
-    // Unlike `test`, this builds no cache of states, which could grow to 8 MiB for each expression.
+    // Avoid `compiled.test()`: it caches automaton states, which can take up to 8 MiB per expression.
     return (value) => compiled.matcher(value).find();
   } catch (error) {
     if (error instanceof RE2JSException) return undefined;
@@ -86,8 +86,8 @@ function measured(expression: string): Subexpression | undefined {
 }
 
 /**
- * Joins subexpressions into a group, omitting empty ones (zero steps). If the group is repeated, RE2 would copy the
- * empty ones for each repetition too, and the size limit would not account for that work.
+ * Concatenates subexpressions into a group, omitting those that compile to no instructions. They do not count toward
+ * the size limit, but RE2 would still spend time copying them for each repetition of the group.
  */
 function groupOf(parts: readonly Subexpression[]): Subexpression {
   const filled = parts.filter(({ steps }) => steps > 0);
@@ -95,7 +95,10 @@ function groupOf(parts: readonly Subexpression[]): Subexpression {
   return { text, steps: filled.reduce((sum, { steps }) => sum + steps, 0), isRepeatable: true };
 }
 
-/** Repeats a subexpression. Each optional copy costs a branch instruction, and a loop costs one more to jump back. */
+/**
+ * Builds the repetition `part{min,max}`, and counts its RE2 instructions. Each repetition beyond `min` adds a branch
+ * instruction. If `max` is infinite, the loop also needs a jump instruction.
+ */
 function repeated(
   part: Subexpression | undefined,
   min: number,

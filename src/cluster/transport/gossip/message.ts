@@ -118,7 +118,10 @@ function accusationOf(fields: StructFields): { incarnation: number; name: string
   return { incarnation, name: fields.text("Node"), from: fields.text("From") };
 }
 
-/** The source stated in a message, if complete. Otherwise the packet's source address is used. */
+/**
+ * Reads the sender's address and name from the message's fields. If the IP or port is missing, the result is empty, and
+ * the UDP packet's source address is used instead.
+ */
 function sourceOf(fields: StructFields): { readonly source?: Source } {
   const address = fields.address("SourceAddr", "SourcePort");
   if (address === undefined || address.port === 0) return {};

@@ -1,11 +1,11 @@
 /**
- * Msgpack as used by memberlist and Serf. Go encodes byte slices and strings in the same way, so
- * raw values remain bytes until a field requires text. Structs are maps with Go's field names;
- * unknown fields are skipped, and missing or nil ones are zero.
+ * Msgpack as used by memberlist and Serf. Go encodes byte slices and strings in the same way, so both are decoded as
+ * bytes, and converted to text on request. A struct is a map keyed by Go's field names. Unknown fields are skipped, and
+ * missing or nil fields get their zero value.
  *
- * Values are written in the old format, which both codecs of the peers can read (raw with 5, 16 and
- * 32 bits, unsigned integers). str8, bin, signed integers and floats are also accepted. Source:
- * msgpack's specification.
+ * The encoder writes the old msgpack format (fixraw, raw 16, raw 32 and unsigned integers), because peers use two
+ * different msgpack codecs and both can read that format. The decoder also accepts str8, bin, signed integers and
+ * floats. Source: the msgpack specification.
  */
 import { isUtf8 } from "node:buffer";
 import { FieldWriter } from "#base";
@@ -228,7 +228,7 @@ export class StructFields {
   number(name: string): number {
     const value = this.#map.get(name) ?? 0;
     const isNumber = typeof value === "number" || typeof value === "bigint";
-    // A forwarded value must be encodable again, so infinite floats and NaN are rejected.
+    // Reject NaN and numbers outside the 64-bit range. They could not be encoded again when the message is relayed.
     const isWritable = isNumber && Math.abs(Number(value)) <= TWO_TO_63;
     return isWritable ? Number(value) : this.#wrong(0);
   }

@@ -32,7 +32,7 @@ export interface DecodedPacket {
 const CRC_BYTES = 5;
 /** The protocol version (`pmax`) from which peers support checksums. */
 const CRC_SINCE = 5;
-/** How deeply compressed and compound messages may be nested in a packet. Valid packets never nest deeper. */
+/** The maximum nesting depth of messages (compressed or compound) in a packet. No valid packet exceeds it. */
 const NESTING_MAX = 3;
 const COMPOUND_PARTS_MAX = 255;
 
@@ -122,7 +122,7 @@ class PacketContent implements DecodedPacket {
     this.unwrap(inflated, depth + 1);
   }
 
-  /** The complete parts of a truncated compound message are still used. */
+  /** Decodes each part of a compound message. If the message is truncated, the parts that are complete are kept. */
   #compound(bytes: Uint8Array, depth: number): void {
     const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     const count = view[1] ?? 0;
