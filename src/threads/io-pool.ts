@@ -46,7 +46,7 @@ export async function scheduled<T>(flow: IoFlow, work: () => Promise<T>): Promis
   }
 }
 
-/** The `lookup` option for a socket. */
+/** A `dns.lookup` that waits for the scheduler to grant a pool thread. Pass it as a socket's `lookup` option. */
 export const scheduledLookup: LookupFunction = (host, options, callback) => {
   const lookUp = (): Promise<Parameters<typeof callback>> =>
     new Promise((resolve) => dns.lookup(host, options, (...result) => resolve(result)));

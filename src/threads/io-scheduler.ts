@@ -166,11 +166,12 @@ export class IoScheduler {
   #mayStart(resource: Resource, nowMs: number): boolean {
     const running = this.#running;
     const isLocal = resource === "disk" || resource === "cpu";
-    // Calls to a DNS server or a network file system can hang and occupy all shared threads. So always allow one disk
-    // or CPU call to run, even if it has to use the thread that is reserved for writes.
+    // If no disk or CPU call is running, start this one even if it must use the thread reserved for writes. Otherwise
+    // calls that hang on a DNS server or a network file system could occupy all other threads, and block local work.
     if (isLocal && running.disk + running.cpu === 0) return true;
-    // A resource with no running call may take any free thread, even one of those reserved below. DNS and archive calls
-    // may not do so while disk calls occupy several threads: they wait for a disk call to finish instead.
+    // If no call for this resource is running, ignore the zlib and disk reservations below, and take any free thread.
+    // DNS and archive calls get this exception only while fewer than two disk calls are running. Otherwise they can
+    // wait for a disk call to finish.
     if (running[resource] === 0 && (isLocal || running.disk < 2)) return this.#freeThreads > 0;
     // Reserve a thread for zlib, so that compressed appends do not wait for slow reads. Also reserve one for the disk,
     // so that reads do not wait for the other resources.

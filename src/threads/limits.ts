@@ -2,8 +2,8 @@
 export const libuvThreadsDefault = 4;
 export const libuvThreadsMax = 1_024;
 /**
- * The minimum pool size at which two threads are reserved for writes instead of one. The second lets Raft persist a
- * vote while an append is in progress.
+ * If the pool has at least this many threads, two are reserved for writes instead of one. The second thread lets Raft
+ * persist a vote while an append is in progress.
  */
 export const twoWriteThreadsFrom = 6;
 /**

@@ -7,13 +7,14 @@ interface ThreadOptions extends Pick<
   WorkerOptions,
   "workerData" | "transferList" | "resourceLimits"
 > {
-  /** The thread inherits the current CAs, the DNS, TCP and TLS defaults, and the environment variables. */
+  /** If true, the new thread inherits this thread's CA list, DNS, TCP and TLS defaults, and environment variables. */
   readonly usesNetwork?: boolean;
 }
 
 /**
- * Runs a script in a new thread, without the Node options of the process. Node reads them from both `execArgv` and
- * `NODE_OPTIONS`, and a preload such as a monitoring agent may crash if it runs twice.
+ * Runs a script in a new worker thread that does not inherit the process's Node options. Those options can preload
+ * modules, such as a monitoring agent, that may crash if loaded twice. Node reads options from both `execArgv` and
+ * `NODE_OPTIONS`, so both are cleared.
  */
 export function startThread(script: string, options: ThreadOptions = {}): Worker {
   const { usesNetwork = false, ...workerOptions } = options;
@@ -25,9 +26,9 @@ export function startThread(script: string, options: ThreadOptions = {}): Worker
 }
 
 /**
- * `--dns-result-order`, the `--network-family-autoselection` options and their setters apply to one thread only.
- * Without them, the thread could connect to another address of a host than the application does. Other runtimes
- * may lack some of these functions.
+ * Returns code that copies this thread's DNS result order and address family autoselection settings to a new thread.
+ * Node keeps these settings per thread, so the new thread could otherwise connect to a different IP address of a host
+ * than the application does. The calls are optional, because runtimes other than Node may lack these functions.
  */
 function addressPrelude(): string {
   const copy = (module: string, setter: string, get: (() => unknown) | undefined): string =>
@@ -44,11 +45,12 @@ function addressPrelude(): string {
 }
 
 /**
- * `--use-system-ca`, `--tls-min-v1.3` and `tls.setDefaultCACertificates()` apply to one thread only, so their results
- * are copied. Node 20 can neither list nor set CAs, but all its threads share them.
+ * Returns code that copies this thread's TLS defaults and CA list to a new thread. This is needed because
+ * `--use-system-ca`, `--tls-min-v1.3` and `tls.setDefaultCACertificates()` affect only one thread. Node 20 has no API
+ * to copy the CA list, but needs none, because all its threads share one list.
  *
- * The CA list is set only if it differs, because setting it would drop the CAs of `--use-openssl-ca`, which Node does
- * not list.
+ * The new thread's CA list is replaced only if it differs from this thread's. Replacing it drops the CAs loaded by
+ * `--use-openssl-ca`, because `getCACertificates` does not return those.
  */
 function tlsPrelude(): string {
   const { DEFAULT_MIN_VERSION, DEFAULT_MAX_VERSION, DEFAULT_CIPHERS } = tls;

@@ -2,8 +2,8 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import * as limits from "./limits.ts";
 
 /**
- * Calls `work` for consecutive slices of `count` rows, each in its own turn of the event loop. Slices are counted and
- * not timed, so that the simulator stays deterministic.
+ * Splits the range from 0 to `count` into slices, and calls `work` for one slice per event loop iteration. Slices have
+ * a fixed size instead of a time budget, so that the simulator stays deterministic.
  */
 export async function inSlices(
   count: number,

@@ -32,8 +32,9 @@ export class DefaultSize {
   }
 
   /**
-   * The end of each segment, and the size of the `default` topic in it. A single size can be inexact, but the sum from
-   * any segment to the end of the log is never too high, so retention never deletes too much.
+   * Returns each segment's end cursor, and an estimate of how many bytes of the `default` topic the segment contains.
+   * One estimate may be too high, but the sum from any segment to the end of the log never is. Retention uses that sum,
+   * so it never deletes too much.
    */
   get facts(): SegmentFacts[] {
     const { all } = this.#deps.segments;
@@ -100,8 +101,8 @@ export class DefaultSize {
   }
 
   /**
-   * Loads the size of the `default` topic in each archive pack. Packs after the cold segments are ignored, because they
-   * are not known to contain the same entries as this log.
+   * Loads the size of the `default` topic's records in each archive pack. Ignores packs that begin after the last cold
+   * segment, because it is not known whether their entries match this log.
    */
   async #listPacks(coldEndOffset: number): Promise<void> {
     const spans = await this.#deps.tiering.defaultSpans();

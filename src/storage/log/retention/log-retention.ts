@@ -28,10 +28,11 @@ export interface LogRetentionDeps extends LogParts {
 }
 
 /**
- * `log.retention`: decides which records to remove, and deletes their segments.
+ * Implements `log.retention`, which decides which records to remove and deletes their segments.
  *
- * A plan removes nothing. The caller appends it as an entry, so that all replicas remove the same records. A committed
- * log start is applied by `startAt`, and `reclaim` frees the space inside segments.
+ * The `plan…` methods only compute what to remove. The caller appends the result to the log, so that all replicas
+ * remove the same records. Once a new log start is committed, `startAt` deletes the segments before it. `reclaim` frees
+ * the space of removed records in the remaining segments.
  */
 export class LogRetention {
   /**
@@ -58,7 +59,7 @@ export class LogRetention {
     this.#defaultSize = new DefaultSize(deps);
   }
 
-  /** The removed records that are still on the disk, and the space that rewriting has freed. */
+  /** Reports how much removed data is still on disk, and how much space segment rewrites have freed. */
   get reclaimStatus(): ReclaimStatus {
     const { reclaim, tiering } = this.#deps;
     const { status } = reclaim;
@@ -148,9 +149,9 @@ export class LogRetention {
   }
 
   /**
-   * Returns the offset below which the `default` topic's records are older than its retention period; undefined if no
-   * more have expired. Only the segment that contains the current lowest offset is examined. Going further would bypass
-   * the limit that `planLogStart` puts on the deletions of one retention pass.
+   * Returns the offset below which the `default` topic's records have exceeded the retention period, or undefined if no
+   * remaining record has. The search is confined to the segment that contains the topic's lowest offset. Otherwise one
+   * retention pass could delete more segments than `planLogStart` allows.
    */
   async planExpiry(
     nowMs: number,
@@ -198,10 +199,11 @@ export class LogRetention {
     const isBelow = ({ end }: Segment): boolean => end.index <= start.index;
     const { index } = start;
     if (!segments.sealed.some(isBelow)) return 0;
-    // Recovery accepts missing segments only if a log start explains them, so that entry must be durable first.
+    // Fsync the `logStart` entry before deleting segments. If a power failure lost that entry, recovery would find
+    // segments missing and reject the log.
     if (!options.fsync) await appender.syncWritten();
     try {
-      // Each deletion is a separate edit, so that a roll waits for at most one deletion.
+      // Queue each deletion separately in the editor, so that a segment roll waits for at most one deletion.
       const deleteFirst = (swap: RunSwap): Promise<boolean> => this.#deleteFirstBelow(swap, index);
       for (let left = dropCountMax(segments.all.length); left > 0; left--) {
         if (!(await editor.apply({ kind: "deletion" }, deleteFirst))) break;
@@ -216,8 +218,8 @@ export class LogRetention {
   }
 
   /**
-   * Deletes the first segment if it is entirely below `index`, and returns whether it did. A segment that must still be
-   * copied (see `Hold`) is left for a later retention pass.
+   * Deletes the first segment if all its entries are below `index`, and returns whether it did. A segment that is
+   * waiting to be archived (see `Hold`) is left for a later retention pass.
    */
   async #deleteFirstBelow(swap: RunSwap, index: number): Promise<boolean> {
     const { segments, start, hold } = this.#deps;

@@ -52,8 +52,8 @@ export class SegmentAges {
   }
 
   /**
-   * Returns the minimum age of each sealed segment, oldest first. If an age exceeds the retention period `limitMs`, it
-   * is safe to treat the segment as expired.
+   * Returns a lower bound on the age of each sealed segment, oldest segment first. A segment has certainly expired if
+   * its value exceeds the retention period, `limitMs`.
    */
   of(segments: readonly Timed[], nowMs: number, limitMs: number): number[] {
     const times = segments.map(({ end }) => end.appendedAt);
@@ -76,9 +76,9 @@ export class SegmentAges {
     const isPlausible = nowMs - latestMs <= limits.clockErrorMsMin + skippedMs;
     const isKnown = isPlausible && this.#trusts(latestMs, limitMs);
     const yearAgoMs = latestMs - limits.clockErrorMsMin - skippedMs;
-    // A timestamp more than a year before the latest one is normally attributed to a wrong clock. With a retention
-    // period above half a year, such old records are plausible, so accept timestamps up to half a year beyond the
-    // period.
+    // Exclude implausibly old timestamps, which probably come from a wrong clock. The cutoff is normally one year
+    // before `latestMs`. With a long retention period, records really can be that old. So use the retention period plus
+    // half a year instead, if that is longer.
     const keptFromMs = latestMs - limitMs - limits.clockErrorMsMin / 2;
     const from = Math.min(yearAgoMs, Math.max(limits.clockMsMin, keptFromMs));
     return { from, to: isKnown ? nowMs - limitMs : -Infinity };
@@ -87,7 +87,8 @@ export class SegmentAges {
   #trusts(latestMs: number, limitMs: number): boolean {
     const settledMs = this.#jumps.settledMs(latestMs);
     const isSettled = settledMs >= Math.min(limitMs, limits.clockSettledMs);
-    // If the log was written until shortly before startup, the wall clock is consistent with its timestamps.
+    // Trust the wall clock once it has run long enough without a jump. Trust it sooner if it has not jumped since
+    // startup, and showed a time at most `limitMs` after the log's last timestamp at startup.
     return isSettled || (!this.#jumps.hasJumped && this.#idleMs <= limitMs);
   }
 }

@@ -30,8 +30,9 @@ export class TopicRetention {
   #holder: { readonly partition: Partition; readonly ownLowestOffset: number } | undefined;
   #looks = 0;
   /**
-   * Identifies the newest segment and the settings version at the last check that found no partition to trim. Size
-   * checks are skipped while both are unchanged: removals end at segment boundaries, so the result would be the same.
+   * A cache key, saved when a retention pass has checked all topics and found nothing to remove. It consists of the
+   * newest segment's first index and the topic settings version. Later passes skip the size checks while the key is
+   * unchanged: size-based removals end at segment boundaries, so the checks would have the same result.
    */
   #withoutExcess = "";
   /** The first index of the segment at which the last pass ran out of its read budget. */
@@ -161,7 +162,8 @@ export class TopicRetention {
           removals.push(removalOfAll(partition));
           continue;
         }
-        // Always check a topic that keeps unfinished records, because consumer groups can finish them at any time.
+        // With `retention.unfinished=keep`, check the size even if segments and settings are unchanged. Consumer groups
+        // may have finished more records since the last pass, which makes those records removable.
         const isLimited = retentionBytes >= 0 && (mayHaveExcess || endOffset < Infinity);
         const largeEnd = isLimited ? await lastWithBytesAfter(all, partition, retentionBytes) : 0;
         const segment = all[Math.max(oldEnd, largeEnd)];
@@ -201,20 +203,21 @@ export class TopicRetention {
       for (const { partition, settings, keptBytesMin, endOffset } of segmentCuts) {
         const looked = this.#look();
         if (looked !== undefined) await looked;
-        // The topic may have been deleted or changed during the reads.
+        // Skip the partition if its topic was deleted, or its settings were changed, since this removal was proposed.
         if (this.#committed.table.withId(partition.topicId)?.settings !== settings) continue;
         const row = before?.find(partition);
         if (row === undefined || row.nextOffset <= partition.lowestOffset) continue;
-        // This offset lies within the partition's compacted copy, to which the row's byte count does not apply.
-        // `BatchRetention` removes those records instead.
+        // Skip a removal that would end inside the partition's compacted copy: `row.appendedBytes` counts the original
+        // batches, so it would be wrong for the copy. `BatchRetention` removes those records instead.
         if (row.nextOffset < partition.ownLowestOffset) continue;
-        // These records are not visible to readers yet, so leave them for the next pass.
+        // The removal would go past the last stable offset, which readers cannot pass yet. Retry in the next retention
+        // pass.
         if (row.nextOffset > partition.stableOffset) {
           isComplete = false;
           continue;
         }
-        // Confirm that enough bytes remain after the removal. `lastWithBytesAfter` chose this segment from data that it
-        // read without verifying the checksum.
+        // Skip the removal if it would leave less than the topic's retention size. That is possible because
+        // `lastWithBytesAfter` verifies no checksums, and so may have chosen this segment from corrupt data.
         if (partition.appendedBytes - row.appendedBytes < keptBytesMin) continue;
         if (row.nextOffset > endOffset) {
           removals.push(await this.#removalBefore(partition, endOffset));
@@ -241,8 +244,9 @@ export class TopicRetention {
     const { topicId, partition: number } = partition;
     const stored = offset < partition.ownLowestOffset ? (partition.copy ?? partition) : partition;
     let { removedBytes } = stored;
-    // Estimate `removedBytes` by binary search for the last segment that starts at or before `offset`. Only segments
-    // that began after the topic was created have a row for it. Segments with a damaged `.side` file are ignored.
+    // Binary search for the last segment that starts at or before `offset`, and use the partition's byte count in that
+    // segment's `.side` file as the estimate of `removedBytes`. Skip segments that began before the topic was created,
+    // and those with a damaged `.side` file, because they have no such count.
     const left = this.#segments.all.filter(({ firstIndex }) => firstIndex > stored.topicId);
     const hint = {};
     while (left.length > 0) {
@@ -279,7 +283,10 @@ function readBytesOf(state: TopicRows | undefined): number {
 
 /** The inputs of time-based retention. */
 export interface TopicAges {
-  /** The current leader's term. A topic's `Expiry` takes effect only if it was confirmed in this term. */
+  /**
+   * The current Raft term. The scheduled deletion of a dead-letter topic's records (`Expiry`) runs only if this term's
+   * leader has confirmed that the topic's consumer group no longer exists.
+   */
   readonly term: number;
   /** Returns the age of each sealed segment, oldest first. `limitMs` is the retention period. */
   readonly agesMs: (segments: readonly Segment[], limitMs: number) => readonly number[];

@@ -34,7 +34,10 @@ export interface TotalCut {
   readonly internalTopics: readonly string[];
   /** The partitions whose records before `index` are kept because their topic is compact-only (see `keepsEveryKey`). */
   readonly compacted: readonly Partition[];
-  /** The partitions that must keep unfinished records before `index`. Nothing is removed from them. */
+  /**
+   * The partitions with `retention.unfinished=keep` that have records before `index` which consumer groups have not
+   * finished. The plan removes nothing from these partitions.
+   */
   readonly held?: readonly Partition[];
 }
 
@@ -89,8 +92,8 @@ export async function planTotalCut(
     const row = before.at(at);
     const found = committed.table.partition(row);
     if (found === undefined || row.nextOffset <= found.ownLowestOffset) continue;
-    // Ignore the copy that compaction is still writing. The records that it was made from are earlier in the log, in
-    // the current compacted copy or in the partition itself, so the rows for those cover the same offsets.
+    // Skip the compacted copy that is still being written. It only duplicates records of the partition or of its
+    // current copy. Those records are earlier in the log, so this loop handles their offsets anyway.
     if (found === committed.table.unfinishedCopy) continue;
     const origin = committed.table.copyWithId(row.topicId)?.origin ?? found;
     const { topicId, partition } = origin;
@@ -102,8 +105,9 @@ export async function planTotalCut(
     } else if (nextOffset > deletableEnd(origin, rule.finished ?? NOTHING_FINISHED)) {
       held.add(origin);
     }
-    // The loop visits a partition before its compacted copy. A removal that was planned for the partition already
-    // covers the whole copy, so do not replace it with the smaller removal for the copy.
+    // Keep the first decision for each partition. The loop visits the partition's own row before the row of its
+    // compacted copy. A removal based on the first row already includes the whole copy, and one based on the second
+    // would remove less.
     else if (!removals.has(origin) && !held.has(origin)) {
       removals.set(origin, { topicId, partition, offset: nextOffset, removedBytes });
     }
@@ -113,8 +117,8 @@ export async function planTotalCut(
 }
 
 /**
- * Whether a topic is compacted without `delete` in its policy. Its oldest record can be the current value of a key, so
- * age is no reason to remove it. Compaction limits the size instead.
+ * Whether a topic's cleanup policy is `compact` without `delete`. The total size limit must not remove such a topic's
+ * oldest records, because they may be the current values of their keys. Compaction limits the topic's size instead.
  */
 function keepsEveryKey(settings: TopicSettings): boolean {
   const { state } = compactionOf(settings);

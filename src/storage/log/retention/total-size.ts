@@ -1,7 +1,7 @@
 /**
- * Computes how much each segment counts against the total size limit. Records that are removed but still stored must
- * not cause the deletion of live records. They therefore count only if their space will not be freed, which is the case
- * in local segments that `Reclaim` does not rewrite.
+ * Computes how many bytes each segment contributes to the size that the total size limit applies to. Removed records
+ * that are still stored are normally excluded, so that they do not cause live records to be deleted. They are included
+ * if they will keep occupying space, that is, if they are in a local segment that `Reclaim` will not rewrite.
  *
  * The computation is stateless, so a leader that has just started or joined gets the same result. Each `.side` file
  * stores how many bytes each partition had received by the start of its segment. Comparing two such files therefore
@@ -64,7 +64,7 @@ export class TotalSize {
   readonly #endTopicBytes: number;
   #leftBytes = 0;
 
-  /** `table` has the committed topics. */
+  /** `table` is the topic table as of the commit index. */
   constructor(segments: readonly SizedSegment[], log: SizedLog, table: TopicTable) {
     this.#segments = segments;
     this.#log = log;
@@ -148,8 +148,8 @@ export class TotalSize {
     // incomplete, those topics may still exist, so only batches of known topics can count as removed.
     const mayGo = this.#table.isIncomplete ? knownBytes : sums.topicBytes - inHeads;
     const removedBytes = sums.removedDefaultBytes + Math.max(0, mayGo - keptBytes);
-    // The topic tables do not show how the overhead of entry headers and fences is split between live and removed
-    // batches. Attribute as much as possible to the removed batches, so that the live size is not overestimated.
+    // Estimate the live size including entry headers and fences. It is unknown how much of that overhead belongs to
+    // removed batches. Assume the maximum, so that the live size is not overestimated.
     const liveBytes = Math.max(
       keptBytes + sums.keptDefaultBytes,
       sums.originalBytes - removedBytes * FRAMED_RATIO_MAX,
@@ -158,8 +158,8 @@ export class TotalSize {
     // here: local segments that will not be rewritten must count with their full file size, or the files would still
     // exceed the size limit after `Reclaim` has finished.
     const dueBytes = sums.fileBytes * limits.reclaimFractionMin;
-    // For a sparse segment, `savedBytes` does not show whether records were removed after it was merged. So estimate
-    // the file size after another merge from the live bytes, as `Merger` does.
+    // For a sparse segment, `savedBytes` cannot tell whether another merge would free more space. So predict the size
+    // after such a merge from the live bytes, as `Merger` does, and compare it with the current file size.
     const framedBytes = (keptBytes + sums.keptDefaultBytes) * limits.mergeFramedRatioMax;
     const isMergeDue = sums.hasSparse && sums.fileBytes - framedBytes >= dueBytes;
     const isDue =
@@ -194,8 +194,9 @@ export class TotalSize {
       sums.topicBytes += inTopics;
       sums.hasCold ||= isCold;
       if (damage.length > 0) sums.damagedBytes += sizeBytes;
-      // Count at most the original size of a sparse segment's batches as freed space. Merges may also have dropped
-      // years of entry headers. Counting those would make removed records in neighbouring segments look already freed.
+      // `savedBytes` is later subtracted from the size of the removed batches, to find how much space can still be
+      // freed. So for a sparse segment, cap it at the original size of the batches. Merges may also have dropped years
+      // of entry headers, and counting those would cancel out removed batches that neighbouring segments still store.
       const isSparse = next?.followsSparse === true;
       sums.hasSparse ||= isSparse;
       const savedBytesMax = isSparse ? inTopics + defaultBytesHigh : Infinity;
@@ -219,16 +220,17 @@ export class TotalSize {
 }
 
 /**
- * Sums the batches between two borders. `knownBytes` covers all topics and compacted copies that still exist, and
- * `keptBytes` only their live batches. A copy that compaction is still writing is left out of `keptBytes`: either the
- * copy or the original records will be removed, so the records must count only once.
+ * Sums the sizes of the batches between two segment boundaries. `knownBytes` counts the batches of all topics and
+ * compacted copies that still exist. `keptBytes` counts only the live ones. It excludes a copy that compaction is still
+ * writing, because that copy duplicates other live records, and only one of the two versions will be kept.
  */
 function topicBytes(start: Border, end: Border, table: TopicTable): ReturnType<typeof sumBetween> {
   return sumBetween(start.rows, end.rows, table, (each) => {
     const { bytes, removedFraction, unremovedBytes } = each;
     if (removedFraction === 1 || each.partition === table.unfinishedCopy) return 0;
-    // `unremovedBytes` can miss a removal that ends inside a segment. For a single segment, correct it with the
-    // fraction of offsets that are removed. Across several segments, that fraction is too imprecise a measure of bytes.
+    // `unremovedBytes` can be too high, because it may still include records that were removed from the first part of a
+    // segment. When measuring a single segment, also estimate its live bytes from the fraction of offsets that remain,
+    // and use the lower value. That estimate is too imprecise for several segments.
     const isInOne = end.at - start.at === 1 && !each.isCopy;
     return isInOne ? Math.min(unremovedBytes, bytes * (1 - removedFraction)) : unremovedBytes;
   });

@@ -89,7 +89,7 @@ export class AbortedRanges {
     }));
   }
 
-  /** Adds an entry at its position. Entries must be added in order. */
+  /** Indexes the entry that is stored at the file position `position`. Call this for each entry in log order. */
   note(entry: Entry, position: number): void {
     if (entry.type === ENTRY_TYPE.skip) this.#noteSkip(entry, position);
     if (entry.type !== ENTRY_TYPE.transaction) return;

@@ -97,7 +97,8 @@ export async function scanChunk(
   const { sizeBytes, salt, position, cursor } = start;
   const frames = Buffer.from(bytes.buffer, bytes.byteOffset, wholeFramesBytes(bytes));
   const result = await scanSegment({
-    // No real read is needed: the window's first load covers all frames, which are already in its buffer.
+    // `read` only reports success. `allocate` gives the scan `frames` as its read buffer, which already has all the
+    // data.
     file: { read: (into) => Promise.resolve(into.length) },
     allocate: () => frames,
     chunkBytes: frames.length,
@@ -133,7 +134,7 @@ export function wholeFramesBytes(bytes: Uint8Array): number {
   return at;
 }
 
-/** The entries in frames that `scanChunk` has verified. Their payloads are views. */
+/** Decodes frames that `scanChunk` has verified. The entries' payloads are not copied, and can point into `frames`. */
 export function* entriesIn(frames: Uint8Array): Generator<Entry> {
   for (let at = 0, total; at < frames.length; at += total) {
     total = claimedFrameBytes(frames, at);

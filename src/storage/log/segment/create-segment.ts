@@ -6,9 +6,9 @@ import { segmentPath, unlinkIfThere, writeSide } from "./segment-files.ts";
 import { emptySegment, newSalt, type Segment } from "./segment.ts";
 
 /**
- * Creates a segment: first a durable `.side` file, then the empty `.log` file, then an fsync of the
- * directory, so that no entry is acknowledged in a file whose name may be lost. On a full disk,
- * everything is undone.
+ * Creates a segment: writes and fsyncs its `.side` file, creates the empty `.log` file, and fsyncs the directory.
+ * Without that last fsync, a power failure could lose the file along with acknowledged entries. If the disk is full,
+ * the new files are deleted again.
  */
 export async function createSegment(
   options: ResolvedLogOptions,

@@ -1,4 +1,6 @@
-/** Determines which damage in a segment needs a repair, and whether other replicas can provide one. */
+/**
+ * Determines which damaged ranges of a segment must be repaired, and whether there are replicas to repair them from.
+ */
 import { isSoleVoter } from "#base";
 import type { Configuration } from "#base";
 import type { DiskFile } from "../disk/disk.ts";
@@ -20,7 +22,10 @@ export function lossesIn({ damage }: Segment, fromIndex = 0): readonly DamagedRa
   return damage.filter(({ fence, toIndex }) => fence === undefined && toIndex >= fromIndex);
 }
 
-/** The damaged entries before the log start `index`. They matter only if another server copies the whole segment. */
+/**
+ * Returns the damaged ranges that lie entirely before `index`, the log start. Clients cannot read those entries, so the
+ * damage matters only if another server copies the whole segment.
+ */
 export function lossesBefore({ damage }: Segment, index: number): readonly DamagedRange[] {
   return damage.filter(({ fence, toIndex }) => fence === undefined && toIndex < index);
 }

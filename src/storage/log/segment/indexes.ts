@@ -104,7 +104,7 @@ export class Indexes {
     return this.offsets.memoryBytes + this.times.memoryBytes + (this.parts?.memoryBytes ?? 0);
   }
 
-  /** Adds an entry at its position. Entries must be added in order. */
+  /** Indexes the entry that is stored at the file position `position`. Call this for each entry in log order. */
   note(entry: Entry, position: number): void {
     this.parts?.note(entry, position);
     // Consecutive entries whose records were removed (emptied entries) can be packed into one frame. A read can start
@@ -166,9 +166,9 @@ export class Indexes {
   }
 
   /**
-   * Exports the state that a job, possibly on a worker thread, needs to index the entries from `position` on. The job
-   * creates its own indexes with `Indexes.after`, calls `note` for each entry, and returns `rowsFrom`. Passing that
-   * result to `addRows` has the same effect as indexing the entries here.
+   * Exports the state that a worker-thread task needs to continue indexing at the file position `position`. The task
+   * passes the state to `Indexes.after`, calls `note` for each entry, and sends back the result of `rowsFrom`. Passing
+   * those rows to `addRows` has the same effect as calling `note` on this object.
    */
   endAt(position: number): IndexesEnd {
     return this.#end(position - baseLimits.indexIntervalBytes);
@@ -336,7 +336,7 @@ export class OffsetIndex {
     };
   }
 
-  /** Adds later rows with the same `termBase`. */
+  /** Appends the rows of another offset index. They must follow this index's last row, and use the same `termBase`. */
   addColumns({ index, offset, position, termDelta, hasSkips }: OffsetColumns): void {
     while (this.#rows + index.length > this.#index.length) this.#grow();
     this.#index.set(index, this.#rows);

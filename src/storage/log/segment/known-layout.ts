@@ -32,7 +32,7 @@ export class KnownLayout {
     this.cancel();
   }
 
-  /** Discards the result of a running `find`, because the file may be replaced. */
+  /** Prevents a running `find` from caching its result, which would be stale if the segment's file is now replaced. */
   cancel(): void {
     this.#finding = undefined;
   }

@@ -72,7 +72,10 @@ export class SegmentOwners {
     return segment && this.#records.get(segment)?.owner;
   }
 
-  /** Runs `work` as the owner of the segments. `mayStart` is checked after their previous owners have finished. */
+  /**
+   * Acquires ownership of the segments, and runs `work`. `mayStart` is called once no other task owns them. Returns
+   * "unavailable" if `mayStart` returns false, a segment has been removed, or a task with higher priority owns one.
+   */
   async own<T>(
     segments: readonly Segment[],
     task: Task,

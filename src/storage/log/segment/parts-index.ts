@@ -79,7 +79,7 @@ export class PartsIndex {
     return rowBytes + partitions * PARTITION_MEMORY_BYTES + this.#aborted.memoryBytes;
   }
 
-  /** Adds an entry at its position. Entries must be added in order. */
+  /** Indexes the entry that is stored at the file position `position`. Call this for each entry in log order. */
   note(entry: Entry, position: number): void {
     this.#aborted.note(entry, position);
     if (isSkip(entry)) this.#skipPosition = position;
@@ -103,7 +103,7 @@ export class PartsIndex {
     return { rows, skipPosition: this.#skipPosition };
   }
 
-  /** Adds rows of another index, which follow those of this one. */
+  /** Appends rows that another index has exported with `tailFrom`. They must come after this index's last row. */
   addTail({ rows, skipPosition }: PartsTail): void {
     for (let at = 0; at < rows.length; at += TAIL_FIELDS) {
       const id = { topicId: rows[at] as number, partition: rows[at + 1] as number };
@@ -325,7 +325,7 @@ function merge(a: Float64Array, b: Float64Array, into: Float64Array, at: number)
   }
 }
 
-/** Row numbers in the order of the rows' positions: a radix sort, because there may be millions. */
+/** Returns the row numbers sorted by file position. Uses a radix sort, because there may be millions of rows. */
 function rowsByPosition(rows: Uint8Array): Uint32Array {
   const count = rows.length / ROW_BYTES;
   let order = Uint32Array.from({ length: count }, (_, row) => row);
@@ -455,7 +455,7 @@ export class PartsFile {
     return read === PAGE_BYTES && isIntact(bytes) ? bytes : undefined;
   }
 
-  /** The rows of all pages; undefined if one is damaged. */
+  /** Reads all index rows in the file. Returns undefined if any page is damaged. */
   async allRows(file: DiskFile): Promise<Uint8Array | undefined> {
     const rows: Uint8Array[] = [];
     const end = this.pages * PAGE_BYTES;
@@ -520,7 +520,10 @@ function compareId(rows: Uint8Array, at: number, { topicId, partition }: Partiti
   return getU64(rows, at) - topicId || getU32(rows, at + 16) - partition;
 }
 
-/** The last of `count` sorted rows that is at most this key; −1 if there is none. */
+/**
+ * Searches `count` sorted rows, and returns the number of the last row at or before `(id, offset)`; −1 if there is
+ * none.
+ */
 function lastRowAtMost(rows: Uint8Array, count: number, id: PartitionId, offset: number): number {
   const orderOf = (at: number): number => compareId(rows, at, id) || getU64(rows, at + 8) - offset;
   return firstIndexWhere(count, (row) => orderOf(row * ROW_BYTES) > 0) - 1;

@@ -25,7 +25,7 @@ import * as limits from "../limits.ts";
 
 export type { Cursor };
 
-/** The position after an entry. */
+/** Returns the cursor after `entry`, which gives the index and base offset that the next entry must have. */
 export function cursorAfter(entry: Entry): Cursor {
   if (entry.type === ENTRY_TYPE.skip) {
     const { nextIndex: index, nextOffset: offset } = decodeSkip(entry);
@@ -73,7 +73,10 @@ export interface ScanOptions {
   readonly bytesMax?: number;
   /** The number of bytes to load per read. */
   readonly chunkBytes?: number;
-  /** Allocates the read buffer. If it is reused, payloads are valid only during `onEntry`. */
+  /**
+   * Allocates the read buffer. If this function reuses a buffer, an entry's payload is valid only until `onEntry`
+   * returns.
+   */
   readonly allocate?: Allocate;
   readonly signal?: AbortSignal | undefined;
 }

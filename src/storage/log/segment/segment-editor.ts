@@ -40,7 +40,10 @@ export interface Edit {
 export interface Swap {
   /** The consecutive segments whose files change. If empty, the outputs are added at the end of the list. */
   readonly inputs: readonly Segment[];
-  /** Default: the inputs, which then change in place. */
+  /**
+   * The segments that replace `inputs` in the list. If omitted, the inputs stay in the list, and only their files
+   * change.
+   */
   readonly outputs?: readonly Segment[];
   readonly steps?: () => Promise<void>;
   /** True if an error from `steps`, other than `STORAGE_FAILED`, means that nothing has changed. */

@@ -48,8 +48,8 @@ export function segmentFileIndex(name: string): number | undefined {
 export interface FoundSegment {
   readonly firstIndex: number;
   /**
-   * From the `.side` file, or from the first fence if that file is damaged; undefined if both are
-   * damaged.
+   * The header of the segment's `.side` file. If that file is damaged, the header is reconstructed from the first fence
+   * in the `.log` file. Undefined if that fence is damaged too.
    */
   readonly head: SideHead | undefined;
   /** Whether `head` was reconstructed from the first fence. It then lacks the reference to the previous segment. */
@@ -146,7 +146,7 @@ export async function lastFence(
   return isWhole ? readFence(bytes, 0) : undefined;
 }
 
-/** Deletes the remains of an interrupted change: files without a segment, and incomplete files. */
+/** Deletes files left behind by an interrupted operation: incomplete files, and files that belong to no segment. */
 export async function sweep(
   disk: Disk,
   directory: string,
@@ -186,7 +186,9 @@ export async function removeSegmentFiles(
   }
 }
 
-/** `what` follows the path in the message. */
+/**
+ * Creates the `DATA_LOSS` error for a damaged file. Its message is the path followed by `what`, such as "is damaged".
+ */
 export function damagedFile(file: string, what: string): ProglogError {
   return new ProglogError("DATA_LOSS", `${file} ${what}`, { details: { file } });
 }

@@ -8,7 +8,7 @@ import { ENTRY_HEADER_BYTES, FENCE_BYTES } from "../format/entry.ts";
 import type { SideHead } from "../format/side-file.ts";
 import type { Segment } from "./segment.ts";
 
-/** An entry accounts for at most two fences: one at the start of its write, and one written when the log goes idle. */
+/** The worst-case fence overhead per entry: one fence before its write, and another when the log goes idle. */
 export const FENCES_BYTES_MAX: number = 2 * FENCE_BYTES;
 
 /** Returns how many bytes an entry adds to the size of the `default` topic. */

@@ -83,7 +83,10 @@ export class Segment {
   #oldestOpenIndex: number | undefined;
   #damage: readonly DamagedRange[] = [];
   #generation = 0;
-  /** The last swap that had this segment as an input or an output. */
+  /**
+   * The progress of the latest operation that added, changed or removed this segment (a *swap*, see
+   * `segment-editor.ts`).
+   */
   #swap: SwapProgress | undefined;
   #isRemoved = false;
   /**
@@ -92,7 +95,7 @@ export class Segment {
    */
   #cacheWrite = Promise.resolve(true);
 
-  /** `end` is the position after its last entry. */
+  /** `end` is the cursor after the segment's last entry. */
   constructor(
     options: ResolvedLogOptions,
     head: SideHead,
@@ -131,7 +134,7 @@ export class Segment {
     return this.#layout.sorted;
   }
 
-  /** See `SortedFile.isFlawed`. */
+  /** Whether the segment's sorted file has damage that requires sorting it again. See `SortedFile.isFlawed`. */
   get hasFlawedLayout(): boolean {
     return this.#layout.sorted?.isFlawed === true;
   }
@@ -157,7 +160,10 @@ export class Segment {
     return this.#cacheWrite;
   }
 
-  /** Incremented by each swap and each change of `head`. A task compares it to detect that what it read is outdated. */
+  /**
+   * A version number that increases whenever the segment's files are replaced or `head` changes. A task saves it before
+   * reading the segment, and compares it later to detect that the segment has changed.
+   */
   get generation(): number {
     return this.#generation;
   }
@@ -186,7 +192,7 @@ export class Segment {
     return (this.#paths[extension] ??= segmentPath(this.directory, this.firstIndex, extension));
   }
 
-  /** Updates the end after a write. */
+  /** Updates the segment's size and end cursor after a write to its file. */
   grow(sizeBytes: number, end: Cursor): void {
     assert(sizeBytes >= this.#sizeBytes && end.index >= this.#end.index, "a segment only grows");
     this.#sizeBytes = sizeBytes;
@@ -472,7 +478,10 @@ export class Segment {
     );
   }
 
-  /** Undefined unless the segment is local and sorted. */
+  /**
+   * Returns the sorted layout of the `.log` file, reading it if necessary. Undefined if the segment is cold or
+   * unsorted.
+   */
   sortedFile(flow?: IoFlow): SortedFile | undefined | Promise<SortedFile | undefined> {
     if (this.isCold || this.#layout.isKnown) return this.#layout.sorted;
     return this.withStoredFile((_, sorted) => Promise.resolve(sorted), flow);
@@ -482,8 +491,8 @@ export class Segment {
   async readSide(): Promise<Side | undefined> {
     const bytes = await this.#unlessRemoved(() => readReplaceable(this.#disk, this.path("side")));
     const side = bytes === undefined ? undefined : decodeSide(bytes);
-    // A server that joined while an archive pack was lost has a cold segment without indexes, and never had the state
-    // for its `.side` file. Do not report that as damage.
+    // A cold segment without indexes is a placeholder for an archive pack that was already lost when this server
+    // joined. Such a segment may never have had a valid `.side` file, so do not report the file as damaged.
     if (side === undefined) {
       this.sideFault = this.cold?.indexBytes === 0 ? undefined : "damaged";
     } else {
@@ -589,9 +598,9 @@ export class Segment {
   }
 
   /**
-   * Reads a partition's next offset and byte count as of the start of this segment. Returns undefined if its topic did
-   * not exist then, or if the `.side` file is unreadable. The row is read without a checksum, so callers must verify
-   * it.
+   * Reads a partition's next offset and byte count as of the start of this segment. Returns undefined if the topic did
+   * not exist then, or if the `.side` file is unreadable. No checksum of these values is verified, so they may be
+   * corrupt, and callers must confirm anything that they derive from them.
    */
   async rowBefore(id: PartitionId, hint: RowHint = {}): Promise<TopicRow | undefined> {
     try {
@@ -720,7 +729,10 @@ export class Segment {
   }
 }
 
-/** Copies only the head's fields. The configuration and the state can take many MiB, and no segment needs them. */
+/**
+ * Copies only the `SideHead` fields. The argument may be a whole decoded `.side` file, whose configuration and log
+ * state can take many MiB, and a `Segment` should not keep those in memory.
+ */
 export function headOnly(head: SideHead): SideHead {
   return {
     firstIndex: head.firstIndex,

@@ -8,7 +8,7 @@ import { readTopicRow, TOPIC_ROWS, topicRowCount, transactionsIn } from "../topi
 import type { TopicRow } from "../topics/table-layout.ts";
 import type { TransactionSummary } from "../topics/transaction-table.ts";
 
-/** The bytes that one step of the search reads. */
+/** How many bytes of the `.side` file are read at a time while searching for a partition's row. */
 const BLOCK_BYTES = 4096;
 const CONFIGURATION_BYTES_AT = 92;
 

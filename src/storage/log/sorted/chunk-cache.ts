@@ -21,8 +21,9 @@ interface Slot extends CachedChunk {
 }
 
 /**
- * An LRU cache of the sorted chunks from which frames are restored. The frames of one read are spread over the whole
- * chunk, so a follower that reads it in ten steps would otherwise load it ten times.
+ * An LRU cache of sorted chunks, used when reading entries in log order. Sorting scatters the batches of consecutive
+ * entries over the whole chunk. Without the cache, a follower that reads a chunk's entries in ten requests would cause
+ * the chunk to be loaded ten times.
  */
 export class ChunkCache {
   readonly #clock: Pick<Clock, "after"> | undefined;
@@ -40,7 +41,10 @@ export class ChunkCache {
     this.#clock = clock;
   }
 
-  /** The bytes of the chunk stay valid until `work` has finished. */
+  /**
+   * Runs `work` with the chunk's cache entry, creating it if necessary. The cached bytes are not freed while `work`
+   * runs.
+   */
   async use<T>(chunk: SortedChunk, work: (cached: CachedChunk) => Promise<T>): Promise<T> {
     const slot = this.#slots.get(chunk) ?? newSlot();
     this.#slots.delete(chunk);
@@ -61,8 +65,9 @@ export class ChunkCache {
   }
 
   /**
-   * Reserves more memory for a chunk that is in use. Partly read chunks are not evicted, because too many concurrent
-   * readers would then evict each other's chunks on every read. Returns false if the cache is full.
+   * Reserves `bytes` more for a chunk that is in use, evicting other chunks if necessary. Returns false if it cannot
+   * make enough room. A chunk that a reader has started but not finished is not evicted. Otherwise, with more readers
+   * than cached chunks, every read would evict a chunk that another reader still needs.
    */
   reserve(cached: CachedChunk, bytes: number): boolean {
     const own = cached as Slot;

@@ -47,7 +47,7 @@ export function writeChunkHead(into: Uint8Array, head: ChunkHead): void {
   putU32(into, 4, crc32(into.subarray(HEAD_FIELDS_AT, CHUNK_HEAD_BYTES)));
 }
 
-/** Undefined unless an intact head is at `at`. */
+/** Decodes the chunk header at byte position `at`. Returns undefined if there is no intact header there. */
 export function readChunkHead(bytes: Uint8Array, at: number): ChunkHead | undefined {
   if (at + CHUNK_HEAD_BYTES > bytes.length || !startsSortedChunk(bytes, at)) return undefined;
   const fields = bytes.subarray(at + HEAD_FIELDS_AT, at + CHUNK_HEAD_BYTES);

@@ -4,7 +4,7 @@ import type { ChunkCache, CachedChunk } from "./chunk-cache.ts";
 import { literalsStart, type SortedChunk } from "./chunk-format.ts";
 import { type LoadedSlice, Skeleton, type Slice } from "./skeleton.ts";
 
-/** A file or an object that has sorted chunks. */
+/** Read access to a segment file or archive object that contains sorted chunks. */
 export interface StoredBytes {
   /** Fills `into`, and returns the number of bytes read. A short read happens only at the end of the file or object. */
   read(into: Uint8Array, position: number): Promise<number>;
@@ -35,7 +35,7 @@ export class RestoredFrames {
     return firstIndexWhere(chunks.length, (at) => endOf(chunks[at] as SortedChunk) > position);
   }
 
-  /** Like `StoredBytes.read`. */
+  /** Fills `into` with the bytes that the unsorted file would have at `position`, and returns how many were read. */
   async read(stored: StoredBytes, into: Uint8Array, position: number): Promise<number> {
     const end = position + into.length;
     let at = position;
@@ -107,7 +107,7 @@ export class RestoredFrames {
       const loads = slices.slice(at, at + stored.slicesMax).map(async (slice) => {
         loaded.push({ from: slice.from, bytes: await loadSlice(stored, chunk, slice) });
       });
-      // No read may outlast the call, because the caller then closes the file.
+      // Wait for all reads even if one fails, because the caller closes the file when this method ends.
       await Promise.allSettled(loads).then(() => Promise.all(loads));
     }
     return loaded.sort((a, b) => a.from - b.from);

@@ -17,7 +17,7 @@ import { loadSlice, RestoredFrames, type StoredBytes } from "./restored-frames.t
 
 type Readable = Pick<DiskFile, "read">;
 
-/** The approximate memory of one directory row. */
+/** The approximate memory use of one cached `Run` object, in bytes. */
 const RUN_MEMORY_BYTES = 120;
 
 export interface Layout {
@@ -97,7 +97,8 @@ export class SortedFile {
     const stored = storedBytesOf(file);
     const read = async (into: Uint8Array, position: number): Promise<number> => {
       const count = await this.frames.read(stored, into, position);
-      // Range fences are returned as plain fences, because a repair copies these bytes to a file with other ranges.
+      // Replace each range fence with a plain fence. A range fence stores a length that is specific to this file's
+      // layout, and would be wrong if a repair copied the fence into another file.
       for (const [at, fence] of this.#fences) {
         if (at + FENCE_BYTES <= position || at >= position + count) continue;
         const part = fence.subarray(Math.max(0, position - at), position + count - at);
@@ -171,7 +172,7 @@ export class SortedFile {
   }
 }
 
-/** The part of a directory that belongs to one partition. */
+/** Returns the runs of partition `id`. `runs` is a chunk's directory, which is sorted by partition. */
 export function runsOfPartition(runs: readonly Run[], id: PartitionId): Run[] {
   const orderAt = (at: number): number => comparePartitions(runs[at] as Run, id);
   const first = firstIndexWhere(runs.length, (at) => orderAt(at) >= 0);
@@ -181,7 +182,10 @@ export function runsOfPartition(runs: readonly Run[], id: PartitionId): Run[] {
   );
 }
 
-/** Unreadable pages appear as zeros, so that a bad sector affects only the runs in it. */
+/**
+ * Wraps a file so that unreadable disk pages read as zeros. A bad sector then damages only the runs of batches that
+ * overlap it, instead of failing the whole read.
+ */
 export function storedBytesOf(file: Readable): StoredBytes {
   const read: StoredBytes["read"] = (into, position) =>
     file

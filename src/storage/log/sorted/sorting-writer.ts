@@ -13,7 +13,9 @@ export interface SortingWriterDeps {
   readonly onUnproven: () => void;
 }
 
-/** Turns the frames of a segment into the ranges of a sorted file (`sorted-file.ts`), which has the same length. */
+/**
+ * Writes a segment's frames in the sorted layout (see `sorted-file.ts`). The output is exactly as long as the input.
+ */
 export class SortingWriter {
   readonly #deps: SortingWriterDeps;
   /** The frames of the next range, beginning with its fence. */

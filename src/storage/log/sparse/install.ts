@@ -96,7 +96,7 @@ export async function commitInstallation(
     for (const path of staged.keys()) await unlinkIfThere(disk, path + suffix);
     throw error;
   }
-  // If a rename fails, it is unknown which name the disk has. So the log must not continue.
+  // Any error from here on must stop the log, because it is then unknown whether the rename has reached the disk.
   await durably(file.renameTo(join(directory, nameOf(installation))));
   await durably(disk.syncDirectory(directory));
 }

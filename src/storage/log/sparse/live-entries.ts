@@ -23,8 +23,9 @@ type Writable<T> = { -readonly [Key in keyof T]: T[Key] };
 /** A single read that covers several adjacent blocks. A block is the range of entries that one index row covers. */
 interface Stretch extends Writable<LiveRead> {
   /**
-   * The blocks whose last entry, at `to`, is left out of the read because it is large and probably belongs to another
-   * partition. It is read afterwards if records are still missing.
+   * The blocks that this read may not cover completely. The read stops before their last entry (at index `to`), which
+   * is large and probably belongs to another partition. If needed records are then missing, a second read gets that
+   * entry.
    */
   uncertainBlocks: Wanted[];
 }
@@ -37,7 +38,10 @@ export interface LiveRead {
   /** The file position where the entries begin, and the one where they probably end. */
   readonly position: number;
   readonly endPosition: number;
-  /** `to + 1` if the entry at `to` might contain needed records, although that is unlikely. Otherwise `to`. */
+  /**
+   * An upper bound for `to`. It is `to + 1` if the entry at index `to` was excluded from the read but might still
+   * contain needed records. Otherwise it equals `to`.
+   */
   readonly toAtMost: number;
   /** The following read in the segment, so that a caller can combine nearby reads. */
   readonly next: LiveRead | undefined;

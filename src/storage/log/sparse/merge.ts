@@ -79,7 +79,7 @@ export type MergeResult =
    * The inputs lack records whose removal this replica has not committed yet. `Merge.reading` is the affected input.
    */
   | { readonly kind: "behind" }
-  /** The estimates were wrong, and the result is too large for a segment. */
+  /** The merged file turned out larger than estimated, and is too large for one segment. */
   | { readonly kind: "too-large" }
   | { readonly kind: "unproven"; readonly failure: ProofFailed };
 

@@ -12,7 +12,9 @@ export interface MergeCandidate {
   readonly sizeBytes: number;
   /** The estimated bytes that the segment would add to a merged file; 0 if it has no live records. */
   readonly liveBytes: number;
-  /** Whether a merge of this segment alone would free enough space. */
+  /**
+   * Whether rewriting this segment would free enough space to be worthwhile even without merging it with a neighbour.
+   */
   readonly isWorthAlone: boolean;
   readonly isCold: boolean;
   /** The append times of the last entry before the segment and of the segment's own last entry, in ms since 1970. */
@@ -22,9 +24,12 @@ export interface MergeCandidate {
 
 export interface MergeRule {
   readonly segmentBytesMax: number;
-  /** The append time of the log's newest entry. Undefined if the merged segment will never be evicted. */
+  /**
+   * The append time of the log's newest entry, from which `spansTooLong` computes the age of a segment. Undefined
+   * disables that check, which is unnecessary if the merged segment will never become cold.
+   */
   readonly newestMs: number | undefined;
-  /** The free disk space for a result. Default: unlimited. */
+  /** The free disk space that is available for the merged file. Default: unlimited. */
   readonly availableBytes?: number;
 }
 
@@ -40,12 +45,12 @@ export interface MergeEstimate {
 /**
  * Estimates the size of a segment after a merge.
  *
- * The byte counts in the log state cover only batches. A merge also drops entries without batches and entries that are
- * already emptied. To account for these, the estimate is capped at a multiple of the live bytes.
+ * Subtracting `removedBytes` is not enough, because a merge also drops entries without batches and entries that are
+ * already emptied. So the estimate is also capped at `mergeFramedRatioMax` times the size of the live batches.
  *
- * That cap is wrong for an already merged file, which needs a skip entry per term and so can stay far larger than its
- * live batches. It would be merged again endlessly. Such a file is instead assumed to shrink in proportion to the live
- * bytes removed since its merge.
+ * The cap is not applied to a segment that a merge produced. Such a segment needs one skip entry per term, so it may
+ * never shrink to the cap, and would be merged over and over. Instead, its file is assumed to shrink by the same factor
+ * as its live batches have since the last merge.
  */
 export function resultBytesOf(estimate: MergeEstimate): number {
   const { sizeBytes, removedBytes, keptBytes, mergedBytes } = estimate;
@@ -74,19 +79,19 @@ export function planMerges<T extends MergeCandidate>(
 }
 
 /**
- * Returns the inputs of the longest worthwhile merge that begins with the first candidate.
+ * Returns the longest prefix of `candidates` that is worth merging into one segment.
  *
- * To limit write amplification, a segment that is not worth rewriting alone is merged only if the result has at least
- * `mergeGrowthMin` times its live bytes. Each byte is then rewritten only a few times, however many small segments
- * follow. There are three exceptions:
+ * A *growth rule* limits write amplification. If a segment is not worth rewriting alone, the merged file must have at
+ * least `mergeGrowthMin` times as many live bytes as that segment. Each byte is then rewritten only a few times,
+ * however many small segments follow. The rule is relaxed in three cases:
  *
- * - If the result is smaller than `mergeSmallBytes`, rewriting costs less than keeping another set of segment files.
- *   The growth rule then applies only to cold segments, which must be downloaded.
- * - If adding the next candidate would exceed the maximum segment size, waiting cannot produce a larger result. The
- *   lower factor `mergeFullGrowthMin` then applies, or segments that are a quarter full would never be merged.
- * - Small cold segments between two segments without live records are exempt. Otherwise each could keep an empty
- *   neighbour forever, doubling the number of files. One empty neighbour is not enough: retention keeps emptying more
- *   segments on that side, and each would trigger another download.
+ * - The merged file is smaller than `mergeSmallBytes`. Rewriting then costs less than keeping another set of segment
+ *   files, so the rule applies only to cold segments, which must be downloaded.
+ * - Adding the next candidate would exceed the maximum segment size, so waiting cannot produce a larger file. The lower
+ *   factor `mergeFullGrowthMin` applies. Otherwise segments that are a quarter full would never be merged.
+ * - The merged file is small, and both the first and the last input have no live records. Cold segments are then exempt
+ *   too. Otherwise the empty segments between them could remain forever, doubling the number of files. Both ends must
+ *   be empty, or the cold segment would be downloaded again each time retention empties the segment next to it.
  */
 function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: MergeRule): T[] {
   let count = 0;
@@ -123,8 +128,8 @@ function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: M
 }
 
 /**
- * Whether the merged segment would cover too long a period. Retention deletes cold records only with their whole
- * segment, so the oldest records would outlive their retention period by that much.
+ * Whether the oldest and newest records of the merged segment would be too far apart in time. Retention deletes a cold
+ * segment only as a whole, so its oldest records would be kept until its newest records expire.
  */
 function spansTooLong(
   fromMs: number | undefined,

@@ -89,8 +89,8 @@ export class SegmentCopy {
     const survey = await chunks.run(surveyChunk, (bytes) => ({ bytes, start, wanted, later }));
     if (survey.result === undefined || start.position === start.sizeBytes) return undefined;
     const { endPosition: position, cursor } = survey.result;
-    // `copyChunk` calls this after it has captured the removal state for the job. So `committedIndex` covers every
-    // removal on which the job bases its skip entries.
+    // This is a callback so that the commit index is read after `copyChunk` has determined which records are removed.
+    // `committedIndex` is then at or above the index of every removal that lets `mergeChunk` drop entries.
     const taskOf = (): MergeTask => ({
       salt,
       committedIndex: committed.index,
@@ -183,7 +183,7 @@ export interface MergedChunk extends Chunk {
   readonly writer: SparseWriterState | undefined;
 }
 
-/** Returns the next bytes of the merged file. */
+/** The task that converts one chunk of an input segment into the bytes to append to the merged file. */
 export const mergeChunk: Job<ChunkToCopy<MergeTask>, MergedChunk> = {
   name: "log.merge-chunk",
   async run(chunk) {

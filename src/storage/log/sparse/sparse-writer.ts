@@ -126,8 +126,8 @@ export class SparseWriter {
   #skipInTerm(index: number, offset: number, appendedAt: number): void {
     if (index <= this.#cursor.index) return;
     const end = { index, offset, term: this.#term, appendedAt };
-    // `requiredCommitIndex` must cover every removal that justified dropping these entries. It does, because the commit
-    // index is read here, after they were dropped.
+    // Read the commit index now, after deciding to drop these entries. That guarantees that `requiredCommitIndex` is at
+    // or above the index of every removal on which the decision was based.
     this.#writer.take(
       skipBetween(this.#cursor, end, { requiredCommitIndex: this.#committed.index, isLost: false }),
     );

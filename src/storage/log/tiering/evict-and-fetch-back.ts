@@ -68,8 +68,9 @@ export interface FetchBackOptions {
 }
 
 /**
- * Performs *moves*: evictions, fetch backs and rewrites of `.kept` files. A move prepares its files without a lock, and
- * installs them only if its task still owns the segment.
+ * Performs the file operations of tiering (*moves*): evicting a segment, downloading it again, and rewriting its
+ * `.kept` file. Each operation prepares the new files without a lock. It installs them only if it has not been
+ * cancelled and the segment is unchanged (see `Owner`).
  */
 export class Moves {
   readonly #deps: MovesDeps;
@@ -172,8 +173,9 @@ export class Moves {
     const start =
       cold === segments.first ? await source.startAfter(cold.firstIndex, signal) : undefined;
     const isShorter = start !== undefined;
-    // The shortened segment must keep at least one entry, and may omit only entries before the local log start. If
-    // either rule would be broken, the archive has applied a log start that this replica has not reached yet.
+    // The archive has deleted the entries before `start`. Fail if those include the whole segment, or any entry at or
+    // after the local log start. The archive has then applied a newer log start than this replica, which must catch up
+    // first.
     if (
       isShorter &&
       start.firstIndex > Math.min(appender.control.logStart.index, cold.end.index - 1)
@@ -304,8 +306,9 @@ export class Moves {
     const after = intact(next, await next.topicsBefore());
     for (const partition of internal) {
       const isDelayed = sourceIdOfDelayed(originOf(partition).topic.name) !== undefined;
-      // Delayed records are unbounded, so they are copied only while the `.kept` files are within their space budget
-      // (`keepsDelayed`). If the existing `.kept` file already has this partition's records, a rewrite keeps them.
+      // There can be any number of delayed records, so copy them only while the `.kept` files are within their space
+      // budget (`keepsDelayed`). Exception: when rewriting a `.kept` file, keep the partitions that it already
+      // contains.
       if (isDelayed && !keepsDelayed && segment.kept?.has(partition) !== true) continue;
       const from = Math.max(partition.ownLowestOffset, before.find(partition)?.nextOffset ?? 0);
       yield* this.#entriesOf(partition, from, after.find(partition)?.nextOffset ?? 0);
@@ -353,9 +356,9 @@ async function linkToShorter(next: Segment, shorter: Segment): Promise<void> {
 }
 
 /**
- * Returns the skip entries that a fetch back rebuilds from the segment's indexes instead of downloading their range.
- * These are the ones marked as lost, and those whose range is so large in the archive that downloading it would cost
- * more than an extra request. Returns an empty list if the indexes are damaged.
+ * Rebuilds skip entries from a cold segment's local indexes, so that the ranges they cover need not be downloaded.
+ * Omitting a range splits the download into two requests, so this is done only if the range is large in the archive, or
+ * if the skip entry is marked as lost. Returns an empty list if the indexes are damaged.
  */
 async function skipsWithout(source: ColdSource, segment: Segment): Promise<Entry[]> {
   const skips: Entry[] = [];

@@ -30,11 +30,11 @@ export interface ReplicaEntries {
 /** The other replicas of a log. */
 export interface OtherReplicas {
   readonly exist: () => boolean;
-  /** The replicas are asked only while there is a leader. */
+  /** Whether the cluster has a leader. Without one, the other replicas are not asked for lost entries. */
   readonly haveLeader: () => boolean;
   /**
-   * Returns the first entries of a range that any other replica has on disk. Throws `UNAVAILABLE` if that cannot be
-   * determined.
+   * Asks the other replicas for the entries in `range`, and returns the earliest ones that any replica has on disk.
+   * Returns undefined if no replica has any. Throws `UNAVAILABLE` if it cannot determine what the replicas have.
    */
   readonly read: (range: IndexRange) => Promise<ReplicaEntries | undefined>;
 }
@@ -127,8 +127,8 @@ export class LostSegments {
   }
 
   /**
-   * The cold segments of which the archive has lost entries, oldest first. The list is empty while the cluster has no
-   * leader, because the other replicas cannot be asked for those entries then.
+   * The cold segments that have entries missing from the archive, oldest first. Returns an empty list while the cluster
+   * has no leader, because the other replicas cannot be asked for the missing entries then.
    */
   get segments(): Segment[] {
     if (this.others?.haveLeader() !== true) return [];

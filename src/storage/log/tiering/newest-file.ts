@@ -36,8 +36,8 @@ type Row = PartitionId & Record<keyof ColdSpan | "bytes", number>;
 /**
  * Reads a local segment and writes its `.newest` file. No file is written if a batch is unreadable or the disk is full.
  *
- * `inflates` allows decompressing batches to read their timestamps. Without it, the largest timestamp of any span with
- * a compressed batch is stored as unknown.
+ * If `inflates` is true, compressed batches are decompressed to read their timestamps. If it is false, the file stores
+ * `UNKNOWN` as the largest timestamp of each offset range that contains a compressed batch.
  */
 export async function writeNewest(
   reader: Reader,

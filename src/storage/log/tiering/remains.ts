@@ -18,8 +18,8 @@ import type { Segment } from "../segment/segment.ts";
 
 export interface RemainsOptions {
   /**
-   * Returns `requiredCommitIndex` and `isLost` for a skip entry in a hole. It is called for each skip entry, because
-   * more removals can be committed during the salvage.
+   * Returns the `requiredCommitIndex` and `isLost` fields for a skip entry that replaces lost entries. This is a
+   * callback because `requiredCommitIndex` must also cover removals that are committed while the salvage runs.
    */
   readonly cause: () => SkipCause;
   /**
@@ -32,13 +32,14 @@ export interface RemainsOptions {
 
 export class Remains {
   /**
-   * Whether some hole was filled entirely with entries rebuilt from the `.kept` file. The output then has no skip entry
-   * to show that data may be missing there.
+   * Whether a range of lost entries was completely replaced by entries rebuilt from the `.kept` file. Rebuilt entries
+   * contain only internal topics, so other records may still be lost, but the output has no skip entry to mark that
+   * loss.
    */
   hasUnmarkedHole = false;
   readonly #options: RemainsOptions;
   readonly #end: Cursor;
-  /** The rows of the segment's index. Empty for a placeholder segment that stands for lost packs. */
+  /** The rows of the segment's offset index. Empty if the segment is only a placeholder for lost archive packs. */
   readonly #rows: readonly IndexRow[];
   /** The entries that were rebuilt from the `.kept` file, in order. Their terms are not set. */
   readonly #rebuilt: readonly Entry[];

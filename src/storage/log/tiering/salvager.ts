@@ -24,7 +24,7 @@ export interface ColdLoss {
   readonly ranges: readonly LostOffsets[];
   /** The total number of offsets in `ranges`. */
   readonly records: number;
-  /** See `Salvage.isArchiveAbsent`. */
+  /** Whether the configured location contains no archive, or a different one. See `Salvage.isArchiveAbsent`. */
   readonly isArchiveAbsent: boolean;
   /** Whether the loss was accepted, so that the records are now permanently marked as lost. */
   readonly isGivenUp: boolean;
@@ -62,8 +62,8 @@ export class Salvager {
   }
 
   /**
-   * Checks one segment with lost entries, and salvages it if none of them had live records. Returns false if no segment
-   * is due for a check.
+   * Checks one cold segment whose entries the archive has partly or wholly lost. If no live record is lost, rebuilds
+   * the segment from its surviving entries. Returns false if no segment is due for a check.
    */
   async step(mayMove: (segment: Segment) => boolean): Promise<boolean> {
     const { options, owners, lost, allowsSparse } = this.#deps;
@@ -128,7 +128,9 @@ export class Salvager {
     return { ...loss, isGivenUp: true };
   }
 
-  /** Undefined if the segment was deleted or merged meanwhile. */
+  /**
+   * Determines which of the segment's entries are lost. Returns undefined if the segment has been deleted or merged.
+   */
   #survey(segment: Segment): Promise<Salvage | undefined> {
     return retryAfterEdits(async () =>
       this.#deps.segments.has(segment) ? Salvage.survey(this.#deps, segment) : undefined,

@@ -149,7 +149,7 @@ export interface TieringOptions {
   readonly held?: { bytes: number };
 }
 
-/** Each job has its own loop, so that an eviction never waits for a download. */
+/** The two background jobs of tiering. They run in separate loops, so that an eviction never waits for a download. */
 type Job = "evict" | "fetch";
 
 /**
@@ -250,7 +250,9 @@ export class Tiering {
     return this.#source?.defaultSpans() ?? Promise.resolve([]);
   }
 
-  /** Whether segments of this log become cold. */
+  /**
+   * Whether eviction is enabled, so that archived segments are deleted from the local disk to stay within `localBytes`.
+   */
   get evicts(): boolean {
     return this.#localBytes > 0 && this.#localBytes < Infinity;
   }
@@ -275,7 +277,9 @@ export class Tiering {
     return bytes > this.#spareBytes && !this.#fits;
   }
 
-  /** See `Moves.listWithout`. */
+  /**
+   * Returns the content that `cold.list` must have after the `merged` segments are replaced. See `Moves.listWithout`.
+   */
   listWithout(merged: readonly Segment[], next: SideHead): StagedFiles {
     return this.#moves.listWithout(merged, next);
   }
@@ -285,7 +289,7 @@ export class Tiering {
     this.#isListStale = true;
   }
 
-  /** See `Salvager.needsLevel`. */
+  /** Whether a segment cannot be salvaged until the feature level allows sparse segments. */
   get needsSparseLevel(): boolean {
     return this.#salvager.needsLevel;
   }
@@ -307,7 +311,7 @@ export class Tiering {
     });
   }
 
-  /** See `LostSegments.awaitsOthers`. */
+  /** Whether this replica may still need the other replicas to supply entries that the archive has lost. */
   get awaitsOthers(): boolean {
     return this.#lost.awaitsOthers;
   }
@@ -383,7 +387,7 @@ export class Tiering {
     if (this.#source !== undefined) this.#loops.fetch.start(limits.tieringStepMs);
   }
 
-  /** Moves one segment now. Returns false if there is nothing to do. */
+  /** Runs one eviction now or, if none is due, one step of the `fetch` job. Returns false if neither had work to do. */
   async step(): Promise<boolean> {
     await this.#pollErasures();
     await this.#pollLosses();
@@ -416,7 +420,7 @@ export class Tiering {
     return this.#loops[job].run(() => this.#moveOne(job));
   }
 
-  /** Returns false if there is nothing to do. */
+  /** Runs one step of `job`, which moves at most one segment. Returns false if the job has no work to do. */
   async #moveOne(job: Job): Promise<boolean> {
     const source = this.#source;
     // Wait until `reclaim` has started. Before that, `committed` can include uncommitted removals, which a truncation
@@ -585,8 +589,8 @@ export class Tiering {
     if (source === undefined) throw new SegmentChanged();
     await this.#move(inputs, async (owner) => {
       await this.#checkSpace(first, salvage.foundBytes);
-      // All entries of this segment are readable, but fetch it back anyway. A damaged pack is replaced as a whole, so
-      // the leader also needs the segments that cover the pack's intact part.
+      // This segment lies in the intact part of a damaged pack, so none of its entries is lost. Download it anyway: the
+      // leader replaces a damaged pack as a whole, and needs all of the pack's segments to do so.
       if (salvage.isWhole && inputs.length === 1) return this.#fetchBack(owner, source, true);
       const segment = await salvage.install(owner);
       this.#isListStale = true;
@@ -617,12 +621,13 @@ export class Tiering {
   }
 
   /**
-   * Throws unless there is enough disk space to fetch back this segment. If all segments are being fetched back
-   * (`localBytes` is 0), there must probably be enough for all of them. Otherwise, omitting `--local-bytes` by mistake
-   * could fill the disk and stop all appends.
+   * Throws if the disk has too little space to download this segment. If all cold segments are being downloaded
+   * (`localBytes` is 0), also throws if they are unlikely to fit together. Without that check, omitting `--local-bytes`
+   * by mistake could fill the disk and stop all appends.
    *
-   * `coldBytes` can greatly overestimate the space needed, because it includes removed records, which are not written.
-   * So fetching also continues as long as the free space is at least the log's current local size.
+   * Their total size, `coldBytes`, can greatly overestimate the space needed, because it includes removed records,
+   * which are not written. So the second check also passes if the free space is at least the log's current size on
+   * disk.
    */
   async #checkSpaceForAll(segment: Segment): Promise<void> {
     const availableBytes = await this.#checkSpace(
@@ -669,10 +674,10 @@ export class Tiering {
   #mayFetch(segment: Segment): boolean {
     const { segments, appender } = this.#deps;
     const { end } = segment;
-    // Do not fetch back a segment that directly precedes an empty active segment, as happens after a join from the
-    // archive. The downloaded file can be larger than the size recorded for it in the active segment's `.side` file.
-    // After a downgrade, release 0.5.0 would mistake that for appends after an interrupted segment roll, and would
-    // delete the active segment.
+    // Do not fetch back the last sealed segment while the active segment is empty, as it is after a join from the
+    // archive. The active segment's `.side` file stores the previous segment's size, and the downloaded file can be
+    // larger. After a downgrade, release 0.5.0 would conclude from the extra bytes that the segment roll had been
+    // interrupted, and would delete the active segment.
     const isFollowed = end.index < segments.active.firstIndex || segments.active.sizeBytes > 0;
     return end.index > appender.control.logStart.index && isFollowed && this.#mayMove(segment);
   }
@@ -698,8 +703,8 @@ export class Tiering {
         // While this move waited for another task to release the segments, a log truncation may have made one of them
         // the active segment, which must not be moved.
         if (segments.includes(this.#deps.segments.active)) throw new SegmentChanged();
-        // A move drops removed records permanently. Without fsync, a power failure could lose the entry that removes
-        // them, and the log would then offer records that it no longer has.
+        // A move permanently drops removed records, so fsync the log first. Otherwise a power failure could lose the
+        // removal entry, and the dropped records would count as live again.
         if (!options.fsync) await appender.syncWritten();
         await work(owner);
       });
@@ -713,8 +718,9 @@ export class Tiering {
         await error.swap?.ended;
         return true;
       }
-      // If the move failed because this replica is behind the archive, retry as soon as the replica has caught up. A
-      // newly joined server can be elected leader from then on, and a leader needs its `.kept` files.
+      // If the move failed because this replica is behind the archive, end the retry delay as soon as the replica
+      // catches up. A newly joined server can be elected once it has caught up, and as leader it needs the `.kept`
+      // files that these moves write.
       const removalIndex = hasCode(error, "UNAVAILABLE")
         ? error.details["removal_index"]
         : undefined;

@@ -39,7 +39,10 @@ export function isAboutTopics({ type }: Entry): boolean {
   return ABOUT_TOPICS.has(type);
 }
 
-/** Whether an entry changes `TopicTable`. A log start entry does, because it removes old erasures. */
+/**
+ * Whether applying the entry can change the topic table. This includes `logStart` entries, which delete the erasure
+ * ranges that were added before the new log start.
+ */
 export function changesTopicTable(entry: Entry): boolean {
   return isAboutTopics(entry) || entry.type === ENTRY_TYPE.logStart;
 }
@@ -56,7 +59,7 @@ export interface PastTopics {
   readonly index: number;
   readonly topics: Uint8Array;
   readonly later: readonly Entry[];
-  /** The first damaged range that was skipped. */
+  /** The first range of entries that could not be applied to the topic table because they are damaged. */
   readonly lacked: DamagedRange | undefined;
 }
 
@@ -83,8 +86,9 @@ export class CommittedTopics {
   /** Watchers of partitions that have changed since the last `tell`. */
   readonly #changed = new Set<() => void>();
   /**
-   * For each partition, the end offset of the last batch that arrived with its records already removed. It serves as
-   * the lowest readable offset until the removal entry is committed (see `lowestOffsetOf`).
+   * A follower can receive emptied batches before the entry that removed their records. This map has the end offset of
+   * each partition's last such batch. Until the removal is committed, reads start at that offset (see
+   * `lowestOffsetOf`).
    */
   readonly #emptied = new PartitionMap<number>();
   readonly #cache: BatchCache | undefined;
@@ -121,7 +125,7 @@ export class CommittedTopics {
     return this.#removals;
   }
 
-  /** A counter that increases after each erasure of records, and after each switch to a copy. */
+  /** A counter that increases whenever records are erased, or a partition switches to a new compacted copy. */
   get erasures(): number {
     return this.changes.count;
   }
@@ -132,18 +136,16 @@ export class CommittedTopics {
   }
 
   /**
-   * Call this if damaged entries up to `index` could not be applied to the committed table. `appended` is the topic
-   * table as of `index`, which includes uncommitted entries. A snapshot of it replaces the committed table once `index`
-   * is committed. Pass undefined if the damage affects that table too.
+   * Schedules a replacement for the committed topic table, which is incomplete because damaged entries could not be
+   * applied to it. `appended` is the topic table after all entries up to `index`, whether committed or not. It is
+   * copied now, and the copy replaces the committed table once `index` is committed. Pass undefined if the damage has
+   * left `appended` incomplete too.
    */
   completeFrom(appended: TopicTable | undefined, index: number, { logStart }: Control): void {
     this.#replacement = { index, topics: appended?.encode(), logStart };
   }
 
-  /**
-   * Whether damaged entries could not be applied, and the table is waiting for the index passed to `completeFrom` to be
-   * committed.
-   */
+  /** Whether `completeFrom` has scheduled a replacement of the topic table at an index that is not committed yet. */
   get awaitsEntries(): boolean {
     return this.#replacement !== undefined;
   }

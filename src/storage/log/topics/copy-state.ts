@@ -38,7 +38,7 @@ export function newCopyState(firstOffset: number): CopyState {
 
 const COPY_STATE_BYTES = 80;
 
-/** The format is in `docs/internals/format.md`. `origin` is the partition whose records the copy has. */
+/** Encodes a compacted copy's state (see `docs/internals/format.md`). `origin` is the partition that was compacted. */
 export function encodeCopyState(origin: PartitionId, state: CopyState): Uint8Array {
   const writer = new FieldWriter(COPY_STATE_BYTES);
   writePartition(writer, origin);
@@ -53,7 +53,7 @@ export function encodeCopyState(origin: PartitionId, state: CopyState): Uint8Arr
   return writer.finish();
 }
 
-/** Throws `UNSUPPORTED_FORMAT`. */
+/** Decodes the output of `encodeCopyState`. Throws `UNSUPPORTED_FORMAT` if the bytes are malformed. */
 export function decodeCopyState(bytes: Uint8Array): {
   readonly origin: PartitionId;
   readonly state: CopyState;

@@ -35,8 +35,8 @@ const ROW_BYTES = 40;
 const ROW_KIND = { range: 0, span: 1 } as const;
 
 /**
- * A pseudo-partition that represents all deleted topics in `Erasures.forgotten`. Their spans are collapsed into this
- * one, because each deleted partition would otherwise occupy a row forever.
+ * The single range in `Erasures.forgotten` that stands for all erasures in deleted topics. It has a made-up topic id.
+ * Without it, each deleted partition would occupy its own row there forever.
  */
 export const DELETED_TOPICS: Erasure = {
   topicId: Number.MAX_SAFE_INTEGER,
@@ -45,7 +45,7 @@ export const DELETED_TOPICS: Erasure = {
   to: 1,
 };
 
-/** An erasure in the table, with the index of its entry. */
+/** An erased offset range, with the index of the log entry that erased it. */
 export interface KnownErasure extends Erasure {
   readonly index: number;
 }
@@ -99,7 +99,8 @@ export class Erasures {
     const touched = this.#touching(erasure);
     const first = this.#all[touched.start];
     const isKnown = touched.end > touched.start && first !== undefined && covers(first, erasure);
-    // Keep the existing range and its index: the records are already erased, and may be gone from the disk.
+    // An existing range already covers these offsets, so leave it and its entry index unchanged. The records were
+    // erased earlier, and their data may already be gone from the disk.
     if (isKnown) return;
     const merged = hullOf([erasure, ...this.#all.slice(touched.start, touched.end)]);
     this.#all.splice(touched.start, touched.end - touched.start, merged);
@@ -124,9 +125,9 @@ export class Erasures {
   }
 
   /**
-   * Removes finished erasure ranges from the list, and extends each partition's span to cover them (see
-   * `forgetting.ts`). `index` is the entry that requests this. If a later erasure has extended one of the ranges, that
-   * range stays in the list, because the later erasure is not finished.
+   * Applies the entry at `index`, which declares that these erasure ranges are no longer needed (see `forgetting.ts`).
+   * Deletes each range, and widens its partition's summary range in `forgotten` to cover it. A range that a later
+   * erasure has extended is not deleted, because the later erasure still needs it.
    */
   forget(ranges: readonly Erasure[], index: number, exists: (id: PartitionId) => boolean): void {
     const spans = new PartitionMap<KnownErasure>();
@@ -140,9 +141,10 @@ export class Erasures {
     for (const range of ranges) {
       const known = this.#findExact(range);
       if (known !== undefined) gone.add(known);
-      // If the range is not in `#all`, its erasure's index is unknown, so use the current entry's index. This happens
-      // after a truncation of an embedded log, which appends the summary in `forgotten` again, but not the original
-      // erasure ranges. Leaders up to release 0.6.0 also append such entries, if a range changes while they forget it.
+      // If `#all` has no matching range, the index of the original erasure entry is unknown, so use `index` instead.
+      // This happens in two cases:
+      // - After a truncation, an embedded log appends the spans of `forgotten` again, without the original ranges.
+      // - A leader of release 0.6.0 or earlier appended this entry although the range had changed in the meantime.
       widen(range, known?.index ?? index);
     }
     this.#all = this.#all.filter((each) => !gone.has(each));
@@ -160,7 +162,7 @@ export class Erasures {
     }
   }
 
-  /** The ranges of a partition that overlap or adjoin the given offsets, unclipped. */
+  /** Returns the partition's erasure ranges that overlap or adjoin the given offsets, without trimming them to fit. */
   touching({ topicId, partition }: PartitionId, from: number, to: number): KnownErasure[] {
     const { start, end } = this.#touching({ topicId, partition, from, to });
     return this.#all.slice(start, end);
@@ -189,8 +191,8 @@ export class Erasures {
   }
 
   /**
-   * The index of the latest erasure in a partition, or in some of its offsets, including forgotten erasures; 0 if there
-   * is none.
+   * Returns the entry index of the latest erasure that overlaps the given offsets (default: the whole partition), or 0
+   * if there is none. The summary ranges in `forgotten` are searched too.
    */
   lastIndexIn(id: PartitionId, { from, to }: OffsetRange = { from: 0, to: Infinity }): number {
     let index = this.#forgotten?.lastIndexIn(id, { from, to }) ?? 0;
@@ -266,7 +268,9 @@ export class Erasures {
   }
 }
 
-/** The smallest range that covers the given ranges of one partition, with their highest index. */
+/**
+ * Combines a partition's erasure ranges into the smallest range that covers them all. It gets the highest entry index.
+ */
 export function hullOf(ranges: readonly KnownErasure[]): KnownErasure {
   return ranges.reduce(({ topicId, partition, from, to, index }, next) => ({
     topicId,
@@ -394,9 +398,11 @@ export async function withoutErased(
 }
 
 /**
- * The batches of a read at `offset`, with gaps in place of the erased records. The result stops early once
- * `smallInflatedBytesMax` bytes have been decompressed, but covers at least the first batch. Erased records before
- * `offset` are dropped too, because some clients deserialize a whole batch.
+ * Filters the erased records out of `batches`, which were read starting at `offset`, and leaves gaps in the offsets.
+ * Erased records below `offset` are filtered too, because some clients deserialize the whole first batch.
+ *
+ * Once `smallInflatedBytesMax` bytes have been decompressed, the remaining batches are left out of the result. The
+ * first batch is always processed.
  */
 export async function skipErased(
   id: PartitionId,

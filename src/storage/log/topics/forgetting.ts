@@ -70,19 +70,21 @@ async function batchStart(records: ErasedRecords, offset: number): Promise<numbe
 }
 
 /**
- * Narrows the predicate `isRemoved` for the entry at `index`. The result matches only removed batches that may still
- * contain the data of a forgotten erasure (one whose exact range is no longer stored, see the top of this file).
+ * Returns a stricter version of `isRemoved` for the batches of the entry at `index`. It matches a removed batch only if
+ * the batch may still contain erased data whose exact offsets are no longer stored (a forgotten erasure, see above).
  *
- * These batches can be dropped even while other removed records must wait to be archived. The archive has already
- * applied the erasure, and this entry precedes the erasure, so this entry has been archived too.
+ * Other removed batches may have to be kept until they are archived, but matching batches can be dropped immediately.
+ * An erasure is forgotten only after the archive has applied it, so all entries before the erasure are already
+ * archived.
  */
 export function onlyForgotten(isRemoved: IsRemoved, table: RemovalTable, index: number): IsRemoved {
   const { forgotten } = table.erasures;
   return (part, endOffset, baseOffset = 0) => {
     const id = part.origin ?? part;
     const isDeleted = id.topicId !== DEFAULT_TOPIC_ID && table.withId(id.topicId) === undefined;
-    // Keep the original batches after the span: they have no erased data, and may not be archived yet. Comparing indexes
-    // is not enough, because a span can get the index of the entry that forgets a range (see `Erasures.forget`).
+    // An uncompacted batch matches only if its offsets overlap the span of forgotten erasures. Batches at higher
+    // offsets contain no erased data and may not be archived yet, so they must be kept. The index comparison alone
+    // could match them, because the span's index can be later than the erasure's own (see `Erasures.forget`).
     const from = part.origin === undefined && !isDeleted ? baseOffset : 0;
     const mayHaveContent =
       index < forgotten.lastIndexIn(id, { from, to: endOffset }) ||

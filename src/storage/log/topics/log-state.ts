@@ -72,7 +72,10 @@ export function topicsIn(state: Uint8Array): Uint8Array {
   return split(state).topics;
 }
 
-/** Replaces the topics in an encoded state. `change` gets the current topics, and returns the new ones encoded. */
+/**
+ * Returns an encoded log state with its topic table replaced. `change` receives the current table, decoded, and must
+ * return the new table in encoded form.
+ */
 export function withTopics(
   state: Uint8Array,
   change: (topics: TopicTable) => Uint8Array,

@@ -1,6 +1,6 @@
 import type { PartitionId } from "../format/topic-entry.ts";
 
-/** Values by partition. A lookup allocates nothing. */
+/** A map keyed by topic id and partition number. Lookups allocate no memory. */
 export class PartitionMap<Value> {
   readonly #topics = new Map<number, Map<number, Value>>();
   #size = 0;
@@ -33,7 +33,7 @@ export class PartitionMap<Value> {
     if (partitions?.size === 0) this.#topics.delete(topicId);
   }
 
-  /** Returns the values that the topic had. */
+  /** Deletes the values for all partitions of a topic, and returns the deleted values. */
   deleteTopic(topicId: number): Value[] {
     const deleted = [...(this.#topics.get(topicId)?.values() ?? [])];
     this.#topics.delete(topicId);

@@ -7,7 +7,7 @@ import type { Copy, Partition, TopicTable } from "./topic-table.ts";
 /**
  * Counts the records in an offset range without reading them, to compute consumer group lag. This requires subtracting
  * the *hidden* offsets, which consumers never receive: transaction markers, aborted records and gaps. The topic table
- * stores only their total per partition, so this class tracks their positions in memory.
+ * stores only the number of hidden offsets per partition, so this class tracks their positions in memory.
  *
  * The count is only an estimate in these cases:
  * - Aborted records are interleaved with other records.
@@ -15,7 +15,8 @@ import type { Copy, Partition, TopicTable } from "./topic-table.ts";
  * - The positions were downsampled to stay within `limits.hiddenPointsMax`.
  * - The range covers only part of a compacted copy.
  *
- * Even an estimated lag is 0 only if no record remains, unless the partition's last record follows an open transaction.
+ * An estimate does not report a lag of 0 while records remain. The one exception is a partition whose last record comes
+ * after an open transaction.
  */
 export class RecordCounts {
   readonly #table: TopicTable;
@@ -44,9 +45,9 @@ export class RecordCounts {
     if (from >= end) return 0;
     if (counts === undefined) return end - from;
     const curve = this.#curves.get(partition) ?? this.#newCurve(partition);
-    // The range normally contains a visible record, so report at least 1 even if the estimate is 0. The exception is a
-    // range that ends at an open transaction which visible records follow. `visibleEnd` then refers to those later
-    // records, and says nothing about this range.
+    // If the range is known to contain a visible record, report at least 1 even if the estimate is 0. That is normally
+    // the case, because `from` is below `visibleEnd`. But if the range stops at an open transaction before
+    // `visibleEnd`, all the visible records may come after the range, so allow 0.
     const least = end === partition.stableOffset && end < counts.visibleEnd ? 0 : 1;
     return Math.max(least, end - from - (curve.at(end) - curve.at(from)));
   }

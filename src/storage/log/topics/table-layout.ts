@@ -47,7 +47,7 @@ export function flagsOfTable(bytes: Uint8Array): {
   readonly isIncomplete: boolean;
   readonly hasErasures: boolean;
   readonly hasTransactions: boolean;
-  /** See `asPlaceholder`. */
+  /** Whether the table is only a substitute for one that was lost. See `asPlaceholder`. */
   readonly isPlaceholder: boolean;
 } {
   const flags = bytes.length < HEAD_BYTES ? 0 : getU32(bytes, 12);

@@ -18,7 +18,7 @@ import type { TopicChange } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import type { StoredTopic, TopicTable } from "./topic-table.ts";
 
-/** A request to create, change or delete a topic. It is validated when its entry is planned. */
+/** A request to create, change or delete a topic. `planChange` validates it. */
 export type TopicRequest = {
   /** If set, a change or deletion fails unless the topic with the given name has this id. */
   readonly topicId?: number | undefined;
@@ -49,8 +49,8 @@ export type TopicRequest = {
 );
 
 /**
- * The entry for a request; undefined if it would change nothing. Throws `INVALID_ARGUMENT`,
- * `UNKNOWN_LOG` or `RESOURCE_EXHAUSTED`.
+ * Validates a request, and returns the topic change to append to the log. Returns undefined if the request would change
+ * nothing. Throws `INVALID_ARGUMENT`, `UNKNOWN_LOG` or `RESOURCE_EXHAUSTED` if the request is rejected.
  */
 export function planChange(request: TopicRequest, topics: TopicTable): TopicChange | undefined {
   const { name } = request;
@@ -126,7 +126,8 @@ function sorted(settings: TopicSettings): [string, string][] {
 
 function checkCapacity({ partitionCount, encodedBytes }: TopicTable, more: number): void {
   const { partitionsMax, topicStateBytesMax } = baseLimits;
-  // Reserved topics (`topicsReserved`) can exceed the limit, so apply it only if partitions are added.
+  // Check `partitionsMax` only if the request adds partitions. Reserved topics (`topicsReserved`) can push the count
+  // above that limit, which must not block other changes.
   const fits = more === 0 || partitionCount + more <= partitionsMax;
   if (fits && encodedBytes <= topicStateBytesMax) return;
   throw limitError(

@@ -162,7 +162,7 @@ export class StoredTopic {
   /** The buffer that holds the encoded state of this topic's partitions, one row each, in the byte range `place`. */
   rows: Arena;
   place: ArenaChunk;
-  /** Its encoded name and settings. */
+  /** The byte range of the topic's encoded name and settings in the table's `#texts` buffer. */
   text: ArenaChunk;
   /** The transactions of the table that contains this topic. */
   readonly transactions: TransactionTable;
@@ -281,7 +281,7 @@ export class TopicTable implements SideState {
     return this.#unfinished;
   }
 
-  /** The size of `encode()` without the transactions, which have their own limits. */
+  /** The size of the encoded table in bytes. It excludes the transaction table, which has separate size limits. */
   get encodedBytes(): number {
     const { encodedBytes } = this.erasures;
     const isEmpty = this.size === 0 && !this.#isIncomplete && encodedBytes === 0;
@@ -385,8 +385,8 @@ export class TopicTable implements SideState {
     this.#cancelRoundOf(partition);
     const { copy } = partition;
     if (copy !== undefined && offset < partition.ownLowestOffset) {
-      // If the removal was planned before the switch to this compacted copy, `removedBytes` refers to the earlier data
-      // and may exceed the copy's size.
+      // Cap `removedBytes` at the size of the compacted copy. If the removal was planned before that compaction
+      // finished, `removedBytes` was computed from the batches that the copy has replaced, and can be larger.
       this.#raise(copy, offset, Math.min(removedBytes, copy.appendedBytes));
       return;
     }
@@ -509,7 +509,7 @@ export class TopicTable implements SideState {
     }
   }
 
-  /** The position of a partition's row. */
+  /** The byte position of a partition's row in `#rows`. */
   #rowOf({ topicId, partition }: PartitionId): number | undefined {
     const topic = this.#byId.get(topicId) ?? this.#copies.get(topicId)?.topic;
     const exists = topic !== undefined && partition < topic.partitionCount;

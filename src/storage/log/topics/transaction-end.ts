@@ -9,7 +9,7 @@ import type { TransactionRow } from "./transaction-table.ts";
 
 export interface EndOptions {
   readonly result: TransactionResult;
-  /** The new values of the row's `producer` and `previous`. */
+  /** The values that `TransactionRow.producer` and `TransactionRow.previous` will have after the transaction ends. */
   readonly next: ProducerIdentity;
   readonly previous?: ProducerIdentity | undefined;
   /** The term and the time of the entry that ends the transaction. */

@@ -45,7 +45,7 @@ export interface OpenTransaction {
    * The index of the entry that opened the transaction. It is unique among the transactions of one transactional id.
    */
   readonly firstIndex: number;
-  /** `appendedAt` of that entry. */
+  /** The append time of the entry that opened the transaction. */
   readonly startedAt: number;
   /** The partitions in the transaction, excluding those of deleted topics. */
   readonly partitions: Iterable<OpenPartition> & Pick<PartitionMap<OpenPartition>, "get" | "size">;
@@ -149,7 +149,7 @@ export class TransactionTable {
     return this.#open;
   }
 
-  /** The first index of the oldest open transaction. */
+  /** The index of the entry that opened the oldest transaction that is still open. */
   get oldestOpenIndex(): number | undefined {
     const [oldest] = this.#open;
     return oldest?.open?.firstIndex;
@@ -161,7 +161,8 @@ export class TransactionTable {
   }
 
   /**
-   * The encoded size of the transactional ids' state, in total and per owner. Open transactions count in `openBytes`.
+   * The encoded size of the rows for transactional ids, in total and per owner. This excludes the state of open
+   * transactions, which `openBytes` measures.
    */
   get idBytes(): OwnerUsage {
     return this.#idBytes;
@@ -182,9 +183,11 @@ export class TransactionTable {
   }
 
   /**
-   * Whether a transactional id has been used by more than one producer or for more than one transaction. Before Kafka's
-   * transaction version 2, ending a transaction does not bump the epoch, so repeated transactions are tracked only in
-   * memory. After the table is restored, such reuse is detected only when the next transaction ends.
+   * Whether a transactional id has been used by more than one producer or for more than one transaction.
+   *
+   * The producer epoch normally shows this. But before Kafka's transaction version 2, ending a transaction does not
+   * bump the epoch, so `#reused` tracks repeated transactions. That set is not persisted: after the table is restored,
+   * such an id counts as reused only once its next transaction ends.
    */
   isReused(row: TransactionRow): boolean {
     const hasEndRaisedEpoch = row.lastResult !== undefined && row.previous !== undefined;
@@ -450,7 +453,9 @@ export interface TransactionSummary {
   readonly oldestOpenIndex: number | undefined;
 }
 
-/** The summary of the table at the end of `bytes`. */
+/**
+ * Reads the `TransactionSummary` from the trailer of an encoded transaction table. `bytes` must end with that table.
+ */
 export function summaryAtEnd(bytes: Uint8Array): TransactionSummary {
   const at = bytes.length - TRAILER_BYTES;
   return { headBytes: getU64(bytes, at), oldestOpenIndex: getU64(bytes, at + 8) || undefined };
