@@ -88,9 +88,9 @@ export class MemberStates {
     const member = this.#context.members.get(accusation.name);
     if (member === undefined || accusation.incarnation < member.incarnation) return;
     if (!this.#acceptsIncarnation(accusation.incarnation, member)) return;
-    // A higher incarnation means that the member has refuted the earlier suspicion and is suspected again, because only
-    // the member itself increases its incarnation. (memberlist counts this as a confirmation, which can remove
-    // responsive members.)
+    // If the accusation has a higher incarnation, treat it as a new suspicion. Only the member itself increases its
+    // incarnation, so it must have refuted the earlier suspicion. (memberlist counts such an accusation as a
+    // confirmation of the earlier suspicion, and can therefore remove responsive members.)
     const refuted = accusation.incarnation > member.incarnation && member.state === "suspect";
     if (member.suspicion !== undefined && !refuted) {
       if (!member.suspicion.confirm(accusation.from)) return;
@@ -136,7 +136,8 @@ export class MemberStates {
     member.incarnation = claim.incarnation;
     this.#enter(member, claim.from === claim.name ? "left" : "dead");
     this.#listener.roster.gone(member);
-    // The name is free now. If another process has tried to use it, tell that process which incarnation to exceed.
+    // Now that the member is gone, another process may use its name. If one has already tried (`claimant`), send it the
+    // old member's incarnation, which it must exceed in order to join.
     if (member.claimant !== undefined) this.#sendRequiredIncarnation(member, member.claimant);
     member.claimant = undefined;
   }
@@ -423,7 +424,10 @@ class Self {
     this.#sender.broadcastMember(this.alive(), this.#context.name);
   }
 
-  /** Rebroadcasts the refutation, because the sender of a `dead` message with an old incarnation has missed it. */
+  /**
+   * Handles a `dead` message with an outdated incarnation. If the message is about this member, its sender has missed
+   * the refutation, so this member broadcasts `alive` again.
+   */
   refuteStaleDeath(claim: Dead): void {
     if (claim.name !== this.#context.name || this.leaving) return;
     if (this.#sender.hasBroadcast(claim.name)) return;

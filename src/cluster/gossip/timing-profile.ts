@@ -14,14 +14,14 @@ export interface Profile {
   readonly suspicionMaxMultiplier: number;
   readonly pushPullIntervalMs: number;
   readonly probeIntervalMs: number;
-  /** After this time without an ack, other members probe too. */
+  /** How long to wait for the ack of a direct ping before asking other members to probe the target indirectly. */
   readonly probeTimeoutMs: number;
   /** The exclusive upper bound of the local health score, which lengthens probe timeouts (see `Awareness`). */
   readonly awarenessMax: number;
   readonly gossipIntervalMs: number;
   /** The number of receivers per gossip round. */
   readonly gossipFanout: number;
-  /** How long dead members still receive gossip, so that one that is alive can refute. */
+  /** How long gossip is still sent to a member that was declared dead, so that it can refute a false declaration. */
   readonly gossipToDeadMs: number;
   /** How long a leaving member waits between announcing its intent to leave and sending `dead` about itself. */
   readonly leavePauseMs: number;

@@ -21,8 +21,8 @@ export class EventHub {
   }
 
   /**
-   * Yields events from now on, until the hub is closed or the signal is aborted. If too many are queued, one
-   * `lost` event replaces the oldest.
+   * Yields future events until the hub is closed or the signal is aborted. If the reader falls too far behind, its
+   * oldest queued events are dropped, and it receives a `lost` event that says how many.
    */
   async *read(signal?: AbortSignal): AsyncGenerator<MembershipEvent, void, undefined> {
     if (this.#closed) return;

@@ -32,8 +32,9 @@ export class Joiner {
   }
 
   /**
-   * Retries with backoff until a member responds. Names are resolved again for each attempt, and some addresses of
-   * `remembered` are tried too. Resolves to the number of joined members, or 0 if the signal was aborted.
+   * Tries to join the cluster, and retries with backoff until a member responds. Each attempt resolves the host names
+   * in `addresses` again. It also tries a random sample of `remembered`, the addresses of previously known members.
+   * Resolves to the number of members that responded, or to 0 if the signal was aborted.
    */
   async untilJoined(
     addresses: readonly string[],
@@ -67,7 +68,7 @@ export class Joiner {
     if (joined > 0) observer.log("info", "gossip.met", { seeds: addresses.join(","), joined });
   }
 
-  /** Tries all seeds, `limits.joinsAtOnceMax` at a time. */
+  /** Makes one attempt to join through `addresses`, contacting up to `limits.joinsAtOnceMax` seeds concurrently. */
   async #attempt(addresses: readonly string[], options: AttemptOptions): Promise<Outcome> {
     const { ignoreOld = false, known = [], endsAtFirst = false } = options;
     const seeds = addresses.map(parseSeed);

@@ -2,10 +2,13 @@ const MiB = 1024 * 1024;
 
 /** The maximum number of queued events per subscriber. Beyond it, a `lost` event replaces the oldest ones. */
 export const membershipEventsMax = 4_096;
-/** The delay before a failed join is retried. It doubles up to `joinRetryMsMax`. */
+/** The initial delay before a failed join is retried. It doubles with each failure, up to `joinRetryMsMax`. */
 export const joinRetryMsMin = 1_000;
 export const joinRetryMsMax = 30_000;
-/** How many seeds are contacted concurrently, and how many random members from the snapshot are tried as well. */
+/**
+ * A join attempt contacts up to `joinsAtOnceMax` seeds concurrently. Besides the configured seeds, it tries up to
+ * `rememberedTriedMax` random addresses from the member snapshot.
+ */
 export const joinsAtOnceMax = 16;
 export const rememberedTriedMax = 16;
 /**

@@ -56,7 +56,10 @@ export interface MembershipOptions {
   readonly observer?: Observer | undefined;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
-  /** Called if a majority attributes this member's name to another member. This member must then stop. */
+  /**
+   * Called if another process uses this member's name, and a majority of members resolves the conflict in favour of
+   * that process. This member must then shut down.
+   */
   readonly onConflictLost?: ((error: ProglogError) => void) | undefined;
 }
 
@@ -182,9 +185,9 @@ export class Membership implements AsyncDisposable {
   }
 
   /**
-   * Joins through these addresses, and retries until one responds. Names are resolved again for each attempt. Resolves
-   * to the number of joined members, or 0 if the membership was closed first. Rejects with `INVALID_ARGUMENT` for an
-   * invalid address.
+   * Joins the cluster through the seeds in `addresses`, and retries until one responds. Each attempt repeats the DNS
+   * lookups. Resolves to the number of members that responded, or to 0 if this instance was closed first. Rejects with
+   * `INVALID_ARGUMENT` for an invalid address.
    */
   join(addresses: readonly string[]): Promise<number> {
     return this.#joiner.untilJoined(addresses, this.#ended.signal);
@@ -251,7 +254,10 @@ export class Membership implements AsyncDisposable {
     return this.#queries.run(() => this.#drive(() => this.#gossip.query(options)), signal);
   }
 
-  /** Responds to a query event, at most once. Throws `DEADLINE_EXCEEDED` or `INVALID_ARGUMENT`. */
+  /**
+   * Responds to a gossip query. Throws `DEADLINE_EXCEEDED` if the query has ended, and `INVALID_ARGUMENT` if the
+   * response is too large or this member has already responded.
+   */
   respond(query: IncomingQuery, payload: Uint8Array): void {
     this.#drive(() => this.#gossip.respond(query, payload));
   }

@@ -20,10 +20,13 @@ type Replies = Inbox<QueryReply>;
 /** Tracks the unfinished queries that this member has sent, by the id that the gossip state machine assigned. */
 export class RunningQueries {
   readonly #running = new Map<number, Replies>();
-  /** Responses that arrived during `begin`, before the number of the query was known. */
+  /** Buffers the responses that arrive synchronously while `run` starts a query, before the query's id is known. */
   #early: QueryEvent[] | undefined;
 
-  /** Starts a query immediately. Its responses are buffered until they are read. */
+  /**
+   * Immediately calls `begin`, which must send a query and return its id. The query's responses are buffered until the
+   * caller iterates over them.
+   */
   run(begin: () => number, signal?: AbortSignal): AsyncIterable<QueryReply> {
     const early: QueryEvent[] = (this.#early = []);
     try {

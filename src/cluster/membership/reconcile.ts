@@ -32,7 +32,7 @@ export interface ReconcileStep {
 export function nextStep(facts: ReconcileFacts): ReconcileStep | undefined {
   const { configuration, seen, isNew, isCaughtUp } = facts;
   const { votersOutgoing, learners } = configuration;
-  // Another change is in progress.
+  // Outgoing voters mean that a joint configuration change is still in progress, so do not start another change.
   if (votersOutgoing.length > 0) return undefined;
   const ready = learners.find(isCaughtUp);
   if (ready !== undefined) return { kind: "promote", member: ready };

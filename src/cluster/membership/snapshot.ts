@@ -7,7 +7,10 @@ import type { Clocks } from "#cluster/gossip";
 import { isSeed } from "./joiner.ts";
 import * as limits from "./limits.ts";
 
-/** State for the next start: the addresses of other members, and the Lamport times that identify old events. */
+/**
+ * The gossip state that is saved across restarts. The addresses let this member rejoin the cluster, and the Lamport
+ * clocks let it recognize events from before the restart.
+ */
 export interface Snapshot {
   /** The name of the member that wrote the snapshot. A member with another name ignores it. */
   readonly name: string;

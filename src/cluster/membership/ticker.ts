@@ -7,9 +7,9 @@ const LATE_TICKS = 5;
 export interface Ticking {
   /** Number of ticks until the next action is due. */
   ticksUntilDue(): number;
-  /** Advances the time by ticks in which nothing is due. */
+  /** Advances the time by `ticks` without running any actions. `ticks` must be less than `ticksUntilDue()`. */
   pass(ticks: number): void;
-  /** Advances the time by ticks, and runs the actions that are due. */
+  /** Advances the time by `ticks`, and runs the scheduled actions that become due. */
   expire(ticks: number): void;
 }
 
@@ -40,8 +40,8 @@ export class Ticker {
   }
 
   /**
-   * Call before each input, to advance the state machine to the current time. It stops one tick short of the next
-   * scheduled action, so that only the timer runs actions.
+   * Advances the state machine to the current time. Call this before passing it any input. If a scheduled action is
+   * already due, the time advances only to the tick before it, because only the timer callback may run actions.
    */
   sync(): void {
     const ticks = Math.min(this.#elapsed(), this.#ticking.ticksUntilDue() - 1);

@@ -189,7 +189,7 @@ export class Core {
     return first;
   }
 
-  /** An entry that the core appends itself. */
+  /** Builds an entry that contains no client records, such as a no-op entry. */
   withoutRecords(type: EntryType, payload: Uint8Array = NOTHING): NewEntry {
     return withFields(this.nextPosition, { type, recordCount: 0, payload });
   }

@@ -92,8 +92,8 @@ export function rejectVote(core: Core, message: RequestVote | RequestPreVote): v
 }
 
 /**
- * Learners vote too: the candidate may have a newer configuration in which they are voters (thesis
- * 4.2.2).
+ * Grants or rejects a vote. Even a learner votes, because the candidate may have a newer configuration in which that
+ * learner has been promoted (thesis 4.2.2).
  */
 export function handleVoteRequest(core: Core, message: RequestVote): StepResult {
   const free = core.vote === message.from || (core.vote === 0 && core.leader === 0);
@@ -156,7 +156,7 @@ export function isLeaseHeld(core: Core, message: RequestVote | RequestPreVote): 
   return core.electionElapsedTicks < core.settings.electionTimeoutTicks;
 }
 
-/** Only the first response of each voter counts. */
+/** Records a voter's response, and returns the election's result so far. A voter's later responses are ignored. */
 export function poll(core: Core, votes: Votes, from: ReplicaId, granted: boolean): VoteResult {
   if (!votes.has(from)) votes.set(from, granted);
   const { incoming, outgoing } = core.membership;

@@ -20,14 +20,15 @@ export interface ConfigurationOperation {
  */
 export interface ConfigurationChange {
   /**
-   * Version 1 has exactly one operation and never uses joint consensus. Version 2 has any number of operations, and an
-   * empty change leaves the joint configuration.
+   * A version 1 change has exactly one operation and never uses joint consensus. A version 2 change has any number of
+   * operations. One without operations ends joint consensus (see `leavesJoint`).
    */
   readonly version: 1 | 2;
   /**
-   * - `auto`: joint only for more than one operation; the leader ends it automatically.
-   * - `implicit`: always joint; the leader ends it automatically.
-   * - `explicit`: always joint; an empty change ends it.
+   * Whether the change uses joint consensus, and how joint consensus ends:
+   * - `auto`: uses it only if the change has several operations. The leader ends it automatically.
+   * - `implicit`: always uses it. The leader ends it automatically.
+   * - `explicit`: always uses it. The driver ends it by proposing a change without operations.
    */
   readonly transition: "auto" | "implicit" | "explicit";
   readonly operations: readonly ConfigurationOperation[];

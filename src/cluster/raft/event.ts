@@ -61,7 +61,7 @@ export type RaftEvent =
   | { readonly kind: "staleTerm"; readonly from: ReplicaId; readonly term: number }
   | {
       readonly kind: "refused";
-      /** The kind of the message, or the name of the method. */
+      /** What was rejected: the `kind` of a message, or the name of the method that was called. */
       readonly what: string;
       readonly from: ReplicaId;
       readonly reason: RejectionReason;

@@ -33,7 +33,8 @@ export const FOLLOWER: Handlers<FollowerState> = {
     hearLeader(core, message.from);
     return acceptSnapshot(core, message);
   },
-  // The leader requested this campaign, so pre-vote and lease do not apply (thesis 3.10).
+  // The leader is transferring leadership to this replica, so campaign without a pre-vote. Voters consider this vote
+  // request even if they have recently heard from the leader (thesis 3.10).
   timeoutNow: (core) => {
     maybeCampaign(core, "transfer");
     return ACCEPTED;

@@ -112,7 +112,8 @@ function resumeReplication(core: Core, progress: Progress, index: number): void 
     progress.becomeProbe();
     progress.becomeReplicate();
   } else if (progress.match >= progress.pendingSnapshot) {
-    // The snapshot arrived, but the leader's log was compacted further: send the next snapshot.
+    // The follower has caught up to the snapshot, but the leader has since compacted the entries that follow it. Return
+    // to the `probe` state, so that the next attempt to replicate sends a newer snapshot.
     progress.becomeProbe();
   }
 }

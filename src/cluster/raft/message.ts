@@ -11,7 +11,7 @@ interface Envelope {
   readonly term: number;
 }
 
-/** Requests a vote; carries the candidate's last entry (paper 5.2, 5.4.1). */
+/** Requests a vote. It includes the index and term of the candidate's last entry (paper 5.2, 5.4.1). */
 export interface RequestVote extends Envelope {
   readonly kind: "requestVote";
   readonly lastIndex: number;
@@ -46,7 +46,7 @@ export interface RequestPreVoteResponse extends Envelope {
  */
 export interface AppendEntries extends Envelope {
   readonly kind: "appendEntries";
-  /** The entry before `entries`; both are 0 at the start of the log. */
+  /** The index and term of the entry that precedes `entries`. Both are 0 at the start of the log. */
   readonly previousIndex: number;
   readonly previousTerm: number;
   readonly entries: readonly Entry[];
@@ -154,7 +154,7 @@ export type MessageKind = Message["kind"];
 export interface StorageAppendResponse extends Envelope {
   readonly kind: "storageAppendResponse";
   readonly vote: ReplicaId;
-  /** The last durable entry; 0 if the task confirms none. */
+  /** The index of the last entry that is now durable; 0 if this response acknowledges no entries. */
   readonly index: number;
   readonly indexTerm: number;
   /** The snapshot that is now durable. */

@@ -21,7 +21,7 @@ export interface RaftOptions {
    * the index before the first entry.
    */
   readonly applied?: number;
-  /** Storage acknowledges tasks later, through `Ready.storageAppend`. Default: false. */
+  /** If true, writes are issued as `Ready.storageAppend` tasks, which storage acknowledges later. Default: false. */
   readonly asynchronousStorage?: boolean;
   /**
    * Check for a possible majority before raising the term (thesis 9.6), so that a partitioned
@@ -40,8 +40,8 @@ export interface RaftOptions {
    */
   readonly stepDownOnRemoval?: boolean;
   /**
-   * `lease` serves reads without a heartbeat round; it relies on clocks and needs `checkQuorum`.
-   * Default: `safe`.
+   * How the leader confirms its leadership for a linearizable read. `safe`, the default, waits for a quorum of
+   * heartbeat responses. `lease` skips the heartbeats and relies on clocks instead, which requires `checkQuorum`.
    */
   readonly reads?: "safe" | "lease";
   /** Followers forward proposals to the leader. Default: true. */

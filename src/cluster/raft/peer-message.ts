@@ -41,7 +41,10 @@ export interface FetchedEntries extends Addressed {
    * them.
    */
   readonly entries: readonly Entry[];
-  /** The sender's log begins after `fromIndex`. Earlier releases neither set nor read this. */
+  /**
+   * Set if the responding replica cannot return the entry at `fromIndex` because its log starts at a later index.
+   * Earlier releases neither set nor read this flag.
+   */
   readonly isDeleted?: true;
 }
 

@@ -156,7 +156,7 @@ class Inflights {
   readonly #messagesMax: number;
   readonly #bytesMax: number;
   #waiting: Inflight[] = [];
-  /** Elements before this position are acknowledged; they are removed in batches. */
+  /** The position in `#waiting` of the oldest unacknowledged append. Earlier elements are removed later, in bulk. */
   #start = 0;
   #bytes = 0;
 

@@ -292,8 +292,8 @@ export class Raft {
   }
 
   /**
-   * The driver has restored the missing entries of a damaged log. The replica counts as damaged until the leader has
-   * also confirmed its recovery.
+   * The driver calls this once it has restored the missing entries of a damaged log. The replica still counts as
+   * damaged until the leader has also confirmed the recovery (see `damage.ts`).
    */
   reportRepaired(): void {
     noteRepaired(this.#core);

@@ -55,8 +55,9 @@ export class ReadyQueue {
       hardState !== undefined ||
       snapshot !== undefined ||
       promises.length > 0;
-    // Asynchronous storage can only acknowledge as part of a storage task. Synchronous storage needs no task, because
-    // the whole log is durable once the driver has processed this `Ready`.
+    // With asynchronous storage, the acknowledgement is delivered when a storage task completes, so create one only if
+    // there is a task. Synchronous storage needs no task, because the whole log is durable once the driver has
+    // processed this `Ready`.
     const acknowledgement =
       hasTask || !asynchronousStorage ? this.#acknowledgement(snapshot) : undefined;
     const responses: readonly StorageResponse[] =

@@ -4,7 +4,7 @@ import type { Message, StorageResponse } from "./message.ts";
 
 export type RoleName = "follower" | "preCandidate" | "candidate" | "leader";
 
-/** Volatile state, for information only. */
+/** The replica's role and current leader. This state is informational, and the driver need not persist it. */
 export interface SoftState {
   /** 0 if no leader is known. */
   readonly leader: ReplicaId;
@@ -42,7 +42,7 @@ export interface StorageApply {
  * called.
  */
 export interface Ready {
-  /** Undefined if unchanged, like `hardState`. */
+  /** `softState` and `hardState` are each undefined if they have not changed since the previous `Ready`. */
   readonly softState: SoftState | undefined;
   readonly hardState: HardState | undefined;
   readonly readStates: readonly ReadState[];
@@ -52,7 +52,7 @@ export interface Ready {
   readonly snapshot: Snapshot | undefined;
   /** The entries to apply. Each is returned only once, unless the replica restarts. */
   readonly committedEntries: readonly Entry[];
-  /** In synchronous mode, send them only after everything above is durable. */
+  /** The messages to send. In synchronous mode, first make `hardState`, `entries` and `snapshot` durable. */
   readonly messages: readonly Message[];
   /** Whether `hardState` and `entries` need an fsync. A newer commit index alone does not. */
   readonly mustSync: boolean;

@@ -36,12 +36,14 @@ export function sendAppend(
   if (entries === "compacted") return sendSnapshot(core, progress, to);
   if (entries === "sparse") {
     const sparseSnapshot = core.log.sparseSnapshot({ index: previousIndex, term: previousTerm });
-    // A sparse snapshot extends the follower's log, so probe with an empty append until that log is known to match.
+    // A sparse snapshot is added to the follower's existing log, so that log must match the leader's up to
+    // `previousIndex`. If the follower has not confirmed this yet, probe it with an empty append first.
     if (progress.match === previousIndex) return sendSnapshot(core, progress, to, sparseSnapshot);
     entries = [];
   }
-  // A probe is resent after each heartbeat until the follower responds, which it does only once the entries are
-  // durable. A megabyte of entries can take dozens of heartbeats, and would be resent each time.
+  // If the entries are large, probe with an empty append instead. The leader resends a probe after each heartbeat until
+  // the follower has made its entries durable and responded. For a megabyte of entries, that could mean sending the
+  // same data dozens of times.
   if (progress.state === "probe" && bytesOf(entries) > limits.probeBytesMax) entries = [];
   if (entries.length === 0 && !evenEmpty) return false;
 

@@ -10,7 +10,8 @@ export type ProposeResult =
   | { readonly kind: "refused"; readonly reason: RejectionReason };
 
 /**
- * The result of a read request. Its id is returned in `Ready.readStates`, unless the leader fails.
+ * The result of `Raft.readIndex`. Once the leader has confirmed a started read, its `readId` appears in
+ * `Ready.readStates`. If the leader fails first, the id may never appear.
  */
 export type ReadIndexResult =
   | { readonly kind: "started"; readonly readId: number }

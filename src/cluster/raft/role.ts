@@ -23,7 +23,7 @@ export interface CandidateState {
   askedTicks: number;
 }
 
-/** A leader's measurement of its commits (`resign.ts`). */
+/** The measurements with which a leader tracks its commit latency and detects stalled commits (see `resign.ts`). */
 export interface CommitWatch {
   /** The entry whose commit latency is being measured. Once it commits, the log's last entry is measured next. */
   timedIndex: number;
@@ -35,9 +35,9 @@ export interface CommitWatch {
    * waiting for.
    */
   stalledTicks: number;
-  /** The longest local storage task during `stalledTicks`. */
+  /** The longest that the leader has waited for its own storage since `stalledTicks` started counting. */
   storingTicks: number;
-  /** The members with a hung data connection, each with the ticks until that report expires. */
+  /** The peers passed to `Raft.reportHung`, each mapped to the number of ticks until its report expires. */
   readonly hungTicks: Map<ReplicaId, number>;
 }
 
@@ -58,7 +58,10 @@ export interface LeaderState {
 /** The role of a replica with its state. */
 export type RoleState = FollowerState | PreCandidateState | CandidateState | LeaderState;
 
-/** The campaign for which votes may still arrive. */
+/**
+ * Returns the state of the election for which this replica still counts votes. For a pre-candidate, that is its
+ * previous election, which timed out.
+ */
 export function campaignOf(role: RoleState): CandidateState | undefined {
   if (role.name === "candidate") return role;
   return role.name === "preCandidate" ? role.campaign : undefined;

@@ -24,7 +24,7 @@ export function becomeFollower(core: Core, term: number, leader: ReplicaId): voi
   core.emit({ kind: "becameFollower", term: core.term, leader });
 }
 
-/** Keeps term and vote: a pre-vote changes nothing. */
+/** Makes this replica a pre-candidate. Unlike a candidate, it does not increment its term or change its vote. */
 export function becomePreCandidate(core: Core): void {
   assert(core.role.name !== "leader", "a leader does not campaign");
   core.leader = 0;
@@ -56,7 +56,8 @@ export function becomeLeader(core: Core): LeaderState {
     ),
     heartbeatElapsedTicks: 0,
     transferTarget: 0,
-    // The log may hold an unapplied configuration change. Treating the whole log as pending is cheaper than a search.
+    // Any existing entry could be an unapplied configuration change. Instead of searching the log for one, reject new
+    // changes until all existing entries are applied.
     pendingConfigurationIndex: lastIndex,
     uncommittedBytes: 0,
     reads: new ReadIndexQueue(),

@@ -12,8 +12,9 @@ export interface Proposal {
 }
 
 /**
- * The durable bootstrap state of a server. `proposed`: it has sent a proposal and not decided yet.
- * `granted`: it has accepted another server's proposal and waits for the outcome.
+ * A server's durable state while a cluster is being formed. In `proposed`, the server has sent its own proposal, and
+ * has not committed or aborted it yet. In `granted`, the server has accepted another server's proposal, and waits to
+ * learn whether that proposal was committed.
  */
 export type BootstrapState =
   | { readonly kind: "idle" }
@@ -67,7 +68,10 @@ function wait(reason: string): BootstrapPlan {
   return { kind: "wait", reason };
 }
 
-/** All members are voters. The result is the same on every server. */
+/**
+ * Builds a new cluster's Raft configuration, in which every proposed member is a voter. All servers derive the same
+ * configuration from the proposal.
+ */
 export function initialConfiguration({ members }: Proposal): Configuration {
   const voters = members.map(({ replicaId, name }) => ({ replicaId, name }));
   return { voters, votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
@@ -105,7 +109,7 @@ export function outcomeOf(state: BootstrapState, clusterId: string): Outcome {
   return state.kind === "proposed" ? "open" : "aborted";
 }
 
-/** The format of `bootstrap.json` and of bootstrap messages. */
+/** Encodes a bootstrap state or proposal as JSON, for the `bootstrap.json` file or for a bootstrap message. */
 export function encodeBootstrap(value: BootstrapState | Proposal): Uint8Array {
   return new TextEncoder().encode(JSON.stringify(value));
 }
@@ -144,7 +148,7 @@ function objectOf(bytes: Uint8Array): Partial<Record<string, unknown>> {
     );
     if (typeof value === "object" && value !== null) return value;
   } catch {
-    // Reported below.
+    // Invalid UTF-8 or JSON gets the same error as a value that is not an object.
   }
   throw malformed();
 }

@@ -47,8 +47,8 @@ import type { ReplicaTransactions } from "./transactions/replica-transactions.ts
 /** Controls whether this server accepts appends, and counts the pending ones. */
 export interface AppendGate {
   /**
-   * Returns the reason to reject an append. If undefined, the append is accepted and counted until `leave`. `count`:
-   * the number of appends, by default one.
+   * Registers `count` appends (default: 1) as pending until `leave` is called, and returns undefined. If the server
+   * cannot accept the appends, returns the error to reject them with.
    */
   enter(count?: number): ProglogError | undefined;
   leave(count?: number): void;

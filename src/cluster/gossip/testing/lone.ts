@@ -1,4 +1,4 @@
-/** A single core. The test plays all other members. */
+/** A test harness for one gossip state machine. The test supplies the messages of all other members. */
 import { seededRandom } from "#base";
 import { compileExpression } from "#cluster/transport";
 import { type SimulatedCodec, simulatedCodec } from "../../../../sim/gossip/index.ts";

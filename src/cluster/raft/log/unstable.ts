@@ -30,7 +30,7 @@ export class Unstable {
     return this.#entries[this.#entries.length - 1] ?? this.snapshot;
   }
 
-  /** Undefined if everything is in storage. */
+  /** The index of the last unstable entry or snapshot; undefined if storage has acknowledged the whole log. */
   get lastIndex(): number | undefined {
     if (this.#entries.length > 0) return this.offset + this.#entries.length - 1;
     return this.snapshot?.index;

@@ -15,7 +15,7 @@ export class MemoryStorage implements Storage {
   hardState: HardState = { term: 0, vote: 0, commit: 0 };
   configuration: Configuration = NO_MEMBERS;
   configurationIndex = 0;
-  /** The entry before the first one: a snapshot's, or the last compacted one. */
+  /** The index and term of the entry that precedes `#entries`. Compaction and snapshot installation update it. */
   #before: { index: number; term: number } = { index: 0, term: 0 };
   #entries: Entry[] = [];
   #snapshot: Snapshot | undefined;

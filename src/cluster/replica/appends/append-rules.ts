@@ -31,8 +31,8 @@ export interface Tail {
 export type Decision =
   | { readonly kind: "append" }
   /**
-   * The log has a batch with the same stamp. If the records are equal, the append gets that batch's
-   * offset.
+   * The append is a retry: the log already has a batch with the same producer id, epoch and sequence. If the records
+   * are equal too, the append is acknowledged with that batch's offset.
    */
   | { readonly kind: "repeat"; readonly batch: ProducerBatch }
   /** The rejection is sent after the entry at `waitIndex` is committed, because the decision depends on that entry. */

@@ -190,7 +190,7 @@ export class Appends {
     return this.#failure === undefined && this.#consensus.isEstablished;
   }
 
-  /** See `Topics.isChanging`. */
+  /** Whether a proposal to delete the topic or to change its partition count is pending. See `Topics.isChanging`. */
   isChanging(topic: string): boolean {
     return this.#queue.isChanging(topic);
   }
@@ -213,8 +213,9 @@ export class Appends {
   }
 
   /**
-   * Appends single records that fit into one batch, as one proposal: either all records that match their schema are
-   * appended, or none. Each record gets the outcome that `append` would give. Rejects like `append`.
+   * Appends independent records as one proposal, so together they must fit into one batch. Returns one outcome per
+   * record: its append response, or an error if the record failed schema validation. The valid records are appended
+   * atomically. Any other failure rejects the whole call, with the same errors as `append`.
    */
   async appendRecords(
     records: readonly RecordInput[],
@@ -360,7 +361,10 @@ export class Appends {
     }
   }
 
-  /** `unchecked` are compressed batches whose records must be validated first. */
+  /**
+   * Proposes an append without letting it overtake earlier appends of the same connection, stream or producer.
+   * `unchecked` lists the append's compressed batches that must first be decompressed and validated.
+   */
   #inOrder(
     content: Content,
     options: AppendOptions,
@@ -377,7 +381,7 @@ export class Appends {
       : this.propose(content, options);
   }
 
-  /** Resolves when the proposal is committed; rejects when it is rejected. */
+  /** Queues a proposal for a decision round. Resolves once it is committed, and rejects if it fails. */
   propose(content: Content, options: AppendOptions): Promise<AppendResponse> {
     const bytes = proposalBytes(content);
     const rejection = this.#rejection(content, bytes, options);
@@ -433,8 +437,8 @@ export class Appends {
   // --- deciding ------------------------------------------------------------------------------------
 
   /**
-   * Decides all pending proposals, up to the limits of one round. Called when this replica leads and has nothing
-   * to write.
+   * Runs one decision round, which turns a limited number of queued proposals into entries or rejections. It is called
+   * on the leader when no disk write is pending.
    */
   decide(): void {
     this.#wasEstablished = true;
@@ -518,7 +522,7 @@ export class Appends {
 
   // --- responding ----------------------------------------------------------------------------------
 
-  /** A majority has the log up to `index`; this replica applies it next. */
+  /** Updates the trace spans when a majority has stored the log up to `index`, before this replica applies it. */
   agreed(index: number): void {
     this.#traces.agreed(index);
   }
@@ -533,14 +537,18 @@ export class Appends {
   }
 
   /**
-   * A quorum has confirmed that this replica was still the leader when the read `readId` started.
+   * Called when a quorum has confirmed this replica's leadership for the ReadIndex request `readId`. The rejections
+   * that were waiting for this confirmation can then be sent.
    */
   confirmed(readId: number): void {
     this.#rejections.confirmed(readId, this.#consensus.commitIndex);
     this.#resolveIdleWaiters();
   }
 
-  /** Called when this replica became or ceased to be leader. */
+  /**
+   * Called when this replica gains or loses leadership. After a loss, pending appends either fail or wait until their
+   * outcome is known (see `#hold`).
+   */
   roleChanged(): void {
     const { isLeader, isAlone } = this.#consensus;
     if (isLeader) return;
@@ -661,7 +669,10 @@ export class Appends {
     return new ProglogError("NOT_LEADER", message, { details, notAppended: true });
   }
 
-  /** Fails all decided proposals. Those with an entry have an unknown outcome; rejected ones get `notAppended`. */
+  /**
+   * Fails all proposals that are decided but not committed. Accepted proposals get `error`, because their outcome is
+   * unknown. Rejected proposals wrote nothing, so their error is marked `notAppended`.
+   */
   #abandon(error: ProglogError): void {
     const notAppendedError = notAppended(error);
     this.#responses.fail(this.#consensus.commitIndex, error, notAppendedError);
@@ -684,8 +695,8 @@ export class Appends {
   }
 
   /**
-   * Checks periodically for aborted signals. A listener on every signal would cost more than the
-   * rest of an append.
+   * Polls the abort signals of pending proposals, and rejects the calls that were aborted. Polling is used because
+   * adding an abort listener would take longer than all the other work for an append.
    */
   #watchSignals(): void {
     this.#cancelSweep ??= this.#clock.after(limits.abandonedSweepIntervalMs, () => {

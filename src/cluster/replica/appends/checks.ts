@@ -45,8 +45,8 @@ function isForDefault(to: TopicPartition | undefined): boolean {
 }
 
 /**
- * Throws `INVALID_ARGUMENT` if the expected offset or the stamp is out of range, and `UNKNOWN_LOG` for
- * a partition that `default` does not have.
+ * Validates an append's options. Throws `INVALID_ARGUMENT` if the expected offset, or the producer id, epoch or
+ * sequence, is out of range. Throws `UNKNOWN_LOG` if the target is a partition other than 0 of the `default` topic.
  */
 export function checkConditions({ to, stamp, expectedOffset }: AppendOptions): void {
   if (to !== undefined && to.partition !== 0 && isForDefault(to)) {
@@ -186,7 +186,10 @@ function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
   throw new ProglogError("CORRUPT_BATCH", "the batch has no records and is not a valid gap batch");
 }
 
-/** The stamp from the batch header. A stamp in the request must be the same. */
+/**
+ * Returns the producer id, epoch and sequence from the batch header, or undefined if the batch has no producer. Throws
+ * if the request specifies different values in `beside`.
+ */
 export function batchStamp(
   header: BatchHeader,
   beside: ProducerStamp | undefined,

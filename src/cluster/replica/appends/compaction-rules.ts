@@ -13,7 +13,10 @@ export interface CopyAppend {
   readonly payload: Uint8Array;
 }
 
-/** A proposal for one entry of a compaction round: it begins, extends, switches to or cancels the compacted copy. */
+/**
+ * A proposal for one step of a compaction round. The step creates a compacted copy of the partition, appends batches to
+ * that copy, switches the partition to the finished copy, or discards the copy.
+ */
 export interface CompactionContent {
   readonly kind: "compaction";
   readonly step: CompactionStep | CopyAppend;
@@ -22,7 +25,7 @@ export interface CompactionContent {
    * of the entry that created it, and a later leader may have replaced that entry.
    */
   readonly term: number;
-  /** For `begin`: the result of `basisOf` before marking. */
+  /** For the `begin` step: the partition's fingerprint (`basisOf`), taken before the round scanned the records. */
   readonly basis?: string | undefined;
   /** For `switch`: this entry starts the `delete.retention.ms` timer of the copy's tombstones. */
   readonly startsTombstones?: boolean | undefined;

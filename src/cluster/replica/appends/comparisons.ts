@@ -129,7 +129,7 @@ export class Comparisons {
   }
 }
 
-/** Returns undefined if a batch must be decompressed first. */
+/** Compares a retry's records with the original's synchronously. Returns undefined if that needs decompression. */
 function compareNow(original: Uint8Array, repeated: Uint8Array): "same" | "other" | undefined {
   // Compare only the record bytes: the headers can differ, because the log writes timestamps into them.
   const areEqual =
@@ -170,7 +170,8 @@ class Originals {
   readonly #log: ComparisonsDeps["log"];
   readonly #readSlots = new Semaphore(limits.originalsMax);
   /**
-   * The running and queued disk reads. Retries share a read, so there is at most one per batch in the producer table.
+   * The running and queued disk reads. Concurrent retries of the same batch share one read, so the number of batches in
+   * the producer table bounds the size of this map.
    */
   readonly #reading = new Map<string, Promise<Uint8Array>>();
   /** Batches read from disk, oldest first. */
@@ -209,7 +210,7 @@ class Originals {
       throw new ProglogError("UNAVAILABLE", "the log was truncated while the batch was being read");
     }
     if (read.length > baseLimits.batchBytesMax) return read;
-    // Copied, because the batch is a view of a larger buffer.
+    // Cache a copy. `read` is a view of a larger buffer, and caching it would keep that whole buffer in memory.
     const original = new Uint8Array(read);
     this.#kept.set(keyOf(location), original);
     const [oldest] = this.#kept.keys();

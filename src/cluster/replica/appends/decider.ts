@@ -219,8 +219,8 @@ export class Decider {
   }
 
   /**
-   * Decides the queued proposals, up to `roundProposalsMax` and about `writeBytesMax`. Throws
-   * `UNAVAILABLE` if leadership is ending, and errors of the log.
+   * Runs one decision round, which takes up to `roundProposalsMax` queued proposals and about `writeBytesMax` bytes.
+   * Throws `UNAVAILABLE` if this replica is losing leadership. Errors from the log also propagate to the caller.
    */
   decide(round: DecisionRound): void {
     const { lastIndex, nextPosition } = this.#consensus;
@@ -427,7 +427,7 @@ export class Decider {
     this.#entries.addBatch(partition, batch, recordCount, producerId);
   }
 
-  /** The batch of a proposal with one record or one batch, as the log stores it. */
+  /** Returns the batch to store at `baseOffset`. If the proposal is a single record, wraps it in a new batch. */
   #batchAt(baseOffset: number, { content, stamp }: Proposal, round: DecisionRound): Uint8Array {
     if (content.kind === "batch") {
       const { batch: given, assignsTimes } = content;
@@ -529,7 +529,7 @@ export class Decider {
     }
     content.appended = appended;
     if (hasGaps) this.#raiseLevel(TRANSACTIONS_LEVEL);
-    // The caller reads the offsets from `content.appended`.
+    // The partition and offset passed here are placeholders. The caller gets the real offsets from `content.appended`.
     this.#awaitBatch(proposal, round, PARTITION_OF_DEFAULT, this.#entries.lastIndex + 1, 0, 0);
     this.#entries.addAtomic(parts, offsets);
   }
@@ -639,7 +639,7 @@ export class Decider {
   #createMissingTopics(proposal: Proposal, round: DecisionRound): number | undefined {
     if (this.#hasTopicChange && !this.#handOver()) return undefined;
     if (round.admission !== undefined && !isExempt(proposal, round)) return 0;
-    // The usual append has nothing to create.
+    // Fast path: most appends go to one partition and do not request automatic topic creation.
     if (proposal.to?.create !== true && proposal.content.kind !== "batches") return 0;
     let count = 0;
     for (const change of this.#topics.missing(proposal)) {

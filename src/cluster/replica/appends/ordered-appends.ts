@@ -66,7 +66,7 @@ interface Waiting {
 export class OrderedAppends {
   readonly #deps: OrderedAppendsDeps;
   readonly #waiting = new Set<Waiting>();
-  /** The last append of each chain; resolves when it was proposed or rejected. */
+  /** For each `Source`, a promise that resolves once its most recent append has been proposed or rejected. */
   readonly #newest = new Map<Source, Promise<void>>();
   /** The error of each stream on which a waiting append was rejected. */
   readonly #rejectedStreams = new WeakMap<AppendStream, ProglogError>();
@@ -117,7 +117,7 @@ export class OrderedAppends {
     });
   }
 
-  /** Rejects an append on arrival, and all later ones on its stream. */
+  /** Rejects an append without queueing it. Also closes its stream, so that later appends on the stream fail too. */
   reject(caught: unknown, { stream }: AppendOptions): Promise<never> {
     return Promise.reject(closeStream(stream, problemOf(caught)));
   }
@@ -141,7 +141,10 @@ export class OrderedAppends {
     }
   }
 
-  /** Throws the reason if the append cannot be proposed. */
+  /**
+   * Decompresses and validates the append's unchecked batches. Throws if a batch is invalid, if the append was already
+   * rejected or aborted, or if its stream has failed.
+   */
   async #check(waiting: Waiting): Promise<void> {
     const { signal, stream } = waiting.options;
     const rejection =
@@ -267,9 +270,9 @@ function batchesIn(content: Content): readonly Uint8Array[] {
 }
 
 function claimedBytes(batch: Uint8Array): number {
-  // A gzip batch declares its decompressed size in its trailer, so that size can count toward the limit of the
-  // decompression queue (`inflationBacklogBytesMax`). Batches with other codecs are charged only on the basis of their
-  // compressed size (see `chargeOf`), and are decompressed with a lower size limit instead.
+  // Only gzip batches count toward `inflationBacklogBytesMax` with their decompressed size, which is read from the gzip
+  // trailer. For other codecs, `chargeOf` uses the compressed size. To compensate, those batches have a lower limit on
+  // their decompressed size.
   if (batchCodec(batch) !== BATCH_CODEC.gzip) return 0;
   const claimed = claimedInflatedBytes(batch.subarray(BATCH_OVERHEAD_BYTES));
   return Math.min(claimed, baseLimits.inflatedBatchBytesMax);

@@ -19,7 +19,7 @@ export class PendingAppends {
     return this.#counts.admits(subject, 1) && this.#bytes.admits(subject, bytes);
   }
 
-  /** Negative amounts release capacity. */
+  /** Counts appends toward a client's limits. Pass negative amounts when the appends are no longer pending. */
   add(subject: string, count: number, bytes: number): void {
     this.#counts.add(subject, count);
     this.#bytes.add(subject, bytes);

@@ -1,7 +1,10 @@
 import type { ProglogError } from "#base";
 import type { Proposal, ProposalQueue } from "./proposals.ts";
 
-/** The rejections of one round of decisions, which one ReadIndex request confirms together. */
+/**
+ * The rejections from one decision round. They share one ReadIndex request, which confirms that this replica is still
+ * the leader.
+ */
 interface ConfirmationRound {
   /** The id of the ReadIndex request; undefined until the request has started. */
   readId: number | undefined;

@@ -108,7 +108,13 @@ export class PendingResponses {
   }
 }
 
-/** The outcome of an append of an earlier leadership, according to the committed log. */
+/**
+ * Determines what happened to a proposal that was uncommitted when this replica lost leadership:
+ * - `committed`: its entry was committed.
+ * - `dead`: it has no entry, or its entry can never be committed.
+ * - `open`: the outcome is not known yet.
+ * - `gone`: the outcome cannot be determined, because the entry at its index has been deleted.
+ */
 function outcomeOf(
   { response, waitIndex }: Proposal,
   { commitIndex, termAt }: Committed,

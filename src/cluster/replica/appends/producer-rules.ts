@@ -108,7 +108,7 @@ export class ProducerRules {
     return this.#producers.decideTransactional(stamp, recordCount, committedIndex, row, to);
   }
 
-  /** Call this for a proposal that will be appended. */
+  /** Advances the producer's next sequence and its count of uncommitted batches. Call this for each accepted batch. */
   accept(proposal: Proposal, { committedIndex }: DecisionRound, partition: TargetPartition): void {
     const { stamp, subject } = proposal;
     if (stamp === undefined) return;
@@ -170,8 +170,8 @@ export class ProducerRules {
   }
 
   /**
-   * Rejects a non-transactional batch that uses a transactional producer's id. An idempotent producer that brought the
-   * same id from another cluster earlier may keep using it.
+   * Returns an error if a non-transactional batch uses the id of a transactional producer. The batch is allowed if the
+   * same id is already registered for an idempotent producer, which can happen if another cluster assigned that id.
    */
   #transactionalIdRejection({ id }: ProducerStamp): ProglogError | undefined {
     return this.#producers.get(id) === undefined
@@ -180,7 +180,10 @@ export class ProducerRules {
   }
 }
 
-/** Identifies a producer in one partition. For `default`, the id is enough, which avoids allocating a string. */
+/**
+ * Returns the `#ahead` key for a producer and a partition. For the `default` topic, the key is just the producer id,
+ * which avoids allocating a string.
+ */
 function aheadKey({ id, epoch }: ProducerStamp, partition: TargetPartition): number | string {
   return isDefault(partition) ? id : keyOf(id, epoch, partition);
 }

@@ -49,7 +49,10 @@ export interface RecordContent {
   readonly record: RecordInput;
 }
 
-/** Single records for one partition, without stamps and expected offsets. They fit into one batch. */
+/**
+ * Independent records for one partition, which together fit into one batch. None of them has a producer stamp or an
+ * expected offset.
+ */
 export interface RecordsContent {
   readonly kind: "records";
   /** Validation removes the invalid records, and stores their errors in `refusals` by original position. */
@@ -66,7 +69,7 @@ export interface BatchContent {
   readonly recordCount: number;
   /** See `AppendOptions.assignsTimes`. */
   readonly assignsTimes?: boolean | undefined;
-  /** If set, the batch has a producer stamp and the transactional attribute. */
+  /** Set if the batch belongs to a transaction. Its header then has a producer id and the transactional flag. */
   readonly transaction?: TransactionalAppend | undefined;
 }
 
@@ -74,7 +77,7 @@ export interface BatchContent {
 export interface TransactionContent {
   readonly kind: "transaction";
   readonly asked: TransactionRequest;
-  /** Set when the proposal is decided: see `TransactionStep`. */
+  /** The producer id and epoch that result from the request. The leader sets this when it decides the proposal. */
   producer: ProducerIdentity | undefined;
   /** The result (commit or abort) of each transaction that this request has ended. */
   readonly ended: TransactionResult[];
@@ -116,7 +119,7 @@ export interface LevelContent {
 export interface ProducerContent {
   readonly kind: "producer";
   readonly name: string;
-  /** Set when the proposal is decided. */
+  /** The new producer's id and epoch. The leader fills this in when it decides the proposal. */
   identity: ProducerIdentity | undefined;
 }
 
@@ -139,7 +142,7 @@ export interface LogStartContent {
 /** Whether a repeated batch has the same records as the original, or why this is unknown. */
 export type Outcome = "same" | "other" | ProglogError;
 
-/** The overhead of a proposal in bytes: entry, batch and object. */
+/** The bytes added to a proposal's size to account for the entry header, the batch header and the object in memory. */
 const PROPOSAL_BYTES = 128;
 
 /** An append from its arrival until its response. `decider.ts` describes its states. */
@@ -154,9 +157,9 @@ export class Proposal {
    */
   readonly to: AppendTarget | undefined;
   readonly stream: AppendStream | undefined;
-  /** See `AppendOptions.adoptsProducer`. */
+  /** Whether to accept an unknown producer id or a new epoch, as Kafka does. See `AppendOptions.adoptsProducer`. */
   readonly adoptsProducer: boolean;
-  /** See `AppendOptions.isChecked`. */
+  /** If true, schema validation is skipped. See `AppendOptions.isChecked`. */
   readonly isChecked: boolean;
   /** The caller's authenticated identity. Its producers and new topics count toward this subject's limits. */
   readonly subject: string | undefined;
@@ -354,7 +357,10 @@ export class ProposalQueue {
     return this.#waiting.peek();
   }
 
-  /** Up to `count` proposals that directly follow the first one on its stream. */
+  /**
+   * Returns up to `count` proposals from directly behind the head of the queue, without dequeuing them. Stops at the
+   * first proposal that is not on the same stream as the head.
+   */
   following(count: number): Proposal[] {
     const stream = this.peek()?.stream;
     const found: Proposal[] = [];

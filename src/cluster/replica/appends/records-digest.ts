@@ -14,10 +14,9 @@ import * as baseLimits from "../../../base/limits.ts";
 const BUFFER_BYTES = 64 * 1024;
 
 /**
- * A digest of the keys, values and headers of a batch's records, independent of compression.
- * Timestamps are excluded, because the server assigns them again at each attempt if the client
- * sends none. The hash is cryptographic, so that a client cannot craft records that pass as those
- * of another.
+ * A digest of the keys, values and headers of a batch's records, independent of compression. Timestamps are excluded:
+ * if the client sends none, the server assigns different ones to each retry. The hash is cryptographic, so that a
+ * client cannot craft different records with the same digest and have them acknowledged as a duplicate.
  */
 class RecordsDigest {
   readonly #hash = createHash("sha256");

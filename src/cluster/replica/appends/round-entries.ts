@@ -63,7 +63,7 @@ export class RoundEntries {
     return this.#lastClosedIndex;
   }
 
-  /** The last index, including the open entry. */
+  /** The index of the newest entry, even if that entry is still open for more batches. */
   get lastIndex(): number {
     return this.#lastClosedIndex + (this.#openParts.length === 0 ? 0 : 1);
   }
@@ -73,7 +73,10 @@ export class RoundEntries {
     return this.#nextOffsets.get(partition) ?? partition.nextOffset;
   }
 
-  /** The size up to which single records are packed into one batch, if the round has `remainingBytes` left. */
+  /**
+   * The size limit for a batch that combines single-record appends. `remainingBytes` is how much more data the decision
+   * round may append.
+   */
   packedBytesMax(partition: TargetPartition, remainingBytes: number): number {
     return isDefault(partition) ? remainingBytes : limits.topicEntryBytes;
   }
@@ -91,7 +94,7 @@ export class RoundEntries {
     return this.#lastClosedIndex + 1;
   }
 
-  /** Adds a batch that begins at `nextOffset`, after `prepareBatch`. */
+  /** Adds a batch to an entry. Call `prepareBatch` first. The batch's base offset must be `nextOffset(partition)`. */
   addBatch(
     partition: TargetPartition,
     batch: Uint8Array,
@@ -137,8 +140,8 @@ export class RoundEntries {
   }
 
   /**
-   * Returns a producer's batch if it was appended in this decision round and its entry is closed, so that a retry can
-   * be compared with it.
+   * Returns a batch that was appended earlier in this decision round, so that a retry can be compared with it. Returns
+   * undefined if the batch is from an earlier round, or if its entry is still open for more batches.
    */
   batchOf(
     partition: TargetPartition,

@@ -16,7 +16,7 @@ export function topicsUsedRatio({ partitionCount, encodedBytes }: TableSize): nu
   );
 }
 
-/** The number of topics without settings that certainly fit into the table. */
+/** A lower bound on how many more topics fit into the topic table, if each has one partition and no settings. */
 export function topicsLeft({ partitionCount, encodedBytes }: TableSize): number {
   const byBytes = Math.floor((baseLimits.topicStateBytesMax - encodedBytes) / TOPIC_BYTES_MAX);
   return Math.min(baseLimits.partitionsMax - partitionCount, byBytes);

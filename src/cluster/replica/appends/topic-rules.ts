@@ -72,10 +72,10 @@ export interface TopicRulesDeps {
   readonly newTopics: () => NewTopics;
 }
 
-/** Finds the topics of appends, and decides whether a topic can be created. */
+/** Looks up the partition that an append targets, and checks whether a topic may be created, changed or deleted. */
 export class TopicRules {
   readonly #deps: TopicRulesDeps;
-  /** Whether this round has already searched for names similar to an unknown topic's. */
+  /** Whether this decision round has already searched for a similar name to suggest in an unknown-topic error. */
   #hasCompared = false;
   #term = 0;
 
@@ -126,8 +126,8 @@ export class TopicRules {
   }
 
   /**
-   * Yields a creation for each topic that does not exist and that the append asks to create automatically. Pass each
-   * one to the log before resuming the generator, so that the next check of the topic limits includes it.
+   * Yields a `create` change for each missing topic that the append wants created automatically. Pass each change to
+   * the log before resuming the generator, so that the new topic counts toward the limits when the next one is checked.
    */
   *missing({ to, content, subject }: Proposal): Generator<TopicChange, void> {
     const targets = content.kind === "batches" ? content.batches.map((each) => each.to) : [to];
@@ -166,8 +166,8 @@ export class TopicRules {
   }
 
   /**
-   * Converts a request to create, change or delete a topic into the change to append. Returns undefined if nothing has
-   * to change. Throws the errors of `planChange`.
+   * Converts a request to create, update or delete a topic into the `TopicChange` to store in the log. Returns
+   * undefined if the topic is already in the requested state. Throws the same errors as `planChange`.
    */
   plan(request: TopicRequest): TopicChange | undefined {
     const planned = this.#planned(request);
@@ -282,7 +282,7 @@ export class TopicRules {
     return owner !== "" && creators.mayUseReserve(owner, log.topics);
   }
 
-  /** See `levelRejection`. */
+  /** Returns the error that prevents raising the log to this feature level, or undefined if nothing prevents it. */
   rejectionOf(level: number): ProglogError | undefined {
     return levelRejection(level, this.#deps);
   }
@@ -367,7 +367,10 @@ function featureOf(level: number): string {
   return FEATURES[level] ?? "newer features";
 }
 
-/** This error is retryable, because the servers may just be starting. */
+/**
+ * Builds the error for a feature that cannot be enabled because some servers have not reported their version. The error
+ * is retryable, because those servers may just be starting.
+ */
 function needsResponse(level: number, names: readonly string[]): ProglogError {
   const servers = names.toSorted();
   return new ProglogError(

@@ -22,7 +22,7 @@ export class AppendTraces {
     this.#open.set(proposal, { span, part: undefined, isAgreed: false });
   }
 
-  /** Starts `raft.replicate` for appends that now have an index. */
+  /** Starts the `raft.replicate` span of each traced append that the leader has just assigned to a log entry. */
   decided(): void {
     for (const [{ response, waitIndex: index }, traced] of this.#open) {
       if (traced.part !== undefined || response === undefined) continue;
@@ -30,7 +30,10 @@ export class AppendTraces {
     }
   }
 
-  /** A majority has the log up to `index`. */
+  /**
+   * Called when a majority has stored the log up to `index`. For each traced append up to that index, ends the
+   * `raft.replicate` span and starts the `raft.apply` span.
+   */
   agreed(index: number): void {
     for (const [{ waitIndex }, traced] of this.#open) {
       if (traced.part === undefined || traced.isAgreed || waitIndex > index) continue;

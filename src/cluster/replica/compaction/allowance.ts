@@ -6,8 +6,8 @@ import type { CommittedTopics, Partition } from "#storage/log";
 import * as limits from "../limits.ts";
 
 /**
- * A compaction round is not throttled as long as it copies only the newly appended bytes, plus this many previously
- * compacted bytes per new byte. Bytes are new if clients have appended them since the last round.
+ * Each byte that clients have appended since the last compaction round allows the next round to rewrite this many
+ * previously compacted bytes without throttling. Copying the newly appended bytes themselves is not charged.
  */
 const COPIED_PER_APPENDED = 3;
 /** Compaction is not throttled for topics up to this size, so that a user who tries it out sees results immediately. */
@@ -61,8 +61,8 @@ export class Allowance {
     // The stored time can be in the future if the previous leader's clock was ahead. Use the absolute difference, so
     // that such a time does not extend the wait.
     const passedMs = Math.abs(nowMs - (copy?.state.switchedAt ?? waste?.sinceMs ?? nowMs));
-    // Never wait longer than `compactionWaitMsMax` after the last round or aborted attempt. Even a topic with default
-    // settings is compacted that often.
+    // End the wait at most `compactionWaitMsMax` after the last completed or aborted compaction round. Topics with
+    // default settings are compacted at that interval, so throttling need not be any stricter.
     const restedMs = waste === undefined ? passedMs : Math.abs(nowMs - waste.lastMs);
     const waitMs = Math.min(neededMs - passedMs, limits.compactionWaitMsMax - restedMs);
     return Math.max(0, Math.ceil(waitMs));

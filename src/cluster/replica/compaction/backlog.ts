@@ -8,7 +8,7 @@ interface DueRound {
    * another one has completed the round.
    */
   readonly copyId: number | undefined;
-  /** In monotonic time. */
+  /** The monotonic time at which the compaction round became due. */
   dueAtMs: number;
   cancellations: number;
 }
@@ -19,7 +19,10 @@ export interface BacklogStatus {
   readonly cancellations: number;
 }
 
-/** Tracks how long each round has been due, and how often this process has cancelled it. Both survive a term change. */
+/**
+ * Tracks how long each partition has been due for compaction, and how often this process has cancelled the partition's
+ * pending round. Neither value is reset when the Raft term changes.
+ */
 export class Backlog {
   readonly #committed: Pick<CommittedTopics, "table">;
   readonly #clock: Pick<Clock, "monotonic">;
@@ -52,7 +55,10 @@ export class Backlog {
     return round === undefined ? 0 : this.#clock.monotonic() - round.dueAtMs;
   }
 
-  /** Call this before each search for due partitions. In a new term, it sets `isInherited` for all partitions. */
+  /**
+   * Call this before each search for partitions to compact. If the term has changed, any partition may have become due
+   * under an earlier leader, so all are marked as inherited (see `isInherited`).
+   */
   enterTerm(term: number, topics: readonly CompactedTopic[]): void {
     if (term === this.#term) return;
     this.#term = term;

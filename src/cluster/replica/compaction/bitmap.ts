@@ -17,7 +17,7 @@ export function emptyBitmap(end: number): BitmapState {
   return { memory: resizableWords(0, wordsFor(end - 1)), count: 0 };
 }
 
-/** A set of numbers. It changes its state in place. */
+/** A set of non-negative integers. It modifies the `BitmapState` passed to the constructor instead of copying it. */
 export class Bitmap {
   readonly #state: BitmapState;
   #words: Int32Array;

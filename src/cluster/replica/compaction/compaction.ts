@@ -27,7 +27,8 @@ export class Compaction {
   readonly #allowance: Allowance;
   readonly #compactor: Compactor;
   /**
-   * The partitions passed to `relocate`, as `keyOf` strings. The next `look` compacts them even if they are not due.
+   * The keys (`keyOf`) of the partitions passed to `relocate`. The next call of `look` compacts these partitions even
+   * if they are not due for compaction.
    */
   readonly #relocations = new Set<string>();
   readonly #loop: BackgroundLoop;
@@ -61,12 +62,12 @@ export class Compaction {
     this.#loop.start(this.#deps.limits.intervalMs);
   }
 
-  /** Looks for due rounds now, after any that are running. Resolves when they have ended. */
+  /** Waits for any running compaction, and then compacts the partitions that are due. Resolves when that is done. */
   look(): Promise<void> {
     return this.#loop.run(() => this.#look());
   }
 
-  /** Runs a task after the running rounds. No other round starts until the task has finished. */
+  /** Runs `task` with compaction paused: waits for running compaction rounds, and starts none until `task` ends. */
   without<T>(task: () => Promise<T>): Promise<T> {
     return this.#loop.run(task);
   }
@@ -85,7 +86,10 @@ export class Compaction {
     if (this.#isOn) this.#relocations.add(keyOf(id));
   }
 
-  /** See `PartitionCompaction.deferredUntilMs`. It is derived from the topic table, so followers know it too. */
+  /**
+   * If throttling delays the partition's compaction beyond `max.compaction.lag.ms`, returns the time at which the next
+   * round may run. This works on followers too, because it is computed from the replicated topic table.
+   */
   deferredUntilMs(id: PartitionId): number | undefined {
     const partition = this.#deps.log.committedTopics.table.partition(id);
     if (partition === undefined || partition.ownBytes === 0) return undefined;
@@ -117,7 +121,7 @@ export class Compaction {
     );
   }
 
-  /** Ends the running round. Resolves after its last read, and after the response to its last proposal. */
+  /** Stops compaction. Resolves once the interrupted round, if any, has no more reads or proposals in flight. */
   close(): Promise<void> {
     this.#isOn = false;
     this.#compactor.close();

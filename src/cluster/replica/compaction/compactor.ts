@@ -41,10 +41,10 @@ const READ_WORK_BYTES = 64 * 1024;
 /** The batch at a partition's `ownLowestOffset`: the oldest that is not compacted yet. */
 interface FirstBatch {
   readonly offset: number;
-  /** The index of its entry. */
+  /** The index of the log entry that contains the batch. */
   readonly index: number;
   readonly appendedAt: number;
-  /** In monotonic time. */
+  /** The monotonic time at which the compactor read the batch. It gives a lower bound on the batch's age. */
   readonly readAtMs: number;
 }
 
@@ -275,7 +275,10 @@ export class Compactor {
     return due;
   }
 
-  /** A cheap filter that rules out most partitions before planning. */
+  /**
+   * Checks, without reading the log, whether the partition may be due for compaction. This rules out most partitions
+   * before the more expensive planning.
+   */
   #mayBeDue(candidate: Candidate, firstReads: { left: number }): boolean {
     const { compacted, partition, relocates } = candidate;
     const { compaction } = compacted;
@@ -350,9 +353,9 @@ export class Compactor {
         : undefined;
       if (!isSame()) return undefined;
       if (plan === undefined) {
-        // After startup, even an overdue partition may get no plan, because the wall clock is not trusted yet. So mark
-        // the partition as examined only if it is certainly not due. Once it is marked, later plans no longer use the
-        // log's timestamps to estimate how long it has been overdue.
+        // A missing plan does not prove that the partition is not due: shortly after startup, the wall clock is not
+        // trusted, so even an overdue partition may get none. Call `examined` only if the partition is certainly not
+        // due, because that call stops later plans from estimating the overdue time from the log's timestamps.
         if (!this.#mayBeDue(candidate, { left: 1 })) this.#backlog.examined(partition);
         this.#backlog.delete(partition);
         return undefined;
@@ -526,8 +529,8 @@ export class Compactor {
   }
 
   /**
-   * Checks whether the uncompacted records below `endOffset` make a round due. Their total size is estimated from the
-   * average size of all uncompacted records.
+   * Checks whether the uncompacted records below `endOffset` are large or old enough to trigger compaction. Their total
+   * size is estimated from the average size of all uncompacted records.
    */
   #dueUpTo(
     candidate: Candidate,
@@ -585,7 +588,7 @@ export class Compactor {
     const { clock, observer } = this.#deps;
     const { partition } = candidate;
     this.#notesOf(candidate).needsFetch = false;
-    // Plans again, because the rounds since the search may have taken hours.
+    // Plan the round again. The partition may have been queued for hours, so an earlier plan could be out of date.
     const plan = await this.#tryPlan(candidate, pace);
     if (plan === undefined || !this.#mayContinue) return;
     if (plan instanceof ColdRead) {

@@ -13,10 +13,10 @@ export interface CopyWriterDeps {
   readonly propose: (append: CopyAppend) => Promise<unknown>;
 }
 
-/** Appends the entries of a copy at the allowed rate. */
+/** Appends the entries of a compacted copy to the log, within compaction's rate limit. */
 export class CopyWriter {
   readonly #deps: CopyWriterDeps;
-  /** Oldest first. */
+  /** The proposed entries whose commit has not been awaited yet, oldest first. */
   readonly #uncommitted: { readonly bytes: number; readonly done: Promise<unknown> }[] = [];
   #uncommittedBytes = 0;
 
@@ -31,9 +31,9 @@ export class CopyWriter {
   async write(entries: readonly CopyAppend[]): Promise<void> {
     const { limits, pace, steps, propose } = this.#deps;
     for (let at = 0; at < entries.length;) {
-      // While clients are appending, write one entry at a time. Their appends share an fsync with these entries, so
-      // each extra entry would delay them. On an idle server, write several entries together, because the fixed
-      // overhead of a write and an fsync takes more event loop time than the data itself.
+      // While clients are appending, write one entry at a time. Client appends share an fsync with compaction's
+      // entries, so each extra entry would add to client latency. On an idle server, write several entries together.
+      // That saves event loop time, most of which goes to the fixed overhead of each write and fsync.
       const { isBusy } = pace;
       const groupBytesMax = Math.min(pace.burstBytes, limits.uncommittedBytesMax / 2);
       const group = firstEntries(entries.slice(at), isBusy ? 0 : groupBytesMax);

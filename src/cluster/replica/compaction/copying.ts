@@ -30,13 +30,13 @@ export interface CopyingRules extends Pick<CompactionLimits, "batchBytesMax" | "
   readonly periodMs: number;
 }
 
-/** The progress of `Copying`, as plain data. */
+/** The progress of a `Copying` instance. It is plain data, so that it can be sent to a worker thread. */
 export interface CopyingState {
   readonly unfinished: UnfinishedCopyBatch;
   readonly source: Source;
   readonly timestampMs: number;
   readonly wantsCompression: boolean;
-  /** The records in the copy so far. */
+  /** The number of records that have been added to the compacted copy so far. */
   readonly recordCount: number;
   /** The offset of the first tombstone in the copy; `Infinity` without one. */
   readonly firstTombstone: number;
@@ -54,7 +54,7 @@ export class Copying {
   readonly #removed: Bitmap;
   readonly #builder: CopyBatchBuilder;
   #finished: CopyBatch[] = [];
-  /** The source batch and the timestamp of the record that was copied last. */
+  /** `#source` describes the batch that the last copied record came from. `#timestampMs` is that record's time. */
   #source: Source;
   #timestampMs: number;
   #wantsCompression: boolean;
@@ -101,7 +101,8 @@ export class Copying {
   }
 
   /**
-   * Copies the survivors of a batch whose first record has the number `firstRecord`. Yields the work done, in bytes.
+   * Copies the records of one source batch, except those marked for removal. `firstRecord` is the position of the
+   * batch's first record in the `#removed` bitmap. Yields the work done, in bytes.
    */
   *take(cursor: RecordCursor, firstRecord: number, source: Source): Generator<number, void> {
     const { stepBytes } = this.#rules;

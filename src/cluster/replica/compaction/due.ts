@@ -6,14 +6,15 @@ import * as limits from "../limits.ts";
 import type { CompactionLimits } from "./options.ts";
 
 /**
- * Why a compaction round is due. This also determines whether the round writes a new copy after it has found the
- * records to remove:
+ * Why a compaction round is due. A round first finds the records to remove. The cause then determines whether the round
+ * goes on to write a new compacted copy:
  *
- * - `size`: enough uncompacted bytes have accumulated. It copies only if that removes at least a quarter of the bytes.
- * - `age`: the oldest uncompacted record has waited too long. It copies only if that removes something, or if there is
- *   a new tombstone.
- * - `tombstones`: tombstones have expired, or their timer must be restarted. It always copies.
- * - `relocation`: the records must be moved to the end of the log. It always copies.
+ * - `size`: enough uncompacted bytes have accumulated. The copy is written only if at least a quarter of the bytes can
+ *   be removed.
+ * - `age`: the oldest uncompacted record has waited too long. The copy is written only if a record can be removed, or
+ *   if there is a new tombstone.
+ * - `tombstones`: tombstones have expired, or their expiry timer must be restarted. The copy is always written.
+ * - `relocation`: the records must be moved to the end of the log. The copy is always written.
  */
 export type Cause = "size" | "age" | "tombstones" | "relocation";
 
@@ -27,7 +28,7 @@ export interface Waiting {
   readonly endOffset: number;
   /** The age of the oldest record. */
   readonly ageMs: number;
-  /** The size of the current copy. */
+  /** The size of the partition's existing compacted copy; 0 if it has none. */
   readonly copyBytes: number;
 }
 
@@ -35,11 +36,11 @@ export interface Waiting {
 export interface Skipped extends Pick<Waiting, "bytes" | "endOffset"> {
   readonly cause: Cause;
   readonly durationMs: number;
-  /** In monotonic time. */
+  /** The monotonic time at which the skipped round ended. */
   readonly atMs: number;
 }
 
-/** Records up to this age are not compacted. */
+/** Returns the effective minimum compaction lag. Only records older than this may be compacted. */
 export function lagMsOf(rule: CompactionRule, recentMs: number): number {
   return Math.max(rule.lagMsMin, Math.min(recentMs, rule.segmentMs, rule.lagMsMax));
 }
@@ -145,7 +146,7 @@ export function* groupsForOneScan<
   if (group.length > 0) yield group;
 }
 
-/** The expected effect of a round. */
+/** What a compaction round would achieve. It determines whether a new compacted copy is worth writing. */
 export interface Gain {
   readonly bytes: number;
   readonly removedBytes: number;

@@ -8,9 +8,9 @@ import { addSource, emptySourceBuffer } from "./source-buffer.ts";
 import type { SourceBatch } from "./source-buffer.ts";
 import { BATCH_WORK_BYTES } from "./sources.ts";
 
-/** The sizes of a job, as multiples of `stepBytes`. */
+/** Thresholds for the amount of data in one compaction job. Multiply each by `limits.stepBytes` to get bytes. */
 const JOB_STEPS = {
-  /** Below this size, moving a job off the event loop is not worth starting a thread. */
+  /** The smallest job that is worth the cost of starting a worker thread. */
   threadMin: 4,
   /** The total size of the stored batches that are collected for one job. */
   full: 32,
@@ -18,7 +18,7 @@ const JOB_STEPS = {
   inflated: 16,
 } as const;
 
-/** Gathers the batches of a round, and runs its jobs on them, one at a time. */
+/** Buffers the batches that a compaction round reads, and passes them to marking or copying jobs, one job at a time. */
 export class Feeder {
   readonly #deps: Pick<CompactorDeps, "codecs" | "jobs" | "limits">;
   readonly #steps: Steps;
@@ -88,8 +88,8 @@ export class Feeder {
       output = await jobs.run(inThread(job, codecs), input, options);
       // If the job consumed all batches, the buffer's `start` and `end` were reset to 0, so use the original `end`.
       const takenEnd = output.sources.end === 0 ? end : output.sources.start;
-      // Although the job ran in a worker thread, the main thread read its batches and verified their checksums. Count
-      // that work toward compaction's next pause.
+      // Compaction pauses after a certain amount of work on the main thread. Count this job's batches as such work: the
+      // job ran in a worker thread, but the main thread read the batches and verified their checksums.
       this.#steps.count(takenEnd - start);
     }
     this.#sources = output.sources;

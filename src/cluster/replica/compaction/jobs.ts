@@ -30,7 +30,7 @@ export interface RoundJobInput {
 
 export interface RoundJobOutput {
   readonly sources: SourceBuffer;
-  /** The size of the last decompressed batch. */
+  /** The decompressed size of the job's last compressed batch. `Feeder` includes it in its memory usage. */
   readonly openedBytes: number;
 }
 
@@ -46,7 +46,7 @@ export interface RoundJob<Input extends RoundJobInput, Output extends RoundJobOu
 
 export interface MarkingInput extends RoundJobInput {
   readonly rules: MarkingRules;
-  /** The initial state, passed only to the first job of a session. */
+  /** The initial marking state. Only the first job receives it; later jobs read the state from the `JobSession`. */
   readonly initial: MarkingState | undefined;
 }
 
@@ -60,7 +60,7 @@ export interface MarkInput extends MarkingInput {
 export interface MarkOutput extends RoundJobOutput {
   readonly usedBytes: number;
   readonly needsAnotherPass: boolean;
-  /** The batch at which the job stopped, because it could not be decoded. */
+  /** Set if the job stopped at a batch that it could not decode. Contains the batch's offset and the error. */
   readonly undecodable:
     { readonly offset: number; readonly code: ErrorCode; readonly message: string } | undefined;
 }
@@ -140,7 +140,7 @@ export function freeKept({ kept }: JobSession): Generator<number, void> {
   return freeWords(...(kept === undefined ? [] : buffersOf(kept as MarkingState)));
 }
 
-/** Undefined before the first job. */
+/** The state that each copying job returns and the next one resumes from. It is undefined for the first job. */
 export type CopyProgress =
   { readonly copying: CopyingState; readonly parts: readonly TopicPart[] } | undefined;
 
