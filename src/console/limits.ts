@@ -20,7 +20,7 @@ export const retryPollMs = 1_000;
 /** After a slow response, the next poll waits for this multiple of the response time, to limit the server's load. */
 export const pollPauseFactor = 4;
 export const pollPauseMsMax = 10_000;
-/** A server that accepts a connection but does not respond counts as down after this time. */
+/** The timeout of a poll. It detects a server that accepts connections but never responds. */
 export const pollTimeoutMs = 8_000;
 export const actionTimeoutMs = 30_000;
 
@@ -34,8 +34,8 @@ export const chartSpanMsMax = 300_000;
 /** Rates are averages over this time, because producers append in bursts. */
 export const rateSpanMs = 7_000;
 /**
- * The averaging window for commit rates: 15 polls plus their latency. It is long because Kafka clients commit only
- * every five seconds by default.
+ * The averaging window for a Kafka group's offset commit rate. It spans 15 console polls, including their latency. The
+ * window must be long, because Kafka clients commit only every five seconds by default.
  */
 export const commitRateSpanMs = 31_000;
 /** A chart has a gap where two samples are further apart than this. */
@@ -91,7 +91,7 @@ export const jsonOpenDepthMax = 16;
  * An open transaction is shown only once it is this old. A younger one is normal, and a notice for it would flicker.
  */
 export const transactionShownAfterMs = 10_000;
-/** A running handler is shown only after this time, so that the notice does not flicker. */
+/** A handler is shown as running only once it has run this long, so that quick handlers do not cause flicker. */
 export const handlerShownAfterMs = 5_000;
 
 /** The number of schema lines shown initially, and the maximum number of line pairs that a diff compares. */

@@ -4,7 +4,7 @@ import { ProglogError } from "#clients/browser";
 import { Button, Notice, PageHeader, sentence, TextField } from "./kit/index.ts";
 import { signIn } from "./state/server.ts";
 
-/** Replaces all pages while the server asks for a password. */
+/** The sign-in form. It is shown instead of the requested page if the server requires a password. */
 export function SignIn(): VNode {
   const [username, setUsername] = useState("");
   const [password, setPassword] = useState("");

@@ -6,7 +6,7 @@ const MiB = 1024 * KiB;
 
 /** How many ephemeral ports are tried to find one that is free on both addresses of `localhost`. */
 export const freePortAttemptsMax = 16;
-/** The maximum connections per port whose protocol is not known yet. Beyond it, the oldest is closed. */
+/** Limits how many connections on one port may await protocol detection. Above the limit, the oldest is closed. */
 export const handshakesMax = 4_096;
 /**
  * The number of file descriptors reserved for uses other than client connections: 64 segments, links to other servers,
@@ -53,7 +53,7 @@ export const gossipStreamRereadBytesMax: number = 4 * MiB;
 /** The maximum number of concurrent inbound streams, as in memberlist, and the total bytes that they may buffer. */
 export const gossipServedStreamsMax = 128;
 export const gossipServedBytesMax: number = 64 * MiB;
-/** The timeout of an inbound stream, including the reply. */
+/** The time allowed for receiving the message on an inbound gossip stream and sending the reply. */
 export const gossipServedStreamMs = 10_000;
 /** The maximum number of keys in a keyring: enough for the previous, current and next key, plus some leftovers. */
 export const gossipKeysMax = 16;
@@ -98,11 +98,14 @@ export const peerCallsMax = 1_024;
 export const peerCallsServedMax = 64;
 /** Replaces `peerCallsMax` and `peerCallsServedMax` for long polls, which are counted separately. */
 export const peerLongPollsMax = 20_000;
-/** How long a stopping server waits for its peers to receive the replies to their calls. Clients get the same time. */
+/**
+ * How long a server that is shutting down waits for its peers' pending calls to complete. Client requests get the same
+ * grace period.
+ */
 export const peerStoppingMsMax = 10_000;
 /**
- * How long peers send no calls to a server that has announced its shutdown. This exceeds `peerStoppingMsMax`, because a
- * slow server closes its port late.
+ * After a server announces its shutdown, its peers stop calling it for up to this long. The value exceeds
+ * `peerStoppingMsMax`, because a slow server may still have its port open after that grace period.
  */
 export const peerStoppedMsMax = 30_000;
 /**

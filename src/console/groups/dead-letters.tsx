@@ -95,7 +95,8 @@ export function DeadLetters(props: ListProps): VNode {
     mayRead && deadRecords > 0 ? JSON.stringify([rows.from, topic.settled]) : undefined,
     (signal, known) => loadLetters(topic, rows, signal, known),
   );
-  // Clear the list when there are no dead letters: their topic may be deleted, and a recreated one reuses the offsets.
+  // Drop the cached rows once there are no dead letters. The dead-letter topic may have been deleted. If it is
+  // recreated, the offsets in the old rows would refer to different records.
   const letters = useLatest(deadRecords === 0 ? [] : loaded?.newestFirst);
   const failedAtMsOf = useFailureTimes(deadTopic, letters ?? []);
   const timeOf = (letter: Letter): string => {

@@ -8,7 +8,7 @@ interface Letter {
   readonly timestampMs: number;
 }
 
-/** The id includes the timestamp, because a recreated dead-letter queue reuses offsets. */
+/** Returns a dead letter's cache key. The offset alone is not unique, because a recreated topic reuses offsets. */
 const idOf = ({ offset, timestampMs }: Letter): string => `${offset} ${timestampMs}`;
 
 /**
@@ -36,7 +36,7 @@ export function useFailureTimes(
     };
     for (const letter of letters) {
       if (secondsById.has(idOf(letter))) continue;
-      // Start from the previous result: if many records failed together it is close, which saves requests.
+      // Start the search at the previous dead letter's failure time. If both failed together, this saves requests.
       const guess = previous.current ?? letter.timestampMs / 1_000;
       previous.current = await appendSecondOf(letter.offset, guess, offsetAt);
       secondsById.set(idOf(letter), previous.current);

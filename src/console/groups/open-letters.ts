@@ -1,8 +1,9 @@
 import type { GroupRange } from "#base";
 
 /**
- * One page of the dead letters that are neither redriven nor discarded: skips the newest `skipped` offsets, and returns
- * the next `count` as ranges. `settled` is in ascending order, and so is the result.
+ * Returns the offset ranges for one page of dead letters. Ignores the ranges in `settled`, which were already redriven
+ * or discarded. Of the remaining offsets, the page omits the newest `skipped` and contains the next `count`. Both
+ * `settled` and the result are in ascending order.
  */
 export function openRanges(
   stored: GroupRange,

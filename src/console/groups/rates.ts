@@ -1,4 +1,4 @@
-/** Turns successive descriptions of a group into its throughput. */
+/** Computes a group's throughput from the change in its counters between polls. */
 import type { GroupDetails } from "#clients/browser";
 import * as limits from "../limits.ts";
 import { rateOf, type Sample, withSample } from "../state/series.ts";

@@ -11,7 +11,7 @@ export interface ListProps {
   readonly topic: GroupTopic;
   /** The client's permissions on the topic and on its dead-letter topic. */
   readonly may: ReadonlyMap<string, TopicPermissions>;
-  /** Appended to the list's title if the group has several topics. */
+  /** Text that follows the list's title, to tell the lists apart if the group reads several topics. */
   readonly suffix: string;
   /** Opens the dialog that confirms a change. */
   readonly confirm: (control: Control) => void;

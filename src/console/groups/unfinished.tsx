@@ -33,7 +33,9 @@ const LISTS = {
 } as const;
 
 interface Row extends GroupLane {
-  /** The topic that stores the record, and an id derived from the record's position. */
+  /**
+   * `topic` is the topic that stores the record. `id` identifies the row, and is derived from the record's position.
+   */
   readonly topic: string;
   readonly id: string;
 }

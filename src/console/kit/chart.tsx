@@ -29,7 +29,7 @@ const TICK_SECONDS = [15, 30, 60, 120, 300];
 /** Rounds the axis maximum up, so that both the top tick and the middle tick are round numbers. */
 function axisEnd(max: number): number {
   const power = 10 ** Math.floor(Math.log10(max));
-  // Avoid fractional ticks on an axis that ends at a few records.
+  // If the maximum is between 1 and 10, end the axis at an even number, so that the middle tick is a whole number.
   const factors = power === 1 ? [2, 4, 6, 8] : [1, 1.2, 1.6, 2, 3, 4, 6, 8];
   return power * (factors.find((factor) => factor * power >= max) ?? 10);
 }
@@ -39,7 +39,7 @@ function optionsOf(
   { lines, format }: ChartProps,
   onCursor: (index: number | undefined) => void,
 ): UPlot.Options {
-  // A canvas cannot use CSS variables, so it takes its colours from these properties of the box.
+  // A canvas cannot use CSS variables, so read the chart's colours from the computed style of its container element.
   const style = getComputedStyle(box);
   const axis = {
     stroke: () => style.color,

@@ -54,7 +54,7 @@ async function copy(text: string): Promise<void> {
   if (!isCopied) throw new Error("the browser denied clipboard access");
 }
 
-/** `text` can be a function, so that large text is built only when the button is clicked. */
+/** A button that copies `text` to the clipboard. Pass a function to defer building a large text until the click. */
 export function CopyButton({
   text,
   icon = "copy",
@@ -198,7 +198,7 @@ export function SearchBox({ label, value, onChange }: SearchBoxProps): VNode {
 
 export interface SegmentedProps<T extends string> {
   readonly label: string;
-  /** The label of each value. */
+  /** Maps each selectable value to its label. */
   readonly options: Readonly<Record<T, string>>;
   readonly value: T;
   readonly onChange: (value: T) => void;

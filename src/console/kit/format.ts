@@ -12,7 +12,7 @@ export function formatCount(count: number): string {
   return WHOLE.format(count);
 }
 
-/** `12.3K`. A slow rate is never shown as 0. */
+/** Formats a number compactly, such as `12.3K`. A small positive value, such as a low rate, is never rounded to 0. */
 export function formatShort(count: number): string {
   if (count < 0.1) return SHORT.format(Number(count.toPrecision(1)));
   return SHORT.format(count < 10 ? Math.round(count * 10) / 10 : Math.round(count));

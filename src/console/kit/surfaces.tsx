@@ -149,7 +149,7 @@ export function sentence(message: string): string {
   );
 }
 
-/** The failure of a poll. Shows nothing while the server is down, which `App` reports once for the whole page. */
+/** Shows a poll's error. Shows nothing while the server is down, because `App` already reports the outage. */
 export function Problem({ error }: { readonly error: ProglogError | undefined }): VNode | null {
   const isUp = useStore(isReachable);
   if (error === undefined || !isUp) return null;

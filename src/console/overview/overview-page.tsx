@@ -102,7 +102,10 @@ function withCommands(text: string): (VNode | string)[] {
     .map((part, at) => (at % 2 === 0 ? part : <code class="literal">{part}</code>));
 }
 
-/** Not an ARIA live region, because the durations in the messages change every second. */
+/**
+ * Lists the server's warnings. The list is not an ARIA live region: the messages contain durations that change every
+ * second, so a screen reader would keep announcing them.
+ */
 function Warnings({ status }: { readonly status: ServerStatus }): VNode {
   return (
     <ul class="card warnings" aria-label="Warnings">

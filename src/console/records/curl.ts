@@ -15,9 +15,9 @@ interface Destination {
 const BASE64_CHUNK_BYTES = 8_192;
 
 /**
- * A command that appends the record. Its content is one line of JSON in a quoted here-document: the shell interprets
- * nothing in it, and it can be longer than an argument. Characters that a terminal would interpret are written as JSON
- * escapes.
+ * Builds a curl command that appends the record. The request body is one line of JSON in a quoted here-document, which
+ * avoids both shell expansion and the length limit on arguments. Characters that a terminal would interpret are written
+ * as JSON escapes.
  */
 export function curlOf(record: Content, { origin, topic, partition, user }: Destination): string {
   const body = JSON.stringify(jsonOf(record));
@@ -26,8 +26,8 @@ export function curlOf(record: Content, { origin, topic, partition, user }: Dest
 }
 
 /**
- * A curl command that posts JSON, without the body option. curl prompts for the password, which keeps it out of the
- * clipboard.
+ * Builds the start of a curl command that posts JSON. The caller appends the option for the request body. The command
+ * omits the password, to keep it out of the clipboard, so curl will prompt for it.
  */
 export function curlPost(url: string, user: string | undefined): string {
   const identity =

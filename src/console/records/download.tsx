@@ -11,8 +11,8 @@ import { jsonOf } from "./curl.ts";
 import type { Item } from "./feed.ts";
 
 /**
- * Fetches the record as stored, because the list may have a truncated or decoded form. Undefined if the record is
- * erased or deleted.
+ * Returns the complete record as stored. Fetches it from the server if the list's copy is truncated or schema-decoded.
+ * Returns undefined if the record has been erased or deleted.
  */
 async function wholeOf(found: FoundRecord): Promise<HttpRecord | undefined> {
   if (found.isErased) return undefined;

@@ -31,7 +31,7 @@ interface FeedCardProps extends Appendable {
   readonly topic: TopicInfo;
   /** Constant for the lifetime of the card: a different view mounts a new card. */
   readonly view: View;
-  /** Replaces the card with one that shows the newest records. */
+  /** Called to jump to the newest records. The parent component then mounts a new card. */
   readonly onNewest: () => void;
 }
 
@@ -113,7 +113,7 @@ export function FeedCard({ topic, view, onAppendAgain, onNewest }: FeedCardProps
       />
     );
   };
-  // Pauses live updates, so that rows do not move while the user points at them, reads them, or tabs through them.
+  // Pauses live updates. Otherwise new records would shift the rows that the user is reading or interacting with.
   const hold = (): void => setLive(false);
   // The first request failed with a non-retryable error. Show only the error, because the list and its pause and resume
   // controls would be useless.
@@ -221,7 +221,7 @@ function StatusBar(props: StatusBarProps): VNode {
     state.isHeldBack && "An open transaction is blocking newer records",
   ].filter(Boolean);
   const mode = modeOf(state, { isSearching, isUp, isLive });
-  // Screen readers do not announce the counts, which change constantly.
+  // Leave the counts out of the text for screen readers, because every change would trigger an announcement.
   const announced =
     isSearch && !isSearching
       ? `${mode}. ${count === 0 ? "No matches" : "Matches were found"}.`

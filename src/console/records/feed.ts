@@ -122,7 +122,10 @@ export class RecordFeed {
     this.#change({ loading: undefined, error: undefined });
   }
 
-  /** Adds up to one page of the newest records. Any older records that arrived since the last call become a gap. */
+  /**
+   * Fetches the records that were appended since the last call. If there are more than fit on one page, adds only the
+   * newest page to the list, and inserts a gap placeholder for the rest.
+   */
   async follow(signal: AbortSignal): Promise<void> {
     const { head } = this.state;
     if (head === undefined) return;
@@ -141,7 +144,7 @@ export class RecordFeed {
     });
   }
 
-  /** Resolves with the number of records that it has added. */
+  /** Loads up to `limit` records from `gap` into the list, and resolves with the number of records added. */
   async #loadPage(gap: Gap, limit: number, signal: AbortSignal): Promise<number> {
     const newestFirst = gap.kind !== "newer";
     const page = await this.#ask({ from: gap.from, to: gap.to, newestFirst, limit }, signal);

@@ -28,8 +28,9 @@ export function Records({ topic, may }: RecordsProps): VNode {
     showView(topic.name, { ...view, anchor: undefined }, view.anchor === undefined);
     setStarts(starts + 1);
   };
-  // When the user changes the partition or the search text, keep the list's starting point only if it is a time. An
-  // offset is meaningless in another partition, and would make a search start at the record that a link opened.
+  // When the user changes the partition or the search text, keep a starting time but drop a starting offset. An offset
+  // is meaningless in another partition. It may also come from a link to a single record, and a new search should not
+  // start from that record.
   const anchor = view.anchor instanceof Date ? view.anchor : undefined;
   return (
     <>

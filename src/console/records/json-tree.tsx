@@ -14,7 +14,10 @@ interface NodeProps extends Member {
   readonly comma: string;
 }
 
-/** A collapsible JSON value. It starts expanded as far as fits on a screen, and down to the first search match. */
+/**
+ * Renders a JSON value as a collapsible tree. Initially, enough nodes are expanded to fill about one screen. The nodes
+ * that contain the first search match are expanded too.
+ */
 export function JsonTree({ of, value }: Pick<NodeProps, "of" | "value">): VNode {
   return (
     <Node of={of} name={undefined} value={value} depth={0} lines={limits.jsonLines} comma="" />
@@ -66,7 +69,8 @@ function Container(props: NodeProps): VNode {
   const shown = isOpen ? members.slice(from, to) : [];
   const containers = shown.filter((member) => isContainer(of.text, member.value[0])).length;
   const fraction = (lines - shown.length) / containers;
-  // Give the first member more lines, so that it serves as an example of the others in a long list.
+  // Expand the first member further than the others, so that even a long list shows one example of its members'
+  // structure.
   const linesOf = (at: number): number =>
     at === 0 && lines > 0 ? Math.max(lines / 3, fraction) : fraction;
   const isEmpty = members.count === 0;

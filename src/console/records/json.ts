@@ -30,11 +30,14 @@ export function isContainer(text: string, start: number): boolean {
 export interface Members {
   readonly count: number;
   readonly slice: (from: number, to: number) => Member[];
-  /** The index of the first member that ends after this position. */
+  /** Returns the index of the first member that ends after `position`, a character offset in the JSON text. */
   readonly indexAt: (position: number) => number;
 }
 
-/** The members of an object or array in valid JSON. A record can have 500,000, so only their positions are stored. */
+/**
+ * Locates the members of an object or array in valid JSON. One record can contain 500,000 members, so only their
+ * character offsets are stored, and `Member` objects are created on demand.
+ */
 export function membersOf(text: string, [start, end]: Range): Members {
   const bounds: number[] = [];
   for (let at = start + 1; at < end - 1;) {

@@ -1,4 +1,4 @@
-/** The record selection, which is stored in the URL so that each view can be linked to. */
+/** The record list's partition, search and starting point. They are stored in the URL, so users can link to a view. */
 import { SEARCH_FIELDS } from "#base";
 import type { SearchField } from "#clients/browser";
 import { navigate, topicHref } from "../state/router.ts";
@@ -14,7 +14,10 @@ export interface View {
   readonly anchor: number | Date | undefined;
 }
 
-/** Invalid parameters are ignored. The page's controls show the values that are in effect. */
+/**
+ * Parses a view from the URL's query. Invalid parameters are ignored without an error; the page's controls show which
+ * values were applied.
+ */
 export function viewOf(query: URLSearchParams): View {
   const numberIn = (name: string): number | undefined => {
     const text = query.get(name) ?? "";

@@ -67,8 +67,8 @@ function poll<T>(load: Load<T>, everyMs: number, report: (polled: Polled<T>) => 
 }
 
 /**
- * The latest result of `load`. `key` identifies what is loaded: a new key restarts the poll without data, and undefined
- * loads nothing.
+ * Calls `load` periodically, and returns the latest result. `key` identifies the requested data. When `key` changes,
+ * the old result is discarded and polling restarts. If `key` is undefined, polling is disabled.
  */
 export function usePoll<T>(
   key: string | undefined,
@@ -95,7 +95,8 @@ export function usePoll<T>(
 }
 
 /**
- * Returns `value`, or the last defined value while it is undefined. It keeps a list in place while its next page loads.
+ * Returns `value`, or its last defined value if it is now undefined. Lists use this hook to keep showing the current
+ * rows while the next page loads.
  */
 export function useLatest<T>(value: T | undefined): T | undefined {
   const latest = useRef<T | undefined>(undefined);

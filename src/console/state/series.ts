@@ -3,7 +3,7 @@ import type { DurationCounts } from "#clients/browser";
 import * as limits from "../limits.ts";
 
 export interface Point {
-  /** Milliseconds since 1970. */
+  /** The point's Unix timestamp, in milliseconds. */
   readonly atMs: number;
   /** One for each line of a chart; null where it has no value. */
   readonly values: readonly (number | null)[];
@@ -53,8 +53,8 @@ export function rateOf<T>(
 }
 
 /**
- * A quantile of the durations between two states of a histogram, interpolated within its bucket as
- * Prometheus does; null if there were none.
+ * Estimates a quantile of the durations that were recorded between the histogram snapshots `from` and `to`.
+ * Interpolates within a bucket, as Prometheus does. Returns null if no durations were recorded.
  */
 export function quantileMs(
   from: DurationCounts,

@@ -61,8 +61,8 @@ async function monitor(signal: AbortSignal, before: Monitored | undefined): Prom
 }
 
 /**
- * Wraps all pages, so that the charts keep their history while another page is open. A new status renders only the
- * components that use it.
+ * Provides the session state to all pages. It stays mounted during navigation, so the charts keep their history. A
+ * status update re-renders only the components that read the session.
  */
 export function SessionProvider({ children }: { readonly children: ComponentChildren }): VNode {
   const permissions = usePoll(

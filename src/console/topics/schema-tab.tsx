@@ -188,7 +188,10 @@ export function Versions(
   );
 }
 
-/** Includes the references, because they may be the only difference between two versions. */
+/**
+ * Returns the lines to display and compare for a schema version. They include its references to other schemas, because
+ * two versions may differ only in those references.
+ */
 function linesOf(schema: SchemaVersion): string[] {
   const references = (schema.references ?? []).map(
     ({ name, subject, version }) => `// ${name} is version ${version} of ${subject}`,

@@ -87,8 +87,9 @@ function settingsOf(form: TopicForm): Map<string, string> {
 }
 
 /**
- * Only the settings that the user has changed, so that another operator's changes are kept. An empty value removes a
- * setting. Throws `INVALID_ARGUMENT` for a line that is not a setting.
+ * Returns only the settings that the user has changed, so that saving does not overwrite another operator's changes to
+ * the rest. An empty value in the result removes that setting. Throws `INVALID_ARGUMENT` if the form contains a line
+ * that is not of the form `name=value`.
  */
 export function changedSettings(from: TopicForm, to: TopicForm): TopicSettings {
   const before = settingsOf(from);

@@ -169,7 +169,10 @@ function TabContent(
   );
 }
 
-/** Names the oldest transaction that holds back the readers of a topic, unless it has just begun. */
+/**
+ * Shows a warning about the oldest open transaction that is blocking the topic's readers. Shows nothing if that
+ * transaction is younger than `transactionShownAfterMs`.
+ */
 function OpenTransaction({ topic }: { readonly topic: string }): VNode | null {
   const mayMonitor = useSession().permissions.data?.monitor === true;
   const { data, error } = usePoll(mayMonitor ? topic : undefined, (signal) =>

@@ -104,7 +104,7 @@ export function TopicsPage(): VNode {
   );
   const data = useLatest(polled.data);
   const names = data?.topics.map(({ name }) => name) ?? [];
-  // Only the leader knows the groups, so they are polled separately and do not hold up the topic list.
+  // Poll the consumer groups separately. That request needs the leader, and must not delay the topic list.
   const readers = usePoll(names.join() || undefined, (signal) =>
     log.topicReaders(names, { signal }),
   );
@@ -124,7 +124,7 @@ export function TopicsPage(): VNode {
       : data?.topics.toSorted((a, b) => Number(a.isInternal) - Number(b.isInternal));
   const mayCreate = permissions.data?.createTopics === true;
   const isWhole = filter === "" && previous === undefined && polled.data?.more === false;
-  // Only a complete list tells how many of the server's topics are hidden.
+  // `hidden` counts only the internal topics omitted from this page, so show it only if this page is the whole list.
   const countText = isWhole
     ? formatCount(names.length) + (hidden > 0 ? ` + ${formatCount(hidden)} internal` : "")
     : count !== undefined && `${formatCount(count)} in the cluster`;

@@ -106,8 +106,9 @@ export class GroupAdmin {
         const summary = sorted ?? (await source.summary(name));
         if (summary !== undefined) groups.push(summary);
       }
-      // If a group was deleted after it was selected, the extra candidate takes its place in this page. All candidates
-      // are then used up, but there may still be another page.
+      // `found` includes one group beyond the page size, so a leftover group normally signals another page. If a
+      // selected group was deleted meanwhile, the extra group fills its place. None is left over, but more pages may
+      // still follow.
       const more = taken < found.length || (found.length > count && groups.length > 0);
       if (!areCurrent()) throw notCoordinating();
       return {

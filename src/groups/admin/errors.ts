@@ -9,7 +9,7 @@ const COMPARED_CHARS_MAX = 100;
 /** The maximum number of topic names listed in an error message. */
 const NAMED_MAX = 10;
 
-/** `UNKNOWN_GROUP`, with a similar name that the client may see, if there is one. */
+/** Builds an `UNKNOWN_GROUP` error. The message suggests a similar group name, if the client may see such a group. */
 export function unknownGroup(
   name: string,
   names: Iterable<string> = [],

@@ -21,7 +21,7 @@ import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
 const NO_GENERATION = -1;
 
 export interface KafkaSourceOptions {
-  /** Whether this server listens on a Kafka port. If it does not, Kafka consumers cannot connect to leave a group. */
+  /** Whether this server listens on a Kafka port. Without that port, members cannot ask to leave their group. */
   readonly hasPort: boolean;
   readonly decodeAssignment: DecodeAssignment;
 }

@@ -15,8 +15,8 @@ export class RemovalFence {
   }
 
   /**
-   * Runs `change` with the topic pinned. If retention is already deleting records of the topic, waits for that first,
-   * so that `change` sees the new lowest offsets.
+   * Runs `change` while preventing retention from deleting the topic's records. If a deletion is already in progress,
+   * waits for it to finish first, so that `change` sees the new lowest offsets.
    */
   async pinning<T>(topic: string, change: () => Promise<T>): Promise<T> {
     this.#pins.add(topic, 1);

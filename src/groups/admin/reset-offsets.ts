@@ -29,8 +29,9 @@ export async function offsetsAt(
       const { topicId, partition } = log;
       return { topicId, partition, offset: await offsetAt(log, to, command, turns) };
     });
-    // If several searches fail, throw the error of the first partition, so that each retry gets the same message.
-    // Timeout errors name their partition, and callers keep retrying for as long as the message changes.
+    // Wait for all searches, and then throw the first error in partition order. A timeout error names its partition,
+    // and callers retry until the error message stops changing. Throwing whichever error occurred first could make the
+    // message vary, and keep callers retrying.
     await Promise.allSettled(searches);
     for (const search of searches) offsets.push(await search);
     const { topic, partition } = some.at(-1) as PartitionReader;
@@ -41,7 +42,10 @@ export async function offsetsAt(
   return offsets;
 }
 
-/** Returns the requested partition, or all partitions if none is specified. Throws `UNKNOWN_LOG` if it is missing. */
+/**
+ * Returns a reader for partition `wanted`, or for every partition if `wanted` is undefined. Throws `UNKNOWN_LOG` if the
+ * topic or partition does not exist.
+ */
 export function partitionsOf(
   topics: Topics,
   topic: string,

@@ -45,8 +45,8 @@ export class GroupRetentionGuard implements RetentionGuard {
         }
         const progressOf = lookupIn(workers, kafka.table);
         const rewound = rewoundTopicIds(kafka);
-        // If a group's position in a topic may be about to move back, retention must not delete from that topic. Report
-        // it as having no groups, because retention keeps all records of such a topic.
+        // Retention must not delete from a topic in which a group may be about to rewind. Report no groups for that
+        // topic: with `retention.unfinished=keep`, a topic without groups keeps all its records.
         const settledOf: ProgressLookup = (topic, partition) =>
           fence.isPinned(topic.name) || rewound.has(topic.id) ? [] : progressOf(topic, partition);
         return fence.removing(topics, propose(settledOf));
@@ -63,8 +63,9 @@ export class GroupRetentionGuard implements RetentionGuard {
   ): Promise<T> {
     const { consumers, kafka } = this.#options;
     if (consumers.damage !== undefined) throw consumers.damage;
-    // Fail instead of waiting for the groups to load, because loading can block on the archive. The exception is a
-    // server without a Kafka port: it has no running coordinator, so `kafka.use` below loads Kafka groups on demand.
+    // If the groups are still loading, fail instead of waiting, because loading can block on the archive. A server
+    // without a Kafka port does not load the Kafka groups in advance. On such a server, `kafka.use` loads them on
+    // demand.
     const workers = consumers.table;
     const isLoading = kafka.running !== undefined && kafka.running.table === undefined;
     if (workers === undefined || isLoading) {

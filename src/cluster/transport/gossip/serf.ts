@@ -32,7 +32,7 @@ const FLAG_NO_BROADCAST = 2;
 const FILTER_NAMES = 0;
 const FILTER_TAG = 1;
 const NS_PER_MS = 1_000_000;
-/** The numbers of the statuses in a conflict response; 0 is not used. */
+/** The member statuses, indexed by their wire code in a response to a name conflict query. Code 0 is unused. */
 const STATUSES: readonly (MemberStatus | undefined)[] = [
   undefined,
   "alive",
@@ -220,7 +220,7 @@ function decodeFilter(bytes: Value): QueryFilter | undefined {
   return bytes[0] === FILTER_TAG && fields.isValid() ? { kind: "tag", ...tag } : undefined;
 }
 
-/** Decodes a relay, the only message that is followed by another one. */
+/** Decodes a relay: a destination, followed by the Serf message to forward. No other message type wraps a message. */
 function decodeRelay(bytes: Uint8Array): Relay | undefined {
   const reader = new MsgpackReader(bytes, 1);
   const fields = new StructFields(reader.value());
@@ -306,8 +306,8 @@ export function encodeTags(tags: Tags): Uint8Array {
 }
 
 /**
- * If `meta` is not a map, it becomes the tag `role`, as in Serf's first version. If it is empty,
- * there are no tags.
+ * Decodes a member's tags. Empty metadata means no tags. Metadata that is not an encoded map is returned as the value
+ * of the `role` tag, as in Serf's first protocol version.
  */
 export function decodeTags(meta: Uint8Array): Tags {
   if (meta.length === 0) return {};

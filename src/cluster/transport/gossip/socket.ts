@@ -77,7 +77,7 @@ export class GossipSocket implements AsyncDisposable {
     const parts = { keyring, clock, observer: this.#observer, complaints: this.#complaints };
     const onInput = (input: Input): void => {
       if (this.#onInput !== undefined) this.#onInput(input);
-      // Closes streams that arrive before `start`. Otherwise a joining member would wait for its timeout.
+      // `start` has not been called yet. Close the stream, so that a joining member fails fast instead of timing out.
       else if (input.kind === "stream") this.reply({ stream: input.stream, message: undefined });
     };
     this.#server = new GossipServer({ ...parts, onInput });
@@ -105,7 +105,7 @@ export class GossipSocket implements AsyncDisposable {
     this.#onInput = onInput;
   }
 
-  /** Sends a packet, without confirmation. */
+  /** Sends a UDP packet. The caller is not notified of delivery or failure. */
   send(packet: OutgoingPacket): void {
     if (this.#closed) return;
     const host = this.#hostOf(packet.to.ip);

@@ -19,7 +19,7 @@ const STATES: readonly MemberState[] = ["alive", "suspect", "dead", "left"];
 /** The header of an encrypted stream: a type byte and the length of the encrypted data. */
 const SEALED_HEAD_BYTES = 5;
 
-/** Encodes a message for a stream. With a key, the header is authenticated too. */
+/** Encodes a gossip message for TCP. If the keyring has a key, encrypts the message and authenticates its header. */
 export function encodeStream(message: StreamMessage, keyring: Keyring): Uint8Array {
   const plain = encodePlain(message);
   if (keyring.isEmpty) return plain;
@@ -57,7 +57,7 @@ function encodePushPull({ join, members, serf }: PushPull): Uint8Array {
 /** The result of `push`: a message, `more` if it is incomplete, or the reason why it is invalid. */
 export type StreamVerdict = StreamMessage | "more" | { readonly rejected: string };
 
-/** Collects the bytes of a stream up to a limit and reads its message. */
+/** Buffers the bytes of a gossip TCP stream, up to a size limit, until they can be decoded as a complete message. */
 export class StreamReader {
   readonly #keyring: Keyring;
   #buffer: Buffer = Buffer.alloc(0);
@@ -70,7 +70,7 @@ export class StreamReader {
     this.#keyring = keyring;
   }
 
-  /** The bytes in memory for this stream. */
+  /** The size of the buffer allocated for this stream. */
   get heldBytes(): number {
     return this.#buffer.length;
   }
@@ -169,7 +169,7 @@ function rejected(text: string): { readonly rejected: string } {
   return { rejected: text };
 }
 
-/** Converts `more` into a rejection, for input that is known to be complete: its message must be truncated. */
+/** Use this when no further bytes can arrive. A `more` verdict then means a truncated message, which is rejected. */
 function whole(verdict: StreamVerdict): StreamVerdict {
   return verdict === "more" ? rejected("truncated message") : verdict;
 }

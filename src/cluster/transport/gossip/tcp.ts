@@ -22,16 +22,18 @@ interface Served {
   readonly socket: Socket;
   /** The bytes held for an incomplete message. */
   heldBytes: number;
-  /** The message is complete, so the stream gets its reply and is not evicted for newer streams. */
+  /**
+   * True once the whole message has arrived. The stream then awaits its reply, and is not evicted for newer streams.
+   */
   isWhole: boolean;
   readonly release: () => void;
   readonly reject: (what: string, text: string) => void;
 }
 
 /**
- * Streams opened by peers. Each has one message and one reply. If there are too many, or they use
- * too much memory, incomplete ones are closed first, so that idle connections cannot prevent other
- * members from joining.
+ * Serves inbound gossip streams (TCP connections), each of which carries one message and one reply. At the connection
+ * or memory limit, streams that have not delivered a complete message are closed first. Idle connections therefore
+ * cannot prevent other members from joining.
  */
 export class GossipServer {
   readonly #deps: StreamDeps;
@@ -160,7 +162,7 @@ export class GossipServer {
 const OPENED = { what: "opened" };
 const FAILED = { what: "failed" };
 
-/** Streams opened by this member: one message, then one reply or a failure within the timeout. */
+/** Opens outbound gossip streams. Each sends one message, and reports a reply or a failure within the timeout. */
 export class GossipDialer {
   readonly #deps: StreamDeps;
   readonly #sockets = new Set<Socket>();

@@ -31,7 +31,7 @@ export const PEER_METHODS = {
   bootstrapDecide: 3,
   /** Asks the server that proposed to bootstrap the cluster whether its proposal succeeded. */
   bootstrapOutcome: 4,
-  /** Appends forwarded by a follower. */
+  /** A follower forwards its clients' appends to the leader. */
   forwardAppends: 16,
   /** An operator's request, forwarded by a follower. */
   control: 17,
@@ -47,13 +47,13 @@ export const PEER_METHODS = {
   stopping: 21,
   /** A `Schedule` request (for delayed records), forwarded by a follower. */
   schedule: 22,
-  /** A slow follower reports the cause of its slowness to the leader, for the status. */
+  /** A slow follower tells the leader why it is slow, so that the leader's status report can show the cause. */
   slowness: 23,
   /** Asks whether a server is out of service, and optionally for its status, which includes its warnings. */
   report: 24,
   /** A follower asks a new leader for the term and timestamp of a committed entry, to detect diverged logs. */
   fingerprint: 25,
-  /** Like `control`, for a request that waits at the leader and changes nothing. */
+  /** A forwarded read-only request that waits at the leader. In other respects it is the same as `control`. */
   longPoll: 26,
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;
@@ -96,7 +96,7 @@ export interface PeerCallsOptions {
 export interface PeerCallOptions {
   /** The maximum time to wait for a response. */
   readonly timeoutMs: number;
-  /** Stops waiting. The other server may still complete the request. */
+  /** Aborting this signal ends the wait for the reply. The other server may still complete the request. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -111,7 +111,7 @@ interface Pending {
 interface Stopping {
   /** New calls to the server are rejected until this time, or until a connection to it closes or opens. */
   readonly untilMs: number;
-  /** Resolves when no call to the server is pending. */
+  /** Resolves once this server has no pending calls to the server that is shutting down. */
   readonly idle: Deferred<Uint8Array>;
 }
 
@@ -143,7 +143,8 @@ export class PeerCalls {
     this.#options = options;
     this.#clock = options.clock ?? systemClock;
     this.#observer = options.observer ?? silentObserver;
-    // Starts at a random number, so that replies to calls from before a restart do not match.
+    // Start call ids at a random number, so that a late reply to a call from before a restart does not match a new
+    // call.
     this.#next = below(options.random ?? systemRandom, 2 ** 31) * 2 ** 16;
     this.#unsubscribe = options.links.onEnded((replicaId) => this.lost(replicaId));
     this.handle("stopping", (_payload, { replicaId }) => {
@@ -221,9 +222,9 @@ export class PeerCalls {
   }
 
   /**
-   * Announces this server's shutdown. Resolves when the peers have the replies to all their calls and send no further
-   * ones, or after `limits.peerStoppingMsMax`. A call that is interrupted by a closed connection has an unknown
-   * outcome. Servers before 0.4.0 reject the announcement.
+   * Tells the peers that this server is shutting down, so that they stop sending it new calls. Waits up to
+   * `limits.peerStoppingMsMax` for them to receive the replies to their pending calls. Closing the connections earlier
+   * would leave those calls with an unknown outcome. Peers that run a release before 0.4.0 reject the announcement.
    */
   async announceStop(peers: readonly ConfigurationMember[]): Promise<void> {
     const options = { timeoutMs: limits.peerStoppingMsMax };
@@ -249,7 +250,7 @@ export class PeerCalls {
     this.#stopping.delete(replicaId);
   }
 
-  /** Handles a received call or reply, without waiting. `hello` identifies the sender. */
+  /** Dispatches an incoming call or reply, and does not wait for a call's handler. `hello` identifies the sender. */
   receive(message: Call | Reply, hello: Hello): void {
     if (this.#isClosed) return;
     if (message.kind === "reply") {

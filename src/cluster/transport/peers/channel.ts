@@ -187,7 +187,10 @@ export class PeerChannel {
     }
   }
 
-  /** This is a method so that TypeScript does not narrow the value, which can change during each `await`. */
+  /**
+   * Reads `#isClosed` through a method. After a direct check of the field, TypeScript would assume that it stays false,
+   * although the channel can close during any `await`.
+   */
   #hasEnded(): boolean {
     return this.#isClosed;
   }
@@ -278,7 +281,10 @@ export class PeerChannel {
   }
 }
 
-/** If all addresses of a host have failed, the error has a code but no message. */
+/**
+ * Describes a connection error. Falls back to the error code, because Node leaves the message empty when all of a
+ * host's addresses have failed.
+ */
 function reasonOf(error: unknown): string {
   if (!isError(error)) return String(error);
   return error.message === ""
@@ -287,8 +293,8 @@ function reasonOf(error: unknown): string {
 }
 
 /**
- * Resolves with the connection, or rejects if `signal` is aborted. A connection that opens later is
- * closed.
+ * Waits for a connection attempt, but rejects as soon as `signal` is aborted. If the attempt succeeds after the abort,
+ * the socket is closed.
  */
 function orAborted(dialled: Promise<Duplex>, signal: AbortSignal): Promise<Duplex> {
   return new Promise((resolve, reject) => {

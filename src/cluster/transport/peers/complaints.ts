@@ -17,7 +17,8 @@ export class PeerComplaints {
   }
 
   /**
-   * A connection was closed (`wasOpen`) or could not be opened. Repeated reasons are not logged.
+   * Logs that a connection was lost (`wasOpen` is true) or that a connection attempt failed. Repeats of the same
+   * warning are suppressed until a connection opens again.
    */
   ended(peer: string, reason: string, wasOpen: boolean): void {
     if (wasOpen ? this.#isLossTold : reason === this.#failure) return;

@@ -5,9 +5,10 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 /**
- * Connects to the first host that responds. Packets to a server's previous address often get no response at all, so the
- * next host is tried as soon as an attempt has failed or has been silent for `limits.peerNextHostMs` (RFC 8305). A
- * failed host is retried while another is silent, because its server may be starting.
+ * Connects to whichever host responds first. An attempt to reach a server's old address often hangs instead of failing.
+ * The next host is therefore tried as soon as an attempt fails or has been pending for `limits.peerNextHostMs` (RFC
+ * 8305). While any attempt is pending, hosts that failed are retried, because the server may still be starting up
+ * there.
  *
  * Rejects with the first host's error once every host has failed. Aborting `signal` cancels all attempts.
  */

@@ -14,7 +14,7 @@ export const FRAME_HEAD_BYTES = 8;
  */
 export const RAFT_MAGIC: Uint8Array = Uint8Array.of(0xb1, 0x50, 0x4c, 0x52);
 
-/** The parts of a frame, to be written in order. */
+/** An encoded message. `parts` holds the buffers to write to the socket in order, and `bytes` is their total size. */
 export interface Frame {
   readonly parts: readonly Uint8Array[];
   readonly bytes: number;
@@ -46,8 +46,9 @@ export function sealFrame(
 }
 
 /**
- * Splits the data of a connection, after the magic bytes, into the bodies of frames. A frame within
- * one chunk is a view of it. Other frames are copied into new memory after their size was checked.
+ * Splits a connection's byte stream into frame bodies, after skipping the initial magic bytes. A frame that arrives in
+ * a single chunk is returned without copying. A frame that spans chunks is copied into a new buffer, which is allocated
+ * only after the frame's length has been checked against the limit.
  */
 export class PeerFrameReader {
   #bytesMax: number;
@@ -80,8 +81,8 @@ export class PeerFrameReader {
   }
 
   /**
-   * Returns the bodies that are complete with this chunk. Throws `UNAVAILABLE` if the data is
-   * invalid; the connection must then be closed.
+   * Consumes a chunk, and yields the body of each frame that the chunk completes. Throws `UNAVAILABLE` if the data is
+   * invalid. The caller must then close the connection.
    */
   *read(chunk: Uint8Array): Generator<Uint8Array, void> {
     let at = this.#skipMagic(chunk);

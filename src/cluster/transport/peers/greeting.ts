@@ -7,7 +7,7 @@ const LABEL = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/i;
 
 /** The identity of the other side, according to its certificate. */
 export type PeerRole =
-  /** The server with this name. */
+  /** The certificate proves that the peer is the server `name`. */
   | { readonly kind: "peer"; readonly name: string }
   /**
    * The peer cannot be identified, because all servers share one certificate or use no certificates. The name that it
@@ -18,7 +18,7 @@ export type PeerRole =
 
 export interface Rejected {
   readonly rejection: Rejection;
-  /** The reason, for the log of the connecting server. */
+  /** An explanation that is sent to the rejected server, which logs it. */
   readonly text: string;
 }
 

@@ -67,7 +67,7 @@ export type HelloResponse =
   | { readonly kind: "welcome"; readonly protocol: number; readonly from: PeerIdentity }
   | {
       readonly kind: "refused";
-      /** `other`: a reason that only newer versions know. */
+      /** Why the hello was rejected. `other` stands for a code from a newer release that this release cannot decode. */
       readonly rejection: Rejection | "other";
       readonly text: string;
     };

@@ -22,7 +22,7 @@ export interface IncomingDeps {
    * log name that apply to all later messages on this connection.
    */
   readonly greet: (hello: Hello) => { readonly response: HelloResponse; readonly ends: Ends };
-  /** Handles a message. The next message is read only after the returned promise resolves; it must never reject. */
+  /** Handles a message. If it returns a promise, reading pauses until that resolves. The promise must not reject. */
   readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
   /** Called once, when the connection has closed. */
   readonly onEnd: (reason: string | undefined, error?: ProglogError) => void;
@@ -178,9 +178,9 @@ export class IncomingConnection {
   }
 
   /**
-   * A large frame on a slow link may take longer than the peer's ping timeout, and the peer's ping
-   * waits behind it. Therefore pongs are also sent while a frame arrives. Otherwise the peer would
-   * close the connection each time.
+   * Sends an unsolicited pong while a frame is still arriving. The peer's pings are queued behind that frame, and a
+   * large frame on a slow link can take longer than the ping timeout. Without these pongs, the peer would close the
+   * connection on every attempt to send such a frame.
    */
   #sendKeepalive(): void {
     const now = this.#deps.clock.monotonic();

@@ -133,8 +133,8 @@ export class PeerLink implements AsyncDisposable {
   }
 
   /**
-   * Sends or drops a message without waiting. `onLost` is called if no byte of it was sent,
-   * possibly during this call.
+   * Sends a message without blocking, on a best-effort basis. Calls `onLost` if the message is dropped before any of
+   * its bytes were sent. `onLost` may run before `send` returns.
    */
   send(message: PeerMessage, onLost?: () => void): void {
     const frame = this.#codec.encode(message);
@@ -165,7 +165,7 @@ export class PeerLink implements AsyncDisposable {
   }
 }
 
-/** A connection without TLS. */
+/** Opens a TCP connection to a peer, without TLS. */
 export function dialPlain(
   { host, port }: PeerAddress,
   { signal }: { readonly signal: AbortSignal },

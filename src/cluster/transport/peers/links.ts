@@ -68,7 +68,9 @@ export class PeerLinks implements AsyncDisposable {
     (this.#members.get(replicaId) ?? this.#learned.get(replicaId))?.wake();
   }
 
-  /** Called when a server has a new address, so that its links stop waiting for the previous address. */
+  /**
+   * Call this when a server's address changes. Aborts connection attempts to the old address, and dials the new one.
+   */
   moved(name: string): void {
     for (const link of [...this.#members.values(), ...this.#learned.values()]) {
       if (link.member.name === name) link.redial();
@@ -121,7 +123,7 @@ export class PeerLinks implements AsyncDisposable {
     await this.close();
   }
 
-  /** Drops a non-member link with the same replica id but a different name: it leads to the wrong server. */
+  /** Closes the link to a non-member if it has this replica id but leads to a server with a different name. */
   #forgetOther({ replicaId, name }: ConfigurationMember): void {
     const known = this.#learned.get(replicaId);
     if (known !== undefined && known.member.name !== name) {

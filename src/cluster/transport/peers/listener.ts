@@ -22,7 +22,7 @@ export interface PeerListenerOptions {
   /** The members of the current configuration. Default: none. */
   readonly members?: (() => readonly ConfigurationMember[]) | undefined;
   readonly wire: LogWire;
-  /** The identity that the certificate proves. Called before the first byte is read. */
+  /** Identifies the peer from its TLS certificate. Called before any data is read from the socket. */
   readonly identify: (socket: Socket) => PeerRole;
   /** Rejects a hello for reasons other than names and ids, for example because the server was removed. */
   readonly rejects?: ((hello: Hello) => Rejected | undefined) | undefined;
@@ -100,8 +100,8 @@ export class PeerListener implements AsyncDisposable {
   }
 
   /**
-   * Must be called after a configuration change. Closes connections that were accepted while their replica id was
-   * unknown here, if the id turns out to belong to another server.
+   * Call this after each Raft configuration change. The handshake accepts a replica id that is not in the configuration
+   * yet. If the new configuration assigns that id to a different server, this method closes the connection.
    */
   membersChanged(): void {
     const members = this.#members;
@@ -185,9 +185,10 @@ export class PeerListener implements AsyncDisposable {
   }
 
   /**
-   * Reports a data connection that went silent while the control connection did not. With a wrong MTU, a connection
-   * hangs at its first large packet, and the control connection carries only small ones. Both carry a ping every
-   * second, so a partition or a pause would silence both equally.
+   * Reports a peer's data connection as hung if it went silent while the control connection kept receiving data.
+   *
+   * Both connections carry a ping every second, so a network partition or a paused peer would silence both. A wrong MTU
+   * silences only the data connection: it blocks large packets, and the control connection carries only small ones.
    */
   #reportIfHung({ hello, heardAt }: IncomingConnection): void {
     if (hello?.channel !== "data" || this.#isClosed) return;
@@ -206,7 +207,7 @@ export class PeerListener implements AsyncDisposable {
     this.#complain("peer.refused", fields);
   }
 
-  /** Logs a warning at a limited rate, because any client of the port can cause it. */
+  /** Logs a warning. Warnings are rate-limited, because any client that can reach the port could flood the log. */
   #complain(event: string, fields: Fields): void {
     const now = this.#clock.monotonic();
     if (now - this.#complainedAt < limits.peerComplaintIntervalMs) return;

@@ -36,7 +36,7 @@ export interface LogWire {
   read(bytes: Uint8Array, at: number): { readonly entry: Entry; readonly end: number };
   /** Encodes the data of a snapshot. */
   encodeMarker(data: unknown): Uint8Array;
-  /** Throws `ProglogError`. */
+  /** Decodes the data of a snapshot. Throws `ProglogError` if the bytes are invalid. */
   decodeMarker(bytes: Uint8Array): unknown;
 }
 

@@ -65,7 +65,7 @@ export class OutgoingConnection {
     return this.#pingsOutstanding;
   }
 
-  /** Frames of the same event loop turn are sent with one write. */
+  /** Writes a frame. Corks the socket, so that frames from the same event loop turn are combined into one write. */
   write({ parts }: Frame): void {
     const { socket } = this.#deps;
     if (socket.writableCorked === 0) {

@@ -165,7 +165,10 @@ export class RaftCodec {
     return { kind: "raft", log, from, to, message, freeBytes: reader.freeBytes };
   }
 
-  /** Small payloads are copied next to their headers; large ones become separate parts. */
+  /**
+   * Encodes a message that carries log entries. Small payloads are copied into the same buffer as the entry headers.
+   * Large payloads are added to the frame by reference.
+   */
   #withEntries(head: Head, all: readonly Entry[]): Frame {
     const { headerBytes } = this.#wire;
     const entries = this.#fitting(all);

@@ -1,18 +1,18 @@
 import type { MessageKind } from "#cluster/raft";
 
-/** The format of a message kind, in addition to the common fields. */
+/** Describes how one kind of Raft message is encoded. The fields that all kinds share are not listed. */
 export interface Layout {
   /** The number that identifies this message kind on the wire. Never reuse a number for another kind. */
   readonly code: number;
-  /** The names of its u64 fields, in order. */
+  /** The names of the message's u64 fields, in the order in which they are encoded. */
   readonly numbers: readonly string[];
   /** The field that is stored in the lowest bit of the flags. */
   readonly flag?: string;
-  /** The content after the numbers. */
+  /** The variable-length data that follows the u64 fields, if any. */
   readonly tail?: "entries" | "snapshot";
 }
 
-/** The formats of all messages of the core. The type requires one for every kind. */
+/** The wire layout of each Raft message kind. Omitting a kind is a compile error. */
 export const RAFT_LAYOUTS: Readonly<Record<MessageKind, Layout>> = {
   requestVote: { code: 16, numbers: ["lastIndex", "lastTerm"], flag: "transfer" },
   requestVoteResponse: { code: 17, numbers: [], flag: "rejected" },

@@ -18,7 +18,7 @@ export class ConnectionSlots {
     this.max = Math.floor((descriptorsMax ?? Infinity) - others);
   }
 
-  /** Whether there are more connections than clients may have. */
+  /** Whether the number of open connections exceeds the client connection limit. */
   get isFull(): boolean {
     return this.#taken > this.max;
   }
@@ -70,7 +70,7 @@ function descriptorsMaxOfLinux(): number | undefined {
 function descriptorsMaxOfReport(): number | undefined {
   // Node's types do not include this property yet.
   const report = process.report as NodeJS.ProcessReport & { excludeNetwork: boolean };
-  // Without `excludeNetwork`, the report resolves the host name of every peer.
+  // Set `excludeNetwork`, because Node would otherwise do a reverse DNS lookup for every open connection.
   const { excludeNetwork } = report;
   report.excludeNetwork = true;
   try {

@@ -8,9 +8,11 @@ import * as limits from "../limits.ts";
 import { bindError } from "./address.ts";
 
 /**
- * Maps a bind address to the `localhost` address that it does not cover. Both are needed, because clients pick one of a
- * name's addresses (librdkafka at random), and some do not try a second one. `::` already includes IPv4. Addresses such
- * as 127.0.0.2 have no entry, so that servers on several of them can use the same port.
+ * Maps a bind address to the second loopback address on which to listen. `localhost` resolves to both 127.0.0.1 and
+ * ::1. Clients pick one of the two (librdkafka picks at random), and some never try the other.
+ *
+ * `::` needs no entry, because it covers IPv4 too. Addresses such as 127.0.0.2 have no entry, because servers that use
+ * the same port on different loopback addresses would then all try to bind ::1.
  */
 const OTHER_LOOPBACK: Readonly<Record<string, string>> = {
   "127.0.0.1": "::1",
@@ -28,7 +30,7 @@ export interface ListenOptions {
   readonly host: string;
   /** 0 for a port that is free on all addresses. */
   readonly port: number;
-  /** Names the listener in errors. */
+  /** What the port is used for. Error messages include this text, to show which listener failed. */
   readonly purpose?: string;
   readonly observer: Pick<Observer, "log">;
   /** Receives the connections of all addresses. */

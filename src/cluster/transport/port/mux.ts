@@ -35,7 +35,7 @@ export interface Protocol {
   accept(socket: Socket, reset: () => void): void;
 }
 
-/** The protocol of gRPC. `accept` receives sockets with HTTP/2. */
+/** Creates the protocol handler for HTTP/2, which gRPC uses. The handler passes each connection to `accept`. */
 export function http2Protocol(accept: (socket: Socket) => void, closeIdle?: () => void): Protocol {
   return { name: "h2", sniff: sniffHttp2, accept, closeIdle };
 }
@@ -44,7 +44,7 @@ export function http2Protocol(accept: (socket: Socket) => void, closeIdle?: () =
  * Creates a protocol handler that passes HTTP/1.1 connections to `server`, which has no listening socket of its own.
  */
 export function http1Protocol(server: HttpServer): Protocol {
-  // Starts the timeout checks of the server, which otherwise begin when it listens.
+  // Node starts an HTTP server's timeout checks on the `listening` event. This server never listens, so emit it here.
   server.emit("listening");
   return {
     name: "http/1.1",
@@ -74,9 +74,9 @@ export interface MuxOptions {
 }
 
 /**
- * One TCP port for several protocols. The protocol is determined by the first bytes of a connection
- * or by its TLS handshake. Connections with an unknown protocol, or without one within
- * `baseLimits.handshakeTimeoutMs`, are closed.
+ * Serves several protocols on one TCP port. Detects each connection's protocol from its first bytes or its TLS
+ * handshake. Closes the connection if the protocol is unsupported, or is not detected within
+ * `baseLimits.handshakeTimeoutMs`.
  */
 export class Mux implements AsyncDisposable {
   #port: OpenPort | undefined;
@@ -348,7 +348,7 @@ class Sniffing {
       this.#rejectConnection("an unknown protocol");
     } else {
       const peer = addressOf(this.#socket);
-      // Any plaintext response reveals the cause to the client: OpenSSL reports "wrong version number".
+      // Respond in plaintext. An OpenSSL client then reports "wrong version number", a sign that the port lacks TLS.
       this.#socket.write(NO_TLS_HERE);
       this.#rejectConnection("the client uses TLS, but this port does not", peer);
     }
@@ -384,9 +384,11 @@ function endOf({ remoteAddress, remotePort, localAddress }: Socket): string {
 }
 
 /**
- * Counts and logs rejected connections. Rejections with a client's address are warnings: at most one per
- * address and reason within `limits.rejectionsLogIntervalMs`, and at most `limits.rejectionsLoggedMax`
- * in total. The others are logged at debug level.
+ * Counts and logs rejected connections. A rejection is logged as a warning if the caller passes the client's address,
+ * and otherwise at debug level.
+ *
+ * Warnings are rate-limited. Each `limits.rejectionsLogIntervalMs` allows one warning per address and reason, and
+ * `limits.rejectionsLoggedMax` warnings in total.
  */
 export class RejectionLog {
   readonly #observer: Observer;

@@ -6,7 +6,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import { tlsRejection } from "./tls-rejection.ts";
 import type { Rejection } from "./tls-rejection.ts";
 
-/** The server name (SNI) that peers send to get the certificate for peers. */
+/** The TLS server name (SNI) that servers send to each other. It makes the listener present its peer certificate. */
 export const PEER_SERVER_NAME = "peer.proglog";
 
 export interface TlsListenerOptions {
@@ -29,8 +29,8 @@ export interface TlsEvents {
 
 const FIXED: SecureContextOptions = {
   minVersion: "TLSv1.3",
-  // A resumed session would skip the verification of the client's certificate, which may have
-  // expired or whose CA may no longer be trusted.
+  // Disable session resumption, because it skips the verification of the client's certificate. Since the first
+  // handshake, the certificate may have expired, or its CA may have ceased to be trusted.
   secureOptions: constants.SSL_OP_NO_TICKET,
 };
 

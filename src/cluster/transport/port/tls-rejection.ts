@@ -70,15 +70,15 @@ export function addressOf({ remoteAddress = "unknown", remotePort = 0 }: Socket)
 }
 
 /**
- * The connection below TLS, from a private field of Node, because a closed TLS socket no longer has
- * the client's address. If a later version of Node changes this, the address is "unknown", and a
- * test fails.
+ * Returns the TCP socket that a TLS socket wraps. It is needed for the client's address, which a closed TLS socket no
+ * longer reports. `_parent` is private to Node. If Node removes it, the address is logged as "unknown", and a test
+ * fails.
  */
 function clientOf(socket: TLSSocket): Socket | undefined {
   return (socket as unknown as { readonly _parent?: Socket })._parent;
 }
 
-/** The library's message, shortened to one line. It contains no secrets. */
+/** Returns a TLS error's code, or else its message, as one short line. The text contains no secrets. */
 function wordsOf(error: Error): string {
   const { code } = error as NodeJS.ErrnoException;
   return (code ?? error.message).replaceAll(/[^ -~]+/g, " ").slice(0, baseLimits.errorTextCharsMax);

@@ -104,7 +104,10 @@ function wholeMatcher(expression: string): Matcher {
   };
 }
 
-/** Confirms the query immediately, and streams its responses as records until the query finishes. */
+/**
+ * Starts a Serf query and acknowledges the request immediately. Then streams the members' responses to the RPC client
+ * until the query finishes.
+ */
 function query(session: IpcSession, seq: number, body: StructFields): void {
   const timeoutMs = Math.floor(body.number("Timeout") / NS_PER_MS);
   const names = body.texts("FilterNodes");

@@ -78,7 +78,7 @@ export class IpcConnection {
     });
   }
 
-  /** Returns false if the next request is incomplete. */
+  /** Parses and handles the next buffered request. Returns false if that request is incomplete or malformed. */
   async #takeOne(): Promise<boolean> {
     const reader = new MsgpackReader(this.#bytes);
     const head = new StructFields(reader.value());

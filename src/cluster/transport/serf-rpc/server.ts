@@ -26,9 +26,8 @@ export interface IpcServerOptions {
 }
 
 /**
- * The server for `serf members -rpc-addr` and similar commands, with version 1 of the RPC protocol
- * of Serf's agent. Source: Serf, cmd/serf/command/agent/ipc.go, and the page "RPC Protocol" in its
- * documentation.
+ * Serves `serf` CLI commands, such as `serf members -rpc-addr`. Implements version 1 of the Serf agent's RPC protocol.
+ * Source: Serf, cmd/serf/command/agent/ipc.go, and the page "RPC Protocol" in its documentation.
  */
 export class IpcServer implements AsyncDisposable {
   #port: OpenPort | undefined;
@@ -60,7 +59,7 @@ export class IpcServer implements AsyncDisposable {
     return this.#port.address.port;
   }
 
-  /** Running requests get a short time to finish. */
+  /** Stops listening and closes all connections. Requests in progress get a short grace period. */
   async close(): Promise<void> {
     this.#port?.stop();
     const closed = [...this.#connections.keys()].map(

@@ -26,7 +26,7 @@ class BitWriter {
 
 export function deflateLzw(bytes: Uint8Array): Uint8Array {
   const out = new BitWriter();
-  // Indexed by a code and the next literal; 0 if there is no entry.
+  // The LZW dictionary. It maps a prefix's code and the next byte to the longer string's code, or to 0 if it has none.
   const table = new Uint16Array((CODE_MAX + 1) * 256);
   let width = 9;
   let last = END;

@@ -156,7 +156,7 @@ export class PeerServer implements AsyncDisposable {
   }
 }
 
-/** The rounds of received heartbeats, in order. */
+/** Returns the `readRound` of each heartbeat that the server has received, in arrival order. */
 export function roundsOf({ received }: PeerServer): number[] {
   return received.flatMap((message) =>
     message.kind === "raft" && message.message.kind === "heartbeat"

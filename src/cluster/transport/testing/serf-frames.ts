@@ -14,7 +14,7 @@ const KEYS: Readonly<Record<string, string>> = {
 /** A packet, or one direction of a stream, captured from a real agent. */
 interface Frame {
   readonly net: "udp" | "tcp";
-  /** The layers from outside to inside, and the kinds of the messages. */
+  /** The frame's encoding layers (such as `crc`), outermost first, and the kinds of the messages inside. */
   readonly layers: readonly string[];
   /** Empty for an unencrypted frame. */
   readonly keyring: Keyring;
@@ -76,8 +76,8 @@ function readStream(bytes: Uint8Array, { keyring }: Frame, random: Random): bool
 }
 
 /**
- * Applies one to four modifications: a bit, a byte, a truncation, a repetition, a part of another
- * frame, random bytes.
+ * Applies one to four random mutations. Each one flips a bit, overwrites a byte, truncates the frame, repeats a
+ * section, or splices in random bytes or part of another frame.
  */
 function mutate(original: Uint8Array, frames: readonly Frame[], random: Random): Uint8Array {
   let bytes: Uint8Array = Uint8Array.from(original);

@@ -91,7 +91,7 @@ export function laneBytesMax({ error, lease, from, leasedTo, count }: LaneValue)
   return 2 * bytes + textBytes + SOURCE_BYTES_MAX + ERROR_RECORD_BYTES_MAX;
 }
 
-/** Writes one record. */
+/** Encodes changes to the consumer groups as one state record, in the format described at the top of this file. */
 export class StateWriter {
   readonly #fields: FieldWriter;
   #outcomes: FieldWriter | undefined;
@@ -141,7 +141,10 @@ export class StateWriter {
     fields.u8(isCleared ? 1 : 0);
   }
 
-  /** Call this either after every call to `source`, or not at all. */
+  /**
+   * Encodes the `Outcomes` of the source that was just written. Outcomes are matched to sources by position, so a state
+   * record must have them for either all of its sources or none.
+   */
   outcomesOfSource({ unknownBelow, deadBelow, generation, discarded }: Outcomes): void {
     const fields = (this.#outcomes ??= new FieldWriter(SOURCE_BYTES_MAX));
     fields.varint(unknownBelow);
@@ -235,9 +238,12 @@ function isTroubled(lane: LaneValue): boolean {
 export interface ReplayOptions {
   readonly policies?: Uint8Array | null | undefined;
   readonly outcomes?: Uint8Array | null | undefined;
-  /** The record only adds an error text to the preceding state record, so the outcomes are unchanged. */
+  /**
+   * True if this state record only supplies an error text for the preceding one. Replay then leaves the source's
+   * `Outcomes` unchanged.
+   */
   readonly isError?: boolean;
-  /** Added to every timestamp in the record. */
+  /** Replay adds this many milliseconds to every timestamp in the state record. */
   readonly shiftMs?: number;
 }
 

@@ -40,7 +40,10 @@ export interface StateRecord {
   readonly outcomes?: Uint8Array | undefined;
 }
 
-/** A state record that holds the error text for the record at `offset`. The state remains valid without it. */
+/**
+ * An extra state record that holds the error text of the failed record at `offset` in `source`. Erasing this state
+ * record loses only the text, and leaves the group's state valid.
+ */
 export interface StoredError extends StateRecord {
   readonly source: Source;
   readonly offset: number;
@@ -67,8 +70,9 @@ export class Dispatcher {
   /** The groups that read each topic. */
   readonly #readers = new Map<string, Set<Group>>();
   /**
-   * The error text that this leader last stored for each lane, to avoid storing it twice. An error can quote its record
-   * and must be erased with it, and each stored copy would need an erasure range of its own.
+   * The error text that this leader last stored for each lane, used to avoid storing the same text twice. An error can
+   * quote the failed record, so erasing that record must also erase every stored copy of the error. Each extra copy
+   * would add another offset range to erase.
    */
   readonly #storedErrors = new WeakMap<Lane, { readonly from: number; readonly error: string }>();
   #lastId = 0;
@@ -278,8 +282,9 @@ export class Dispatcher {
   }
 
   /**
-   * Expires the leases and retry delays that are due by `untilMs`, and stops early if the entry is full. A lease for
-   * which `mayBeExtended` returns true is left for a later call.
+   * Expires the leases and retry delays that are due by `untilMs`. Stops early if the log entry being built is full. If
+   * `mayBeExtended` returns true for a lease, its expiry is postponed, because a queued worker call may still extend
+   * it.
    */
   expire(untilMs: number, mayBeExtended?: (group: Group, dueAtMs: number) => boolean): void {
     const { timers, changes } = this.context;
@@ -410,8 +415,9 @@ function dropLanes(source: Source): void {
 }
 
 /**
- * Restores the `Outcomes` of each source. Releases up to 0.6.0 do not store them. If such a leader wrote the source,
- * all records below its cursor get an unknown outcome, because any of them may have been skipped.
+ * Restores each source's `Outcomes`, from which job lookups infer whether a finished record succeeded. A leader that
+ * runs release 0.6.0 or earlier does not store this data. If the data is missing, any record below the source's cursor
+ * may have been skipped, so all those records get an unknown outcome.
  */
 function restoreOutcomes(group: Group, stored: StoredGroup["sources"]): void {
   const { dead, epoch } = group;
@@ -419,9 +425,10 @@ function restoreOutcomes(group: Group, stored: StoredGroup["sources"]): void {
   dead.outcomes = letterOutcomes ?? outcomesFrom(settledOf(group).at(-1)?.to ?? 0, epoch);
   for (const source of group.partitions) {
     source.outcomes = stored.get(source.partition)?.outcomes ?? outcomesFrom(source.cursor, epoch);
-    // Job lookups use the `deadBelow` value in a dead letter's headers to tell which records may have lost their dead
-    // letters. Releases up to 0.6.0 copy an outdated value when a redriven record fails again. If such a release may
-    // have run a redrive, report an unknown outcome for every record that could have been dead-lettered.
+    // If dead letters are deleted, job lookups use the `deadBelow` offset in a later dead letter to find which jobs
+    // could be affected (see `LetterTrail`). Releases up to 0.6.0 write an outdated offset when a redriven record fails
+    // again, so a failed job could appear successful. If such a release may have run a redrive, report an unknown
+    // outcome for every record that could have been dead-lettered.
     if (letterOutcomes === undefined && dead.redriveTo > 0) {
       markUnknown(source.outcomes, source.outcomes.deadBelow);
       group.hasDerivedOutcomes = true;

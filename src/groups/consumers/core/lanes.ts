@@ -16,7 +16,10 @@ export function laneKeyOf({ order }: Group, offset: number, hash: number): numbe
   return order === "none" || hash === NO_KEY ? -1 - offset : hash;
 }
 
-/** Whether all records in the range with this key hash are finished. False if there is no source. */
+/**
+ * Whether the group has finished every record in [`from`, `to`) whose key hashes to `hash`. Returns false if `source`
+ * is undefined.
+ */
 export function hasFinished(
   source: Source | undefined,
   { from, to }: { readonly from: number; readonly to: number },
@@ -39,8 +42,8 @@ export function hasCapacityForLane({ laneCount, context, owner }: Group): boolea
 export function openLane(source: Source, key: number, offset: number): Lane {
   const { group } = source;
   const lane = new Lane(source, key, offset);
-  // A selective redrive can move the cursor back to offsets that earlier leases covered. Mark all those leases as
-  // ended, so that their late results cannot finish this lane's records.
+  // Redriving selected dead letters can reopen a lane at an offset that was leased before. Treat all earlier leases as
+  // ended, so that a worker's late result for an old lease cannot finish a record of this new lane.
   if (source === group.dead && group.choice !== undefined) {
     lane.endedSerial = group.context.serial - 1;
   }
@@ -151,9 +154,9 @@ function forgetBelow({ later, source }: Lane, to: number): number {
 }
 
 /**
- * Counts the lane's records below `to`, for `order: "partition"`. Such a lane covers all offsets from `from` to the
- * cursor, but does not track which of them are gaps. The result is therefore an estimate, unless `to` reaches the
- * cursor.
+ * Estimates how many of the lane's records are below `to`. Only for `order: "partition"`, where a lane spans all
+ * offsets from `from` to the cursor and does not track which offsets hold a record. The result is exact if `to` is at
+ * or beyond the cursor.
  */
 function recordsBelow({ from, count, source }: Lane, to: number, least: number): number {
   if (to >= source.cursor) return count;
@@ -223,7 +226,7 @@ export function retryNow(lane: Lane): boolean {
   return true;
 }
 
-/** Records that `count` records were skipped, all of them between `from` and `to`. */
+/** Adds `count` to the counters of skipped records. The skipped records must all lie between `from` and `to`. */
 export function countSkipped(source: Source, count: number, { from, to }: GroupRange): void {
   if (count === 0) return;
   markUnknown(source.outcomes, to);

@@ -3,7 +3,7 @@ const KiB = 1024;
 /** The maximum total number of consumer groups, and of the partitions that they read. */
 export const consumerGroupsMax = 10_000;
 export const consumerPartitionsMax = 100_000;
-/** The maximum number of lanes in total, and per group. At the limit, the records of further keys wait. */
+/** The maximum number of lanes in total, and per group. At the limit, a record that needs a new lane has to wait. */
 export const lanesMax = 200_000;
 export const groupLanesMax = 20_000;
 /** A group can always open this many lanes, even if other groups have used up `lanesMax`. */
@@ -21,7 +21,7 @@ export const lanesOffsetsMax = 2_000_000;
  */
 export const longErrorLanesMax = 2_000;
 export const shortErrorBytesMax = 256;
-/** The maximum number of offset ranges of redriven or discarded dead letters, summed over all groups. */
+/** Groups track their redriven and discarded dead letters as offset ranges. This limits the total number of ranges. */
 export const allLetterRangesMax = 200_000;
 
 /** A handler counts as slow once it has run for both this many lease durations and `slowHandlerMsMin`. */
@@ -30,17 +30,23 @@ export const slowHandlerMsMin = 30_000;
 /** If the wall clock and the monotonic clock diverge by more than this, the wall clock is assumed to have been set. */
 export const clockStepMsMin = 250;
 
-/** The interval at which a poll is checked again while it waits for another group in the same worker process. */
+/**
+ * How often a poll is rechecked while it waits for its worker process to finish a lease in another group. A timer is
+ * needed because groups are not notified when another group's lease ends.
+ */
 export const sharedProcessCheckMs = 100;
-/** After this many expired leases, a record is leased alone, as a probe. */
+/**
+ * Once a record's lease has expired this many times, the record is retried in isolation (a *probe*), to find out
+ * whether it crashes workers.
+ */
 export const expiriesBeforeProbe = 2;
 /** A record is dead-lettered once its lease has expired this many times while it ran alone (see `probes.ts`). */
 export const expiredProbesMax = 2;
 /** A backoff varies by up to this fraction in either direction, so that retries are spread out. */
 export const backoffJitterRatio = 0.2;
 /**
- * In a group with more lanes than this, each block of `sharedJitterOffsets` offsets gets the same jitter, so that the
- * retries of neighbouring records share a read.
+ * If a group has more lanes than this, the records in each block of `sharedJitterOffsets` offsets get the same backoff
+ * jitter. Neighbouring records are then retried together, so one log read can serve them all.
  */
 export const ownJitterLanesMax = 2_048;
 export const sharedJitterOffsets = 64;
@@ -48,8 +54,8 @@ export const sharedJitterOffsets = 64;
 export const unreadableRetryMs = 5_000;
 
 /**
- * Unused rate limit credit accumulates for at most this long. This matches the interval at which followers resend
- * waiting polls to the leader.
+ * A rate-limited group can save up at most this many ms of unused allowance (credit) for a burst. The value matches the
+ * interval at which followers resend waiting polls to the leader.
  */
 export const rateBurstMs = 250;
 /**

@@ -1,11 +1,14 @@
-/** A member of at most one list. The links are in the members, so that a move allocates nothing. */
+/**
+ * An element of an intrusive linked list. It can be in only one list at a time. The element holds its own links, so
+ * moving it to another list allocates no memory.
+ */
 export interface Member<T extends Member<T>> {
   list: List<T> | undefined;
   previous: T | undefined;
   next: T | undefined;
 }
 
-/** A queue whose members can leave at any position in constant time. */
+/** A FIFO queue, implemented as a doubly linked list so that any member can be removed in constant time. */
 export class List<T extends Member<T>> {
   first: T | undefined;
   last: T | undefined;

@@ -23,7 +23,7 @@ import type { GrantValue, RetryPolicy } from "./values.ts";
 /** The number of lanes that a cursor opens before the next partition is visited. */
 const LANES_PER_VISIT = 32;
 
-/** A call that wants leases. */
+/** A worker's request for leases. */
 export interface Poll extends GrantValue, RetryPolicy, Throttle {
   readonly runRecords: number;
 }
@@ -54,13 +54,13 @@ type Head = Extract<Found, { kind: "record" }>;
  */
 export class Offer implements Budget {
   steps: number = limits.groupStepsPerTurn;
-  /** Whether further polls would get nothing in this turn. */
+  /** Whether the group can grant no more leases in this event loop turn. */
   isExhausted = false;
   /** Whether the group may have more work, but is waiting for a read or has used up its steps for this turn. */
   isBusy = false;
   readonly #group: Group;
   readonly #recordsOf: (source: Source) => SourceRecords;
-  /** The sources whose cursors may advance; the last one is next. */
+  /** The sources whose cursors may still advance. `#advance` works from the end of this array. */
   #sources: Source[] | undefined;
   #isPassReading = false;
   /**
@@ -137,8 +137,8 @@ export class Offer implements Budget {
     const saved = this.steps - Math.min(records, baseLimits.runRecordsMax, this.steps >> 1);
     this.steps -= saved;
     while (this.steps > 0 && context.changes.hasCapacity) if (!this.#advance()) break;
-    // The look-ahead ran on a reduced step budget. Add the reserved steps back and rebuild the source list, so that a
-    // cursor that stopped only because of the reduced budget can continue.
+    // Restore the steps that were withheld from the loop above. A cursor that ran out of steps in that loop was removed
+    // from `#sources`, so reset the list to let that cursor continue.
     this.steps += saved;
     this.isBusy = isBusy;
     this.#sources = undefined;
@@ -191,8 +191,8 @@ export class Offer implements Budget {
     for (const lane of group.scansNewest ? [last, first] : [first, last]) {
       const budget = { steps: 0 };
       if (!scanFor(lane, this.#recordsOf(lane.source), budget)) continue;
-      // One scan can cost more than the whole budget for this turn. Charge at most a quarter of the budget, so that the
-      // group can still grant leases. `budget.steps` is negative here.
+      // `scanFor` has subtracted its cost from `budget.steps`, which started at 0. That cost can exceed the group's
+      // whole budget for this turn. Charge at most a quarter of the group's budget, so that it can still grant leases.
       this.steps += Math.max(budget.steps, -limits.groupStepsPerTurn / 4);
       group.scansNewest = lane === first;
       return true;
@@ -209,8 +209,8 @@ export class Offer implements Budget {
     const next = this.#nextOfPass();
     if (next !== undefined) return next;
     const { ready, unread } = this.#group;
-    // Lanes whose records missed the cache (`unread`) are served only after the group is woken again. Normally the
-    // completion of a log read wakes the group. No read is in flight for `Group.pass`, so wake the group here.
+    // The lanes in `unread` missed the record cache, and will be served the next time the group is woken. A log read
+    // for `Group.pass` would wake the group when it completes. No such read is in flight, so wake the group explicitly.
     if (!this.#isPassReading && unread.first !== undefined) {
       this.isBusy = true;
       this.#group.wake();
@@ -263,7 +263,10 @@ export class Offer implements Budget {
     return [...sources.slice(passed.length), ...passed].reverse();
   }
 
-  /** The first record of a lane, if it can be leased now. Otherwise the lane moves to another list. */
+  /**
+   * Returns the lane's first record if it can be leased now. Otherwise returns undefined, and may move the lane to
+   * another of the group's lists, such as `unread`.
+   */
   #headOf(lane: Lane, poll: Poll): Head | undefined {
     if (parkIfTwinned(lane)) return undefined;
     const group = this.#group;
@@ -273,8 +276,8 @@ export class Offer implements Budget {
     if (found?.kind === "record") return found;
     if (found === undefined) {
       this.isBusy = true;
-      // Keep a suspect lane in `probes` while its record is read. A worker is being kept idle to process that record
-      // alone, and is waiting for it.
+      // The record is not in memory yet. If it is suspected of crashing workers, leave its lane in `probes` instead of
+      // moving it to `unread`, because a worker is being kept idle to run that record in isolation.
       if (!lane.isSuspect) group.unread.push(lane);
     } else if (found.kind === "gone") {
       skipHead(lane, records);

@@ -20,7 +20,10 @@ export function isBefore(a: Due, b: Due): boolean {
   return a.atMs < b.atMs || (a.atMs === b.atMs && a.offset < b.offset);
 }
 
-/** A row holds two doubles (time and offset), followed by 32-bit words at these indexes. */
+/**
+ * The layout of a row, which stores one `Position`. A row starts with two doubles: the due time and the offset. `KEY`,
+ * `SIZE` and `BUCKET` locate the other fields, in 32-bit words from the start of the row.
+ */
 const KEY = 4;
 const SIZE = 8;
 const BUCKET = 9;
@@ -29,8 +32,10 @@ const DOUBLES = WORDS / 2;
 const ROWS_MIN = 8;
 
 /**
- * Positions in a binary heap, with a hash table by key (linear probing). Typed arrays hold a position in 48 bytes, and
- * give the garbage collector no work. Row 0 is the earliest; any change renumbers the rows.
+ * A min-heap of `Position`s ordered by due time, plus a linear-probing hash table for lookups by key. Both are stored
+ * in typed arrays, which need 48 bytes per position and add no garbage collection work.
+ *
+ * A *row* is an index into the heap, and row 0 is due first. Any change to the heap invalidates earlier row numbers.
  */
 export class Positions {
   size = 0;

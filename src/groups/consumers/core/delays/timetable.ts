@@ -25,7 +25,7 @@ export class Timetable {
   readonly #positions: Positions;
   #horizon: Due;
   #limit: Due;
-  /** The number of positions when the horizon last moved. */
+  /** The value of `size` after the last scan or `shrink`. `needsScan` uses it to decide when to refill the index. */
   #fullSize = 0;
   /**
    * A sample for estimating the number of pending records beyond `#limit`. Each such record's key hash is scaled to [0,
