@@ -6,10 +6,10 @@
  * their own can issue certificates here.
  *
  * Invariants:
- * - A server is never a client, and a client never a server, whatever their names are.
+ * - A server's certificate is never accepted as a client's, or vice versa, regardless of the name in it.
  * - A certificate with an ambiguous identity is rejected.
- * - Files that cannot be used are reported once, and the previous ones stay in force.
- * - A decision holds for one version of the policy.
+ * - If a changed file is invalid, the error is reported once, and the previously loaded contents stay in effect.
+ * - A cached access decision is valid only until the policy changes.
  * - Without client certificates and a policy, this folder adds no per-call overhead.
  *
  * Not in this folder: which call needs which permission (one table in `service`), revocation lists (issue short-lived

@@ -25,8 +25,8 @@ export interface IssueOptions extends ValidityOptions {
   readonly authority: KeyPairPem;
   readonly kind: CertificateKind;
   /**
-   * A client's name in policies, a server's host, or a peer's `--node-name` (`ANY_PEER`: all
-   * peers).
+   * The identity in the certificate. For a client, this is the name used in the ACL. For a server, it is the host name.
+   * For a peer, it is the `--node-name`, or `ANY_PEER` for a certificate that all peers can use.
    */
   readonly name: string;
   /** Names and addresses of a server or a peer. */

@@ -25,9 +25,9 @@ export const fileCheckIntervalMs = 250;
 export const policyLinesMax = 10_000;
 /** When searching for any topic that a client may access, give up after evaluating this many policy lines. */
 export const policyLinesTriedMax: number = 5 * policyLinesMax;
-/** Cached decisions per version of a policy: two or three each for about 10,000 clients. */
+/** The size of a policy's decision cache. It is enough for about 10,000 clients with two or three decisions each. */
 export const policyDecisionsMax = 30_000;
-/** Policy lines read or evaluated per event loop turn, which takes a few milliseconds at most. */
+/** How many policy lines to parse or evaluate per event loop turn. This many lines take a few milliseconds at most. */
 export const policyLinesPerTurn = 200;
 
 /** New certificates are backdated by this much, because a peer's clock may be behind. */

@@ -33,7 +33,7 @@ const ENCRYPTED_KEY = /-----BEGIN ENCRYPTED PRIVATE KEY-----|^Proc-Type: 4,ENCRY
 const PKCS12_START = Buffer.from([0x02, 0x01, 0x03]);
 const PKCS7_START = Buffer.from([0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07]);
 
-/** All certificates of a source, in its order: at least one. Throws `CONFIGURATION`. */
+/** Parses all certificates in `source`, in order. Throws `CONFIGURATION` if it is invalid or contains none. */
 export function readCertificates(source: PemSource): X509Certificate[] {
   const text = pemText(source, "a certificate");
   const blocks = text.match(CERTIFICATE) ?? [];

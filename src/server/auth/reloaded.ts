@@ -40,7 +40,7 @@ export class Reloaded<T> implements Current<T>, Disposable {
   readonly #listeners = new Set<(value: T) => void>();
   #value: T;
   #version = 1;
-  /** The signature of the files when they were last read, successfully or not. */
+  /** The result of `signatureOf` at the last attempt to read the files. A different result means that they changed. */
   #seen: string;
   /** Whether the last read failed before the contents could be validated. */
   #isUnread = false;

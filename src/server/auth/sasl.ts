@@ -26,8 +26,9 @@ export interface SaslExchange {
   /** The user that the client claims to be; empty before the first message. */
   readonly claimed: string;
   /**
-   * Rejects with `UNAUTHENTICATED`, or `UNAVAILABLE` if too many checks wait. The error message is only for the server
-   * log, because it reveals details that a client must not see.
+   * Processes the client's next SASL message. Rejects with `UNAUTHENTICATED` if the login fails, or with `UNAVAILABLE`
+   * if too many password checks are queued. The error message is only for the server log, because it reveals details
+   * that a client must not see.
    */
   next(message: Uint8Array): Promise<SaslStep>;
   /** Whether the user still exists with the same password. */
@@ -60,7 +61,7 @@ export class Passwords {
     return this.#users.onChange(listener);
   }
 
-  /** PLAIN sends the password itself, so it is offered only on connections that may carry one. */
+  /** Lists the SASL mechanisms to offer. PLAIN transmits the password itself, so it requires `maySendPassword`. */
   mechanisms(maySendPassword: boolean): readonly string[] {
     return [...Object.keys(SCRAM_HASHES), ...(maySendPassword ? ["PLAIN"] : [])];
   }
@@ -72,7 +73,10 @@ export class Passwords {
       : new ScramLogin(this.#users, mechanism as ScramMechanism);
   }
 
-  /** Checks are queued by the claimed name, so that a flood of logins blocks only that user. */
+  /**
+   * Runs a password check once a slot is free. Each user name has its own queue, so a flood of logins under one name
+   * does not lock out other users.
+   */
   async #inSlot<T>(work: () => Promise<T>, name: string): Promise<T> {
     if (!this.#slots.mayWait(name, limits.passwordChecksWaitingMax)) {
       reportLimit(this.#observer, "password_checks", this.#users.value.find(name)?.name);

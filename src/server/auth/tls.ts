@@ -100,7 +100,8 @@ function isValidFor(certificate: X509Certificate, needed: readonly string[]): bo
 
 /** Whether the extended key usages of a certificate allow a role. */
 export function allowsRole(certificate: X509Certificate, role: TlsRole): boolean {
-  // In Deno, `keyUsage` names the basic usages instead. A wrong certificate then fails at the handshake.
+  // On Deno, `keyUsage` lists the names of the basic key usages instead of the OIDs of the extended ones. Skip the
+  // check in that case. A certificate with the wrong usage is then rejected later, during the TLS handshake.
   const isUnknown = (certificate.keyUsage as string[] | undefined)?.some((use) => !/^\d/.test(use));
   return isUnknown === true || isValidFor(certificate, USAGES[role]);
 }

@@ -128,7 +128,8 @@ export class Users {
   standIn(name: string, mechanism: ScramMechanism): ScramKeys {
     const bytes = (purpose: string): Buffer =>
       createHmac("sha512", this.#secret).update(`${purpose} ${mechanism} ${name}`).digest();
-    // Users can have different iteration counts, so copy the parameters of a real user.
+    // Copy the iteration count and salt length from a real user. These can differ between users, so fixed values could
+    // reveal that the name is unknown.
     const model = this.#all[bytes("model").readUInt32BE() % this.#all.length];
     const { salt, iterations = limits.scramIterations } = model?.keys[mechanism] ?? {};
     const length = HASH_BYTES[mechanism];

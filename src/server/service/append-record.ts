@@ -27,9 +27,8 @@ import type { Topics } from "./topics.ts";
 const HEADERS_AS_OBJECTS_MAX = 4;
 
 /**
- * Appends one record. A record with many headers is encoded first, so that it takes less memory
- * while it waits: an empty header then takes two bytes. Throws the errors of `checkRecord`;
- * otherwise the same as `Topics.append`.
+ * Appends one record like `Topics.append`, and can also throw the errors of `checkRecord`. A record with many headers
+ * is encoded first, so that it uses less memory while it is queued. An empty header takes only two bytes once encoded.
  */
 export function appendRecord(
   topics: Topics,
@@ -90,7 +89,8 @@ function replacesTimestamps(topics: Topics, { topicEpoch }: AppendResponse): boo
 export interface RecordAppend extends Pick<AppendOptions, "expectedOffset" | "stamp"> {
   readonly record: RecordInput;
   /**
-   * If set, this batch of several records is appended instead of `record`. A timestamp of 0 means that none was given.
+   * If set, this batch of several records is appended instead of `record`. A record in the batch has the timestamp 0 if
+   * the client did not set one.
    */
   readonly batch?: Uint8Array | undefined;
   readonly to: AppendTarget;
@@ -100,7 +100,7 @@ export interface RecordAppend extends Pick<AppendOptions, "expectedOffset" | "st
 interface Run {
   readonly to: AppendTarget;
   readonly records: RecordInput[];
-  /** The positions of the records among all appends. */
+  /** For each element of `records`, its index in the `appends` argument of `appendRecords`. */
   readonly positions: number[];
   bytes: number;
 }

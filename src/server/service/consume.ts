@@ -30,7 +30,10 @@ export interface ReadRequest extends ConsumeRequest {
   readonly minOffset: number | undefined;
 }
 
-/** Rejects offsets above 2^53−1, which are decoded as bigint. Smaller offsets can still be out of range. */
+/**
+ * Throws `OFFSET_OUT_OF_RANGE` for an offset above 2^53−1, which the decoder returns as a bigint. This does not check
+ * whether smaller offsets exist in the partition.
+ */
 export function checkOffsets(log: PartitionReader, request: ConsumeRequest): ReadRequest {
   const { offset, minOffset } = request;
   if (typeof offset === "bigint") throw offsetOutOfRange(offset, log);
@@ -83,7 +86,8 @@ export async function readRecord<T>(
       await error.fetch(subject ?? "", signal());
     }
   }
-  // Omit the `offset` detail, because clients would then get the generic out-of-range message.
+  // Leave `offset` out of `details`. If it were present, clients would get the generic out-of-range message instead of
+  // the explanation below.
   const details = { lowest: String(log.lowestOffset), next: String(end) };
   const message = `there is no record at or after offset ${offset}: the remaining offsets are a gap, left for example by a transaction marker or by compaction`;
   throw new ProglogError("OFFSET_OUT_OF_RANGE", message, { details });

@@ -24,7 +24,7 @@ export interface WorkCaller {
    * anonymous.
    */
   readonly subject: string;
-  /** Aborts waiting. The results in the request may still be committed. */
+  /** Aborting this signal stops the wait for a response. The results that the worker sent may still be committed. */
   readonly signal?: AbortSignal | undefined;
   /**
    * Set for a poll that a follower has forwarded: how long the follower keeps the poll waiting if the leader returns no
@@ -33,7 +33,10 @@ export interface WorkCaller {
   readonly heldMs?: number | undefined;
 }
 
-/** Handles the calls of workers. On the leader, `consumers` implements this; other servers forward the calls. */
+/**
+ * Handles requests from workers. On the leader, the `consumers` module implements this interface. Other servers forward
+ * the requests to the leader.
+ */
 export interface WorkControl {
   /** It is safe to retry a failed call with the same `requestId`, whether or not the first attempt took effect. */
   work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse>;
@@ -98,7 +101,10 @@ export interface ConsumerChange extends ConsumerKey, Omit<ChangeGroupRequest, "t
 export interface ConsumerTable {
   /** The distinct group names. */
   readonly names: Iterable<string>;
-  /** Empty if no consumer has the name. Includes groups whose creation is not committed yet. */
+  /**
+   * Returns the topics that have a consumer group with this name, or an empty list if there are none. A group counts
+   * even if its creation is not committed yet.
+   */
   topicsOf(group: string): readonly string[];
   namesReading(topic: string): readonly string[];
   /**
@@ -113,7 +119,10 @@ export interface ConsumerTable {
   whenCommitted<T>(read: () => T | Promise<T>): Promise<T>;
   summary(key: ConsumerKey): ConsumerSummary | undefined;
   describe(key: ConsumerKey, lanesMax: number): ConsumerDescription | undefined;
-  /** The beginning of each record's key; null if it has none, or cannot be read promptly. */
+  /**
+   * Returns a prefix of the record key at each position. An element is null if the record has no key, or if the record
+   * cannot be read quickly.
+   */
   keysAt(lanes: readonly LanePosition[], subject: string): Promise<(string | null)[]>;
   /**
    * Resets the group's offsets. Both `reset` and `delete` reject with `GROUP_IN_USE` while a worker of the group holds
@@ -137,9 +146,9 @@ export interface ConsumerTable {
 
 /** The stored consumer groups, for the Kafka group coordinator and for operators. */
 export interface ConsumerControl {
-  /** Undefined unless this server leads and has read the stored groups. */
+  /** The consumer groups. Undefined unless this server is the leader and has loaded the groups from the log. */
   readonly table: ConsumerTable | undefined;
-  /** Set if this leader cannot read the stored groups. The error persists until they are repaired or deleted. */
+  /** Set if this leader cannot load the stored group state. It stays set until that state is repaired or deleted. */
   readonly damage?: ProglogError | undefined;
   /** Waits until this server has read the stored groups. Rejects with `NOT_LEADER`, or with the error in `damage`. */
   loaded(signal?: AbortSignal): Promise<ConsumerTable>;

@@ -1,8 +1,8 @@
 import { AssertionError, ProglogError } from "#base";
 
 /**
- * Converts a caught error to a `ProglogError`. An `AssertionError` is also thrown outside of any handler, so that it
- * crashes the process.
+ * Converts a caught error to a `ProglogError`. If the error is an `AssertionError`, this also rethrows it as an
+ * uncaught exception, to crash the process.
  */
 export function failureOf(caught: unknown): ProglogError {
   if (caught instanceof AssertionError) {

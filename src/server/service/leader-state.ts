@@ -51,7 +51,7 @@ export interface LeaderStateOptions<State> {
    * rejects, the session fails.
    */
   readonly load: (session: LeaderSession<State>) => Promise<void>;
-  /** Called before `onEnd`. */
+  /** Called when a session fails, before `onEnd`. The result determines when the state is reloaded. */
   readonly onFailure: (caught: unknown, session: LeaderSession<State>) => Recovery;
   readonly onEnd: (error: ProglogError, session: LeaderSession<State>) => void;
 }
@@ -69,18 +69,21 @@ export class LeaderState<State> {
   #cancelPause: (() => void) | undefined;
   #isClosed = false;
 
-  /** Call `follow` next, because this server may lead already. */
+  /**
+   * The caller must call `follow` after construction. If this server is already the leader, no leader change will occur
+   * to start loading the state.
+   */
   constructor(options: LeaderStateOptions<State>) {
     this.#options = options;
     this.#unsubscribe = options.onLeaderChange(() => this.follow());
   }
 
-  /** Undefined unless this server leads and has read the state. */
+  /** The loaded state. Undefined if this server is not the leader, or is still loading. */
   get current(): State | undefined {
     return this.#session?.state;
   }
 
-  /** Waits for `current`. Rejects if this server does not lead, or if the load fails. */
+  /** Resolves with the state once it is loaded. Rejects if this server is not the leader, or if loading fails. */
   loaded(signal?: AbortSignal): Promise<State> {
     this.follow();
     const session = this.#session;
@@ -179,14 +182,14 @@ export class StateGrowth {
   #changes = 0;
   #sinceMs: number;
 
-  /** A rewrite is due once the changes exceed the size of the state by more than `slackBytes`. */
+  /** `isRewriteDue` allows the change records to total `slackBytes` more than the size of the state itself. */
   constructor(clock: Clock, slackBytes: number) {
     this.#clock = clock;
     this.#slackBytes = slackBytes;
     this.#sinceMs = clock.monotonic();
   }
 
-  /** Counts a change that was read or appended. */
+  /** Counts one change record, which the leader has either replayed from the log or just appended. */
   add(bytes: number): void {
     this.#bytes += bytes;
     this.#changes += 1;

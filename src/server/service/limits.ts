@@ -8,21 +8,21 @@ export const topicsListedBytesMax: number = 1 * MiB;
 
 /** The bytes that a stream may buffer before its source is paused. */
 export const streamBufferBytesMax: number = 1 * MiB;
-/** The time per event loop turn for serving waiting streams. */
+/** The maximum time that the scheduler spends on ready streams in one event loop turn. */
 export const tailTurnMs = 2;
 /** Bytes sent to one waiting stream before the next one is served. */
 export const tailServingBytesMax: number = 64 * KiB;
-/** Concurrent disk reads for waiting streams. */
+/** The maximum number of concurrent disk reads on behalf of streams. */
 export const tailReadsMax = 8;
 /** Concurrent disk reads for calls that request a single record. Each read holds a whole batch in memory. */
 export const recordReadsMax = 16;
-/** Streams and calls that wait for new records on one server. */
+/** The maximum number of streams and calls that may wait for new records on one server. */
 export const tailWaitersMax = 100_000;
 /** The part of `tailWaitersMax` that whole-topic streams can use, so that capacity remains for other streams. */
 export const wholeTopicWaitersMax: number = tailWaitersMax / 2;
-/** Concurrent calls and requests of a process, over all connections; further ones are rejected. */
+/** The maximum number of concurrent calls in the process, across all connections. Further calls are rejected. */
 export const callsMax = 200_000;
-/** A connection with less unread data than this receives responses even above the memory limit. */
+/** A connection with fewer unsent response bytes than this may build responses even if no memory is free. */
 export const responseBytesMin: number = 64 * KiB;
 /**
  * How many responses may bypass the memory limit each time the periodic connection check finds that the client is not
@@ -31,7 +31,7 @@ export const responseBytesMin: number = 64 * KiB;
 export const responsesForcedPerCheck = 8;
 /** After this many bytes of responses, a connection's further responses wait for the next event loop turn. */
 export const responseBytesPerTurn: number = 8 * MiB;
-/** When memory is low, the server lets one large response to a worker through per interval, and rejects the others. */
+/** When memory is low, the server sends workers only one large response per this interval, and rejects the rest. */
 export const workResponsePatienceMs = 1_000;
 /** After a permission is revoked, a stream whose client is not reading is closed after this delay. */
 export const revokedLingerMs = 500;
@@ -105,7 +105,10 @@ export const searchRecordsPerTurn = 20_000;
 /** One page of a text search ends after this time, or after reading and decompressing `searchPageBytesMax`. */
 export const searchPageMs = 500;
 export const searchPageBytesMax: number = 128 * MiB;
-/** The size of the records in a search response. A single larger record is allowed, and fits into a gRPC message. */
+/**
+ * The maximum total size of the records in a search response. A response with only one record may exceed this limit,
+ * but still fits into a gRPC message.
+ */
 export const searchResponseBytesMax: number = 1 * MiB;
 /** The bytes that a text search compares between two checks of the clock. */
 export const searchWindowBytes: number = 16 * KiB;

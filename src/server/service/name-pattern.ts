@@ -1,9 +1,12 @@
-/** Patterns that clients send. `RegExp` can take exponential time, so RE2 matches them, in linear time. */
+/**
+ * Matches names against regular expressions that clients send. It uses RE2, which runs in linear time, because a
+ * JavaScript `RegExp` can take exponential time.
+ */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { invalid } from "#base";
 import * as limits from "./limits.ts";
 
-/** A compiled pattern can cache 8 MiB of states, so discard it after one use. */
+/** A compiled name pattern. Discard it after one use, because RE2 can cache 8 MiB of matcher states for it. */
 export interface NamePattern {
   /** The items whose whole name matches. Yields to the event loop periodically. */
   filter<Item>(items: Iterable<Item>, nameOf: (item: Item) => string): Promise<Item[]>;
@@ -11,7 +14,7 @@ export interface NamePattern {
 
 /** RE2 rejects nested repetitions whose counts multiply to more than this. */
 const REPEATS_MAX = 1_000;
-/** Compiling a Unicode character class takes about as long as this many instructions. */
+/** The cost of compiling one Unicode character class, as an equivalent number of RE2 instructions. */
 const UNICODE_CLASS_COST = 4_000;
 
 /** Rejects with `INVALID_ARGUMENT` if the text does not have RE2's syntax, or is too large. */

@@ -63,7 +63,10 @@ const SEARCH_MEMORY_BYTES = baseLimits.batchBytesMax + baseLimits.smallInflatedB
 const budget = new SpanBudget();
 const slots = new SearchSlots(limits.timeSearchesWaitingPerSubjectMax);
 const largeLock = new Semaphore(1);
-/** Keyed by reader, so a recreated topic, which has new readers, gets new indexes. */
+/**
+ * The timestamp index of each partition. A recreated topic has new `PartitionReader` objects, so it cannot pick up the
+ * indexes of the deleted topic.
+ */
 const indexes: Record<Isolation, WeakMap<PartitionReader, TimestampIndex>> = {
   committed: new WeakMap(),
   uncommitted: new WeakMap(),

@@ -15,7 +15,7 @@ export interface Span {
   readonly to: number;
   /** No record in the span has a later timestamp. */
   readonly newestMs: number;
-  /** The cost of reading the span. */
+  /** The approximate number of bytes that a search has to process to scan this span. */
   readonly bytes: number;
 }
 
@@ -39,7 +39,10 @@ export class TimestampIndex {
     this.#from = lowestOffset;
   }
 
-  /** The first offset from `offset` on that may have this timestamp or a later one. */
+  /**
+   * Returns the offset at which a search for `timestampMs` should start reading. Beginning at `offset`, it skips the
+   * spans whose records are all older than that timestamp.
+   */
   candidate(offset: number, timestampMs: number): number {
     let next = offset;
     for (let at = this.#positionOf(offset); at < this.#spans.length; at++) {
@@ -102,7 +105,8 @@ export class TimestampIndex {
   shrinkTo(countMax: number): void {
     if (this.spanCount <= countMax) return;
     const totalBytes = this.#spans.reduce((sum, { bytes }) => sum + bytes, 1);
-    // After merging, any two adjacent spans together exceed this size, so at most `countMax` spans remain.
+    // After merging, every pair of adjacent spans is larger than the size limit passed here. So fewer than `(countMax -
+    // 1) / 2` such pairs fit into `totalBytes`, which leaves at most `countMax` spans.
     this.#spans = joined(this.#spans, (2 * totalBytes) / (countMax - 1));
   }
 
@@ -123,7 +127,7 @@ function joined(spans: readonly Span[], bytesMax: number): Span[] {
       result[result.length - 1] = { to: span.to, newestMs, bytes: last.bytes + span.bytes };
     }
   }
-  // The copy drops the spare capacity: an array that has grown reserves 16 more elements.
+  // Return a copy to save memory. An array that was grown with `push` keeps spare capacity for 16 more elements.
   return result.slice();
 }
 

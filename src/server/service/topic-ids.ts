@@ -9,7 +9,7 @@ const CACHED_IDS_MAX = 10_000;
 interface ClusterIds {
   readonly clusterId: string;
   readonly digits: string;
-  /** The ids that were parsed before. */
+  /** Caches the numeric topic id for each UUID that has already been parsed. */
   readonly numbers: Map<string, number>;
 }
 

@@ -92,8 +92,8 @@ export interface Topics {
   ): Promise<readonly AppendedBatch[]>;
 
   /**
-   * Resolves when this replica has everything that was committed before the call (ReadIndex,
-   * section 6.4 of the Raft dissertation). The high watermark then includes it.
+   * Waits until this replica's high watermarks cover every record that was committed before the call. This is
+   * ReadIndex, from section 6.4 of the Raft dissertation.
    */
   readBarrier(signal?: AbortSignal): Promise<void>;
 
@@ -136,7 +136,7 @@ export interface Topics {
   /** When compaction of the partition will next run, if it is deferred. See `PartitionCompaction.deferredUntilMs`. */
   deferredUntilMs?(of: Pick<PartitionReader, "topicId" | "partition">): number | undefined;
 
-  /** The retention of `default`, which has no settings; 0: no limit. */
+  /** The retention limits of the `default` topic, which has no topic settings to hold them. 0 means unlimited. */
   readonly retention: RetentionSettings;
 
   /** The status of removed records that still take up space on this server's disk. */
@@ -163,7 +163,7 @@ export interface ListedTopic extends TopicState {
     readonly lowestOffset: number;
     readonly nextOffset: number;
     readonly stableOffset: number;
-    /** Includes the records that compaction has kept. */
+    /** The partition's total size, including the records that survived compaction. */
     readonly sizeBytes: number;
     /** The first offset and the size of the part of the partition that compaction has not processed yet. */
     readonly ownLowestOffset: number;
@@ -263,7 +263,10 @@ export interface PartitionReader extends TopicPartition {
    */
   skipErased?(batches: readonly Uint8Array[], offset: number): Promise<readonly Uint8Array[]>;
 
-  /** The index of the latest erasure in this partition, the same on all servers; undefined without one. */
+  /**
+   * The Raft index of the latest entry that erased records in this partition, or undefined if there is none. An erasure
+   * has the same index on all servers.
+   */
   readonly lastErasure?: number | undefined;
 
   /** Present only on a decoded view (see `Tails.decoded`). Returns a view that decodes `other` in the same way. */

@@ -43,7 +43,7 @@ export interface Transactions {
    */
   addPartitions(request: AddToTransaction, call: TransactionCall): Promise<void>;
 
-  /** Stores offsets of a group as pending. */
+  /** Adds a consumer group's offsets to the transaction. They take effect only when the transaction commits. */
   addOffsets(request: AddTransactionOffsets, call: TransactionCall): Promise<void>;
 
   /**
@@ -80,6 +80,9 @@ export interface Transactions {
 
   describe(transactionalId: string): TransactionInfo | undefined;
 
-  /** The idempotent and transactional producers of each partition, in the same order. Scans all producers. */
+  /**
+   * Returns one list of idempotent and transactional producers for each element of `partitions`. Each call scans all
+   * producers in the log.
+   */
   producersOf(partitions: readonly TopicPartition[]): readonly (readonly PartitionProducer[])[];
 }

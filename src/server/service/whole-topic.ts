@@ -42,7 +42,7 @@ export function topicDeleted(topic: string): ProglogError {
   return new ProglogError("UNKNOWN_LOG", message, { details: { topic } });
 }
 
-/** Adds the partition to an error that names offsets. */
+/** If the error refers to an offset, adds the partition number to the error's message and details. */
 export function inPartition(error: ProglogError, partition: number): ProglogError {
   const { code, message, details } = error;
   if (details["offset"] === undefined && details["from_offset"] === undefined) return error;
@@ -94,8 +94,8 @@ export function partitionerOf(
 ): (key: Uint8Array | null | undefined) => number {
   let keyless: number | undefined;
   const nextKeyless = (): number => {
-    // A topic that is still unknown on this server has no partition to use as the key, so all such topics share a
-    // counter.
+    // Each topic's counter is stored under the reader of its partition 0. A topic that this server does not know yet
+    // has no reader, so all such topics share one counter, which is stored under `topics`.
     const first = topics.partition({ topic, partition: 0 }) ?? topics;
     const requests = keylessRequests.get(first) ?? 0;
     keylessRequests.set(first, requests + 1);

@@ -37,7 +37,7 @@ import type { Tails } from "./tails/tails.ts";
 export interface WorkCallsOptions {
   /** Handles the calls. If absent, `Work` calls are rejected with `UNKNOWN_METHOD`. */
   readonly work?: WorkControl | undefined;
-  /** Counts the leased records as read. */
+  /** Used to add the records leased to workers to the `read_records_total` metric. */
   readonly tails?: Pick<Tails, "countRead"> | undefined;
   readonly gate?: Gate | undefined;
   readonly observer?: Observer | undefined;
@@ -47,7 +47,7 @@ export interface WorkCallsOptions {
 
 /** The transport-specific context of one worker call. */
 export interface WorkCall<T> {
-  /** Undefined without access control. */
+  /** Checks the worker's permissions. Undefined if access control is disabled. */
   readonly access: CallAccess | undefined;
   /** Aborted when the client has disconnected. */
   readonly signal: () => AbortSignal;
@@ -224,7 +224,7 @@ export class WorkCalls {
     const { access, signal, holding, responseSlots, encode } = call;
     const make = (): T => {
       const rejection = access?.rejectionAfterWait(request.topic);
-      // Results may have been applied, so `notAppended` must not be set.
+      // Copy the error without its `notAppended` flag, because the worker's results may already have been applied.
       if (rejection !== undefined) throw new ProglogError(rejection.code, rejection.message);
       if (response.leases.length > 0 && request.requestId === "") signal().throwIfAborted();
       this.#tails?.countRead(response.leases.reduce((sum, { records }) => sum + records.length, 0));
@@ -242,11 +242,11 @@ export class WorkCalls {
   }
 
   /**
-   * Rejects a large response while memory is short. One append can complete thousands of polls. Building all their
+   * Rejects a large response while memory is low. One append can complete thousands of polls. Building all their
    * responses would exceed the memory limit, and the meter would disconnect healthy workers.
    *
-   * One response per `workResponsePatienceMs` is allowed anyway. The meter closes connections only above the limit, so
-   * otherwise the connections that hold the memory might never be closed.
+   * One response per `workResponsePatienceMs` is allowed anyway. The meter closes connections only when the limit is
+   * exceeded. If every response were rejected, stalled connections could keep memory use just below the limit forever.
    */
   #checkMemory(bytes: number, subject: string | undefined): void {
     const nowMs = this.#clock.monotonic();

@@ -6,7 +6,7 @@
  */
 import type { Isolation } from "#base";
 
-/** A library, as it names itself in ApiVersions 3 and later. */
+/** The client library's name and version, which Kafka clients send in ApiVersions v3 and later. */
 export interface ClientSoftware {
   readonly name: string;
   readonly version: string;

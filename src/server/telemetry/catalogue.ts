@@ -16,7 +16,7 @@ export interface Definition {
 const CALL = ["service", "method"];
 /** Only the oldest 200 partitions have metrics of their own. */
 const TOPIC = ["topic", "partition"];
-/** Each gauge exports series only for the group and topic pairs with the largest values. */
+/** The labels of per-group gauges. Each gauge exports only the (group, topic) pairs with its highest values. */
 const GROUP = ["group", "topic"];
 
 /**

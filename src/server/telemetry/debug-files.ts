@@ -52,13 +52,16 @@ export class DebugFiles {
     this.#append(this.#metrics, () => `# ${new Date().toISOString()}\n${this.#render()}\n`);
   }
 
-  /** `textOf` can fail too: the first rendering of metrics loads a library from the disk. */
+  /**
+   * Appends text to a file, and logs a failure instead of throwing. The text comes from a callback so that rendering
+   * errors are caught too. Rendering metrics can fail because it loads a library from disk on first use.
+   */
   #append(file: string, textOf: () => string): void {
     try {
       appendFileSync(file, textOf());
       this.#hasFailed = false;
     } catch (error) {
-      // Logged once per series of failures, which can occur every second.
+      // Log only the first of consecutive failures. Otherwise the warning could repeat every second.
       if (!this.#hasFailed) {
         this.#log("warn", "debug-telemetry.write-failed", { error: String(error) });
       }

@@ -12,9 +12,8 @@ export const BYTES_BOUNDS: readonly number[] = [
 export const COUNT_BOUNDS: readonly number[] = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 5_000];
 
 /**
- * A histogram with fixed bounds. Each bucket counts the values up to its bound and above the
- * previous one, and the last bucket counts the rest. `add` must be fast, because it is called for
- * every call.
+ * A histogram with fixed bucket bounds. A value is counted only in the first bucket whose bound is at least that value.
+ * One extra bucket counts the values above all bounds. `add` must be fast, because it runs for every request.
  */
 export class Distribution {
   readonly bounds: readonly number[];

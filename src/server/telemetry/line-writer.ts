@@ -10,9 +10,10 @@ export interface LineSink {
 }
 
 /**
- * Writes the log lines of one turn of the event loop together. Logging never stops a server: lines
- * are dropped and counted when the sink is not read fast enough, and when a write fails (full disk,
- * closed pipe or terminal). The next lines are tried again, so logging resumes by itself.
+ * Collects the log lines of one event loop turn, and passes them to the sink in a single write.
+ *
+ * Logging never stops a server. If the sink is too slow or a write fails (full disk, closed pipe or terminal), the
+ * lines are dropped and counted. Later lines are still passed to the sink, so logging resumes once the sink recovers.
  */
 export class LineWriter {
   readonly #sink: LineSink;
@@ -75,7 +76,10 @@ export class LineWriter {
 
 const survived = new WeakSet<EventEmitter>();
 
-/** Without a listener, an `error` event crashes the process. One listener serves all writers of a stream. */
+/**
+ * Adds a no-op `error` listener to the stream, because an unhandled `error` event would crash the process. The listener
+ * is added only once, even if several writers share the stream.
+ */
 function surviveErrorsOf(stream: EventEmitter): void {
   if (survived.has(stream)) return;
   survived.add(stream);

@@ -41,7 +41,7 @@ function metricData(sdk: typeof Sdk, { definition, series }: Metric, times: Time
     descriptor: {
       name: `proglog_${name}`,
       description: help,
-      // The name already ends with the unit; some readers would append it again.
+      // Leave the unit empty. The metric name already ends with it, and some tools would append it a second time.
       unit: "",
       valueType: ValueType.DOUBLE,
     },

@@ -1,7 +1,7 @@
 import { misconfigured, type ProglogError } from "#base";
 import * as limits from "./limits.ts";
 
-/** The default share of traced calls, for callers without a sampling decision. */
+/** The default fraction of calls to trace when the client has sent no sampling decision. */
 const SAMPLE_RATIO = 0.01;
 
 /** The OpenTelemetry environment variables that are read here. The exporter reads its own variables. */
@@ -47,7 +47,10 @@ function readSendsOtlp(env: Readonly<Record<string, string | undefined>>): boole
   return true;
 }
 
-/** The caller's sampling decision is always used, so the prefix `parentbased_` has no effect. */
+/**
+ * Reads the fraction of calls to trace from the environment. The server always follows a client's sampling decision, so
+ * a sampler behaves the same with or without the `parentbased_` prefix.
+ */
 function readSampleRatio(env: Readonly<Record<string, string | undefined>>): number {
   const sampler = (env["OTEL_TRACES_SAMPLER"] ?? "").replace(/^parentbased_/, "");
   if (sampler === "") return SAMPLE_RATIO;

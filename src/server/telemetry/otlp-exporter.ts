@@ -10,8 +10,8 @@ import { otlpTimeoutMs } from "./otel-variables.ts";
 const require = createRequire(import.meta.url);
 
 /**
- * Sends spans to the collector named in the environment variables `OTEL_EXPORTER_OTLP_*`. Spans that it does not accept
- * are counted, and logged at an interval. An unreachable collector does not affect the server.
+ * Sends spans to the collector configured by the `OTEL_EXPORTER_OTLP_*` environment variables. If an export fails, its
+ * spans are counted as lost and a rate-limited warning is logged. An unreachable collector does not affect the server.
  */
 export class OtlpExporter implements SpanExporter {
   readonly #otlp: Otlp.OTLPTraceExporter;
@@ -23,9 +23,10 @@ export class OtlpExporter implements SpanExporter {
     env: Readonly<Record<string, string | undefined>>,
   ) {
     this.#observer = observer;
-    // The library reads endpoint, headers, certificates and compression from the variables. The
-    // timeout is set here, because the library's ten seconds would delay the shutdown. The package
-    // is loaded only if there is a collector: it is a tenth of the server's code.
+    // The library reads the endpoint, headers, certificates and compression from environment variables. The timeout is
+    // passed explicitly, because the library's default of ten seconds would delay shutdown.
+    //
+    // The package makes up a tenth of the server's code, so it is loaded only if a collector is configured.
     const { OTLPTraceExporter } =
       require("@opentelemetry/exporter-trace-otlp-proto") as typeof Otlp;
     this.#otlp = new OTLPTraceExporter({ timeoutMillis: otlpTimeoutMs(env) });

@@ -58,7 +58,7 @@ export interface Telemetry {
   resumeTrace(traceparent: string, name: string): Span | undefined;
   /** The callback runs before each collection of the metrics. */
   onCollect(refresh: () => void): void;
-  /** Writes and sends the remaining data. */
+  /** Flushes the telemetry that is still buffered. */
   close(): Promise<void>;
 }
 

@@ -15,13 +15,13 @@ const require = createRequire(import.meta.url);
 interface TracingOptions {
   readonly resource: Resource;
   /**
-   * The share of traced calls, for callers without a sampling decision; 0 to 1. A caller's decision
-   * is always followed.
+   * The fraction of calls to trace, from 0 to 1. It applies only if the client sent no sampling decision in a
+   * `traceparent` header. The client's decision always takes precedence.
    */
   readonly sampleRatio: number;
-  /** Exporters that get each span when it ends: for tests and files. */
+  /** Exporters that receive each span as soon as it ends. Used by tests and for the debug trace file. */
   readonly exporters: readonly SpanExporter[];
-  /** An exporter that gets spans in batches after a few seconds: for a collector. */
+  /** The exporter for an OpenTelemetry collector. Spans are buffered for a few seconds and sent to it in batches. */
   readonly collector: SpanExporter | undefined;
   readonly onSpan: () => void;
 }
@@ -65,7 +65,10 @@ export class Tracing {
     return new RecordedSpan(span, this.#tracer);
   }
 
-  /** Continues the trace of another server; undefined if it is not sampled or invalid. */
+  /**
+   * Starts a span in a trace that another server began. Returns undefined if `traceparent` is invalid, or if the trace
+   * is not sampled.
+   */
   resume(traceparent: string, name: string): Span | undefined {
     const caller = parseTraceparent(traceparent);
     if (caller?.isSampled !== true) return undefined;
@@ -151,8 +154,8 @@ const GRPC_SERVER_ERRORS: ReadonlySet<string> = new Set([
 const CLIENT_LEFT = "499";
 
 /**
- * The outcome of a call for its span. Source: OpenTelemetry semantic conventions. A status that the client caused is
- * not an error of a server span.
+ * Converts a call's status code to the error flag and attributes of its span. As OpenTelemetry's semantic conventions
+ * specify, a gRPC or HTTP client error (such as HTTP 4xx) does not mark the server's span as failed.
  */
 export function outcomeOf(system: CallKind["system"], code: string): Outcome {
   if (system === "kafka") return { isError: code !== "OK", fields: {} };

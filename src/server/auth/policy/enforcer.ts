@@ -13,7 +13,7 @@ type Match = (name: string, pattern: string) => boolean;
 /** Overrides the result of one of Casbin's pattern-matching functions. */
 type MatchRule = (match: Match, name: string, pattern: string) => boolean;
 
-/** Patterns for all names, in the notation of any of Casbin's functions. */
+/** Recognizes catch-all patterns such as `*` or `^.*$`, in the syntax of any Casbin matching function. */
 const EVERY_NAME = /^\^?\.?[*+]+\$?$/;
 const QUOTED = /(?<=["'])[^"']+(?=["'])/g;
 
@@ -98,8 +98,8 @@ export class PolicyEnforcer {
         (linesLeft -= lines.length) >= 0 &&
         this.#enforce(request, lines, standingFor(object, sample))[0];
       if (isTopicName(object)) return allowsAs(object);
-      // `object` is not a valid topic name, so it can grant access only as a pattern. That requires a matcher that
-      // passes the object to a function or uses `eval`; with `==`, it matches no topic.
+      // `object` is not a valid topic name, but it may be a pattern such as `orders-*`. Patterns work only if the
+      // matcher passes the request's object to a function or uses `eval`. With `==`, a pattern matches no topic.
       const isPattern = matcher.includes(`(${parts[1]},`) || matcher.includes("eval(");
       return (
         isPattern &&
@@ -192,7 +192,7 @@ export class PolicyEnforcer {
     }
   }
 
-  /** The decision, and the line that made it: empty if none did. */
+  /** Evaluates the request against `lines`. Returns whether it is allowed, and the deciding line (empty if none). */
   #enforce(request: Request, lines: readonly Line[], rule?: MatchRule): [boolean, Line] {
     this.#show(lines);
     this.#matchRule = rule;

@@ -4,7 +4,10 @@
  */
 import { shown } from "../untrusted-text.ts";
 
-/** Placeholders of Casbin's path patterns, by the functions that replace them. */
+/**
+ * The placeholder syntaxes in Casbin's path patterns: `/:id` and `/{id}`. In each tuple, `functions` detects the Casbin
+ * functions that use the syntax, `start` is the text that opens a placeholder, and `whole` matches a complete one.
+ */
 const PLACEHOLDERS: readonly (readonly [functions: RegExp, start: string, whole: RegExp])[] = [
   [/\bkey(?:Match|Get)2\(/, "/:", /(.*):[^/]+(.*)/],
   [/\bkeyMatch[345]\(/, "/{", /(.*)\{[^/]+\}(.*)/],
@@ -66,7 +69,10 @@ export function isOnlyUsedIn(matcher: string, field: string, contexts: readonly 
   return uses.length === 1 && contexts.some((context) => matcher.includes(context));
 }
 
-/** Whether a part of the request is only matched with patterns, and compared in no other way. */
+/**
+ * Whether the matcher uses the request field `part` (such as `r_obj`) only as an argument of pattern functions such as
+ * `keyMatch`. Returns false if the matcher does not use the field at all.
+ */
 export function isOnlyMatchedByPattern(matcher: string, part: string): boolean {
   const calls = matcher.match(/\b(?:key|regex|glob)\w*\([^()]*\)/g) ?? [];
   const others = calls.reduce((rest, call) => rest.replace(call, ""), matcher);

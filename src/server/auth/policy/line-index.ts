@@ -138,7 +138,10 @@ function tableOf(terms: readonly Term[]): TermTable {
   return { terms: [...equations, ...others.slice(0, 1)], positions: new Map() };
 }
 
-/** `keyMatch` compares only the prefix before the first `*`. */
+/**
+ * Builds a policy line's index key from the fields that `terms` compare. For a `keyMatch` field, the key contains only
+ * the text before the first `*`, because `keyMatch` ignores the rest.
+ */
 function keyOf(line: Line, terms: readonly Term[]): string {
   const parts = terms.map(({ field, by }) => {
     const value = line[field] ?? "";

@@ -108,9 +108,9 @@ function splitQuoted(line: string): string[] | undefined {
 }
 
 /**
- * Splits a line at its commas. Like Casbin, it keeps commas between parentheses, for rules such as
- * `keyMatch(r.sub, 'app-*')`. Casbin rejects a parenthesis without its counterpart; here it is a
- * character like any other, as in a role named `ops :)`.
+ * Splits a policy line at its commas. Like Casbin, it does not split inside parentheses, so that a rule such as
+ * `keyMatch(r.sub, 'app-*')` stays in one field. Unlike Casbin, it accepts unbalanced parentheses, as in a role named
+ * `ops :)`, and treats them as ordinary characters.
  */
 function splitFields(line: string): string[] {
   const cells = line.includes('"') ? splitQuoted(line) : undefined;

@@ -2,7 +2,7 @@ import type { Model } from "casbin";
 import { misconfigured, ProglogError } from "#base";
 import { problemOfExpression } from "./expression-checks.ts";
 
-/** Casbin's effects, as it stores them: `p.eft` is `p_eft`. */
+/** Policy effect expressions in Casbin's internal form, in which `p.eft` is written as `p_eft`. */
 const ALLOW_ONLY = "some(where (p_eft == allow))";
 const SUBJECT_PRIORITY = "subjectPriority(p_eft) || deny";
 const ORDERS = new Map<string, PolicyModel["order"]>([

@@ -1,6 +1,6 @@
 /**
- * The maximum number of sample topic names generated from one pattern. A client has access to the pattern if the policy
- * allows at least one of these names.
+ * The maximum number of sample topic names generated from one pattern in the policy. Casbin can evaluate only concrete
+ * names, so the server tries these samples to find out whether the pattern lets a client access any topic.
  */
 const SAMPLES_MAX = 8;
 const LETTERS = ["x", "5", "X", "m", "0", "z", "9", "a", "Q", "_", "-", "."];

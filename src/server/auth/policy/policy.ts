@@ -19,7 +19,10 @@ export { ACTIONS, type Action } from "./fields.ts";
 
 /** The number of lines from which trial requests are built to test a new policy before it takes effect. */
 const TRIALS_MAX = 20;
-/** A subject that probably no line names, so that a decision about it evaluates all lines. */
+/**
+ * A made-up subject for testing a new policy. It is unlikely to match any line, so Casbin cannot stop early and has to
+ * evaluate every line.
+ */
 const UNKNOWN_SUBJECT = "unknown subject";
 
 /** One version of an ACL. */
@@ -31,22 +34,22 @@ export interface Policy {
    */
   readonly matchesObjectByPattern: boolean;
   /**
-   * Whether any policy line mentions the `monitor` action. If none does, the policy may predate that action, so it is
-   * not granted.
+   * Whether any policy line mentions the `monitor` action. If none does, no client gets that action, even through a
+   * wildcard, because the policy may have been written before `monitor` existed.
    */
   readonly namesMonitor: boolean;
   /** The subject, object and action of each line, if the model is the built-in one. */
   readonly plainLines: readonly (readonly string[])[] | undefined;
-  /** Returns Casbin's decision. Throws `CONFIGURATION` if it cannot evaluate a line for this request. */
+  /** Whether Casbin allows the request. Throws `CONFIGURATION` if Casbin fails to evaluate a policy line. */
   allows(subject: string, object: string, action: Action): boolean;
-  /** See `PolicyEnforcer` for these four. They throw like `allows`. */
+  /** The next four methods are documented in `PolicyEnforcer`. They throw the same errors as `allows`. */
   allowsSomewhere(subject: string, action: Action): boolean;
   allowsByName(subject: string, object: string, action: Action): boolean;
   namesAction(subject: string, object: string, action: Action): boolean;
   deniesObject(subject: string, object: string, action: Action, derived?: string): boolean;
   /** Requests that were decided recently. */
   readonly decided: Iterable<Request>;
-  /** Lines that no request for this log can match: they are probably mistakes. */
+  /** Finds policy lines that can never match a request, and so are probably mistakes. See `findUnmatchedLines`. */
   unmatchedLines(log: string): Promise<readonly UnmatchedLine[]>;
 }
 
@@ -110,7 +113,8 @@ async function makePolicy(
   previous: Policy | undefined,
 ): Promise<Policy> {
   const lines = await parseLines(policyText, model);
-  // Removing the last rule must take effect, but a completely empty file was more likely truncated by accident.
+  // Reject a policy without rules at startup. On a reload, accept it if the file still has content such as a comment,
+  // so that removing the last rule revokes access. A completely empty file was more likely truncated by accident.
   if (lines.length === 0 && (previous === undefined || policyText.trim() === "")) {
     const remedy =
       previous === undefined ? "" : ": to deny everything, leave a comment in the file";
@@ -190,7 +194,8 @@ class CasbinPolicy implements Policy {
   }
 
   allows(subject: string, object: string, action: Action): boolean {
-    // Separate with a newline, which no subject contains. A subject can contain spaces, and the object is client input.
+    // A subject can contain spaces, and the client chooses the object. So with a space between them, two different
+    // requests could get the same cache key. A newline is safe, because subjects cannot contain one.
     const key = `${action} ${subject}\n${object}`;
     const known = this.#decisions.get(key);
     if (known !== undefined) return known.isAllowed;
@@ -241,7 +246,8 @@ class CasbinPolicy implements Policy {
       try {
         this.allows(...request);
       } catch (error) {
-        // Ignored here: the client's next call causes the same error and is denied.
+        // Ignore evaluation errors while warming the cache. If the client repeats this request, the error occurs again
+        // and the request is denied.
         if (!(error instanceof ProglogError)) throw error;
       }
     }

@@ -18,7 +18,10 @@ export type Alternative =
   /** A check such as `r.sub == "root"`. It matches every policy line for this subject, and none for other subjects. */
   | { readonly subject: string };
 
-/** Matcher syntax that this simple parser cannot handle. Casbin gives `in` the precedence of `||`. */
+/**
+ * Matcher syntax that this simple parser cannot handle. This includes the `in` operator: Casbin gives it the same
+ * precedence as `||`, so splitting at `||` and `&&` would group the conditions incorrectly.
+ */
 const UNSUPPORTED = /[\\?]|\bin\b|\beval\(/;
 const LITERAL = /"[^"]*"|'[^']*'/g;
 
@@ -58,7 +61,7 @@ function alternativeOf(side: string, model: PolicyModel): Alternative | undefine
   return terms.length === 0 ? undefined : { terms };
 }
 
-/** Reads `r_sub==p_sub` or `keyMatch(r_obj,p_obj)`. Undefined for a condition of any other form. */
+/** Parses a condition such as `r_sub==p_sub` or `keyMatch(r_obj,p_obj)`. Returns undefined for any other form. */
 export function termOf(condition: string, { request, fields }: PolicyModel): Term | undefined {
   const [, left = "", right = ""] = /^(\w+)==(\w+)$/.exec(condition) ?? [];
   const [, by = "==", first = left, second = right] =

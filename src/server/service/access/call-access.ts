@@ -44,8 +44,8 @@ export interface Caller {
 /** The properties of a consumer group that determine who may use it. */
 export interface GroupClaims {
   /**
-   * The topics that the group reads. Permission checks are cached by list object, so each list stays the same object
-   * until a topic is added, and must then be replaced.
+   * The topics that the group reads, as one or more lists. Permission checks are cached by the identity of each list.
+   * So reuse the same list object while it is unchanged, and create a new one whenever a topic is added.
    */
   readonly topics: readonly Iterable<string>[];
   /** The authenticated client that owns the group; empty if unknown. */
@@ -147,8 +147,8 @@ export class CallAccess {
   }
 
   /**
-   * Returns an error if the caller may not perform this operation on any topic or group. Even if this check passes, the
-   * topics and groups in the request must still be checked.
+   * Returns an error if there is no topic or group at all on which the caller may perform this operation. Even if this
+   * check passes, the specific topics and groups in the request must still be checked.
    */
   rejectionAtStart(): ProglogError | undefined {
     const error = this.#rejectionEverywhere();
@@ -321,7 +321,10 @@ export class CallAccess {
     return this.#isSourceDenied(actions, topic) ? error : undefined;
   }
 
-  /** A line that denies an action on a topic also denies it on derived topics, which hold copies of its records. */
+  /**
+   * Returns an error unless the caller may perform one of `actions` on `topic`. A derived topic, such as a dead-letter
+   * topic, holds copies of another topic's records. So ACL lines that deny an action on that source topic apply too.
+   */
   #rejectionOfActions(actions: readonly Action[], topic: string): ProglogError | undefined {
     const { caller } = this;
     const error = caller.rejection(actions, topic);
@@ -343,8 +346,8 @@ export class CallAccess {
   }
 
   /**
-   * An internal topic holds the data of all groups, so an ACL pattern that happens to match its name does not grant
-   * access.
+   * Checks read access to an internal topic, which stores the data of all groups. The caller must be an operator, or
+   * pass `isAllowedByName`. An ACL pattern that only happens to match the topic's name is not enough.
    */
   #rejectionOfAllGroups(topic: string): ProglogError | undefined {
     const { actions, operators } = OPERATIONS.describeGroup;

@@ -25,8 +25,8 @@ export interface Authorizer {
 /** Maps requests to callers by their `Authorization` header. Implemented by `auth`. */
 export interface Logins {
   /**
-   * Returns a promise only while a password is being checked; the promise never rejects. `account` is the connection's
-   * memory account.
+   * Identifies the client that sent a request. The result is a promise only if the password still has to be verified,
+   * and that promise never rejects. `account` is the connection's memory account.
    */
   callerOf(
     socket: Duplex,
@@ -161,7 +161,7 @@ export class Gate {
       const error = open.access.rejectionAfterWait();
       if (error === undefined) continue;
       this.#open.take(id);
-      // Part of the stream may have been appended, so `notAppended` must not be set.
+      // Copy the error without its `notAppended` flag, because the stream may already have appended some records.
       open.revoke(new ProglogError(error.code, error.message));
     }
   }

@@ -16,9 +16,9 @@ export interface Permission {
    *
    * - `none`: nothing is needed.
    * - `cluster`: the topic `default`, which stands for the whole cluster.
-   * - `anyTopic`: some topic, which need not exist. A response has only the topics that are allowed.
+   * - `anyTopic`: at least one topic name, even if no such topic exists. Responses omit topics that are not allowed.
    * - `topic`: each topic that the request names.
-   * - `group`: each topic that the consumer group reads. A group without topics belongs to its owner.
+   * - `group`: each topic that the consumer group reads. If it reads none, access depends on who owns the group.
    */
   readonly scope: "none" | "cluster" | "anyTopic" | "topic" | "group";
   readonly actions: readonly Action[];
@@ -95,7 +95,7 @@ const SERVICES: readonly (readonly [prefix: string, operation: Operation])[] = [
   ["/grpc.reflection.v1alpha.ServerReflection/", "administerCluster"],
 ];
 
-/** By method and exact path. `HEAD` is the same as `GET`. */
+/** The operation of each HTTP route, keyed by method and exact path. `HEAD` requests use the `GET` entry. */
 const ROUTES: Readonly<Record<string, Operation>> = {
   "GET /": "consume",
   "POST /": "produce",
@@ -144,8 +144,9 @@ const KAFKA = {
   ListPartitionReassignments: "list",
   InitProducerId: "createProducer",
   Produce: "produce",
-  // In addition, a transactional id belongs to the first subject that used it, and committing offsets in a transaction
-  // needs both the producer and the group permission.
+  // Besides these permissions, the server checks that the client owns the transactional id. The owner is the first
+  // subject that used the id. Committing offsets in a transaction takes both AddOffsetsToTxn and TxnOffsetCommit, so
+  // the client needs the permissions of both.
   AddPartitionsToTxn: "produce",
   AddOffsetsToTxn: "createProducer",
   TxnOffsetCommit: "joinGroup",

@@ -6,9 +6,9 @@ import * as limits from "../limits.ts";
 /** The reason for closing a connection, as it is logged. */
 const REASON =
   "client connections have exceeded their shared memory limit, and this connection is using the most memory";
-/** When the limit is exceeded, connections are closed until this fraction of it is in use. */
+/** When memory use exceeds the limit, the meter closes connections until use drops to this fraction of the limit. */
 const GOAL_FRACTION = 15 / 16;
-/** This share of the memory for calls is reserved for connections with few calls. */
+/** The fraction of `callsBytesMax` that only connections with few open calls may use. See `hasCapacityFor`. */
 const RESERVED_FRACTION = 1 / 8;
 
 export interface MeterOptions {
@@ -65,7 +65,10 @@ export class Meter {
     return this.bytesMax - this.#bytes - ownBytes;
   }
 
-  /** The memory to reserve for a large batch, because its size is not known before it is decompressed. */
+  /**
+   * The memory to reserve before loading a large batch. This is a fixed amount, because the actual size is unknown
+   * until the batch has been decompressed.
+   */
   get largeBatchBytes(): number {
     const fractionBytes = Math.floor(limits.largeBatchMeterFraction * this.bytesMax);
     return Math.min(baseLimits.readableBatchBytesMax, fractionBytes);
@@ -182,7 +185,7 @@ export class Account {
     return this.#subject;
   }
 
-  /** Transfers the cost of the open calls to the new subject. */
+  /** Changes the connection's subject. Calls that are already open then count against the new subject's quota. */
   set subject(subject: string) {
     if (this.#isClosed) return;
     this.meter.changeCalls(this.#subject, -this.#calls, -this.#callsBytes);
@@ -218,7 +221,7 @@ export class Account {
     return true;
   }
 
-  /** Counts the end of a call that `begin` has counted. */
+  /** Releases the initial cost, `bytes`, that `begin` charged for a call. Call this when that call ends. */
   end(bytes: number): void {
     if (this.#isClosed) return;
     this.#calls -= 1;

@@ -9,12 +9,12 @@ import type { Account } from "./meter.ts";
  * socket sends them. Without this backpressure, a slow reader with many requests would exceed the memory limit and be
  * disconnected.
  *
- * A connection must wait once its unsent responses take as much memory as is still free in the meter. So a single
- * connection can fill only half of the memory, and several connections always leave some for the next one. A connection
- * that holds less than `limits.responseBytesMin` never waits for memory.
+ * A connection must wait once the size of its unsent responses reaches `Meter.free`. Each response also reduces
+ * `Meter.free`, so a connection can take only half of the memory that was available to it, which leaves some for other
+ * connections. A connection that holds less than `limits.responseBytesMin` never waits for memory.
  *
- * Half of the memory can be hundreds of megabytes, and copying that would block the event loop for seconds. So a
- * connection may build only `limits.responseBytesPerTurn` of responses per turn.
+ * That rule can still allow hundreds of megabytes of responses, and building them all at once would block the event
+ * loop for seconds. So a connection may build only `limits.responseBytesPerTurn` per event loop turn.
  */
 export class ResponseSlots {
   readonly #account: Account;
@@ -54,7 +54,7 @@ export class ResponseSlots {
     this.#admitWaiting(1);
   }
 
-  /** Produces a response when there is memory for it. Rejects with the signal's reason if it is aborted before. */
+  /** Waits for a slot, then builds a response with `make`. An abort during the wait rejects with the abort reason. */
   async run<T>(signal: () => AbortSignal, make: () => Promise<T>): Promise<T> {
     if (!this.reserve()) await this.#reserved(signal());
     try {
@@ -150,7 +150,7 @@ export class ResponseSlot {
   #isReserved = false;
   #waiter: Linked | undefined;
 
-  /** `onReserved` is called when a slot is reserved after `reserve` returned false. */
+  /** If `reserve` returns false, `onReserved` is called later, once a slot has been reserved for this stream. */
   constructor(slots: ResponseSlots, onReserved: () => void) {
     this.#slots = slots;
     this.#onReserved = onReserved;
@@ -171,7 +171,10 @@ export class ResponseSlot {
     return this.#isReserved;
   }
 
-  /** Call this once the meter has counted the response part, or when the stream has ended. */
+  /**
+   * Frees the slot, or stops waiting for one. Call this after charging the built part of the response to the memory
+   * account, and when the stream ends.
+   */
   release(): void {
     this.#waiter?.unlink();
     this.#waiter = undefined;

@@ -2,7 +2,10 @@ import { batchBaseOffset, batchEndOffset } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import type { PartitionReader } from "../topics.ts";
 
-/** The part of one partition that a search has not covered yet. It shrinks at one of its ends. */
+/**
+ * The offsets of one partition that remain to be searched. A forward search raises `from` as it proceeds, and a
+ * backward search lowers `to`.
+ */
 export class SearchRange {
   readonly log: PartitionReader;
   from: number;
@@ -65,7 +68,7 @@ export class SearchRange {
     this.deleted = this.#deletedAtFirst;
   }
 
-  /** Returns whether retention has deleted records of the range. */
+  /** Moves the start of the range past any records that retention has deleted. Returns whether there were any. */
   skipDeleted(): boolean {
     const from = Math.min(this.log.lowestOffset, this.to);
     if (from <= this.from) return false;

@@ -31,7 +31,7 @@ export interface ScanHost {
   readonly holding: Pick<Holding, "hold"> | undefined;
 }
 
-/** The memory of a response, or of the matches of one batch. */
+/** The memory to reserve for one search response. The same amount covers the matches collected from one batch. */
 export const RESPONSE_MEMORY_BYTES: number =
   limits.searchResponseBytesMax + baseLimits.recordBytesMax;
 /** The memory for one step: one read, a small batch after decompression, and its matches. */

@@ -2,7 +2,7 @@ import type { Observer } from "#base";
 import { limitError, reported, Semaphore, silentObserver } from "#base";
 import * as limits from "../limits.ts";
 
-/** Lets a few searches run at a time. One subject gets only a part of these slots. */
+/** Limits the number of concurrent searches, both in total and per subject. */
 export class SearchSlots {
   readonly #slots = new Semaphore(limits.searchesMax, {
     perSubjectMax: limits.searchesPerSubjectMax,
@@ -19,7 +19,8 @@ export class SearchSlots {
     search: () => Promise<T>,
     observer: Observer = silentObserver,
   ): Promise<T> {
-    // Searches take CPU time from all other calls, so anonymous clients are limited like one named subject.
+    // Treat all anonymous clients as one subject, so that the per-subject limit applies to them too. Searches are
+    // CPU-intensive, and slow down all other calls.
     const name = subject || "anonymous";
     const count = this.#slots.countOf(name);
     if (count < limits.searchesPerSubjectMax + this.#waitingMax) {

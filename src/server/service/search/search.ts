@@ -34,7 +34,10 @@ export interface SearchCaller {
   readonly access?: CallAccess | undefined;
 }
 
-/** The caller must check the permission, and validate the request with `searchQueryOf`. */
+/**
+ * Returns one page of search results. The calling code must first check the client's permission, and validate the
+ * request with `searchQueryOf`.
+ */
 export async function searchRecords(
   tails: Tails,
   request: SearchRequest,

@@ -58,7 +58,7 @@ export class TextFinder {
     return isFound;
   }
 
-  /** Like `isIn`, for a record of any size. Yields after each window. */
+  /** Like `isIn`, for a record of any size. Yields after each chunk of the record, so that the caller can pause. */
   *isInLarge(cursor: RecordCursor): Generator<void, boolean> {
     const { bytes } = cursor;
     const step = limits.searchWindowBytes;

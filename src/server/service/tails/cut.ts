@@ -45,9 +45,9 @@ import type { Run } from "./page.ts";
 const largeLock = new Semaphore(1);
 
 /**
- * Takes the batches that were read at `offset`, and splits the first of them in two. One part contains only `offset`,
- * and the other contains the rest of the batch, if any. Both parts get the `erased` attribute, so that the client skips
- * its checksum comparison.
+ * Splits the first batch of `read` in two. One part covers only `offset`, and the other covers the later offsets of
+ * that batch, if any. The parts no longer have the checksum that a resuming client expects. So both get the `erased`
+ * attribute, which makes the client skip that comparison.
  */
 export async function cutRun(
   read: readonly Uint8Array[],
@@ -100,7 +100,7 @@ async function chunksOf(
   return end === offset + 1 ? [first] : [first, await chunkOf(batch, inflated, offset + 1, end)];
 }
 
-/** The records of a batch from `from` to before `to`, as a batch of their own. */
+/** Builds a new batch from the records of `batch` whose offsets are in the range [`from`, `to`). */
 async function chunkOf(
   batch: Uint8Array,
   inflated: Uint8Array | undefined,
@@ -110,7 +110,8 @@ async function chunkOf(
   const cursor = cursorIn(batch, inflated);
   cursor.skipTo(from);
   const { bytes } = cursor;
-  // The original size is enough, because the rewritten offset deltas can only be smaller.
+  // The copied records fit into their original size. Rewriting can only lower their offset deltas, so the varints that
+  // encode those deltas cannot grow.
   const block = new Uint8Array(to === from + 1 ? cursor.nextRecordBytes || 0 : cursor.unreadBytes);
   let length = 0;
   let count = 0;

@@ -34,7 +34,7 @@ export interface LargeReader {
 
 export interface Content {
   readonly batch: Uint8Array;
-  /** Empty if the batch is not decompressed. */
+  /** The decompressed records of the batch. Empty if the batch is uncompressed, or if its readers want it as stored. */
   readonly records: Uint8Array;
 }
 
@@ -78,7 +78,7 @@ export class LargeBatch {
     return false;
   }
 
-  /** Whether compaction has moved `offset` into another batch, so that its reader must look up its batch again. */
+  /** Whether compaction has moved `offset` into a different batch. If so, the reader must read the log again. */
   lacks(offset: number): boolean {
     const { content } = this;
     return this.#isGone || (content !== undefined && offset < batchBaseOffset(content.batch));
@@ -113,14 +113,14 @@ export class LargeBatch {
  *   have not finished it must queue again. This keeps a slow reader from blocking the others.
  */
 export class LargeBatches {
-  /** Lets only one single-record read resume per event loop turn. */
+  /** A mutex for `readLargeRecord`. When many reads wake at once, it lets only one continue per event loop turn. */
   readonly turns: Semaphore = new Semaphore(1);
   readonly #clock: Clock;
   readonly #meter: Meter;
   readonly #onRejected: (subject: string) => void;
   /**
-   * The most free memory that a batch or response has to wait for. Even if it needs more, it may proceed once this many
-   * bytes are free.
+   * Caps the amount of free memory required to load a batch or build a response. A batch or response that is larger
+   * than this may proceed as soon as this many bytes are free.
    */
   readonly #batchBytesMax: number;
   readonly #known = new WeakMap<PartitionReader, Map<string, LargeBatch>>();
@@ -191,8 +191,10 @@ export class LargeBatches {
   }
 
   /**
-   * Whether a reader may build a response of this size now. If not, `reader.wake` is called later. The meter would
-   * close connections if all readers of a large record received it at the same time.
+   * Whether a reader may build a response of this size now. If not, `reader.wake` is called later.
+   *
+   * Without this check, all readers of a large record would build their responses at once. That could exceed the memory
+   * limit, and the meter would then close connections.
    */
   hasCapacityFor(reader: LargeReader, responseBytes: number): boolean {
     if (this.#called.delete(reader)) return true;
@@ -309,7 +311,10 @@ export class LargeBatches {
     this.#account?.hold(change);
   }
 
-  /** Evicts all batches because the meter needs the memory. Their readers only have to wait for a reload. */
+  /**
+   * Called when the meter closes this cache's account to reclaim memory. Evicts all loaded batches. Reads of those
+   * batches do not fail; they wait until their batch has been loaded again.
+   */
   #onCut(): void {
     this.#account = undefined;
     for (const large of this.#held) this.#drop(large);

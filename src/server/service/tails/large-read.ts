@@ -8,7 +8,7 @@ import type { Content, LargeBatch, LargeBatches, LargeReader } from "./large-bat
 
 /** Converts stored records into the wire format that a reader expects. */
 export interface RecordEncoding<T> {
-  /** Encodes the record at the cursor, which was accepted in `term`. */
+  /** Encodes the record at the cursor. `term` is the Raft term in which the record was appended. */
   encode(cursor: RecordCursor, term: number): T;
   /**
    * Like `encode`, but yields an oversized record in one or more chunks. The batch can be evicted between chunks, so
@@ -41,7 +41,7 @@ interface Unfinished<T> {
   readonly crc: number;
 }
 
-/** The position of one reader in a large batch, which can be evicted and loaded again. */
+/** Tracks one reader's position in a large batch. The position is kept even if the batch is evicted and reloaded. */
 export class LargeRead<T> implements LargeReader {
   readonly endOffset: number;
   readonly subject: string;
@@ -200,7 +200,8 @@ export async function readLargeRecord<T>(
       const step = read.next(range.offset);
       if (step !== undefined) return step;
       await new Promise<void>((resolve) => (resume = resolve));
-      // All readers of a batch wake together and each scans for its record, so let only one run per event loop turn.
+      // All readers of a batch wake at the same time, and each then scans the batch for the record that it wants.
+      // Resume only one reader per event loop turn, so that these scans do not block the event loop.
       await source.large.turns.run(nextTurn, subject);
     }
   } finally {
@@ -233,7 +234,8 @@ export async function withLargeBatch(
   const onDropped = (): void => {
     large = undefined;
     heldBytes = usedBytes;
-    // Deferred, because the meter may be in the middle of closing accounts.
+    // Charge the memory to the call in a microtask, to avoid reentering the meter. The meter itself can trigger this
+    // callback while it is closing accounts.
     queueMicrotask(() => holding?.hold(heldBytes));
     wake();
   };

@@ -34,7 +34,10 @@ export const BATCHES: BatchFormat = Object.freeze({ kind: "batches" });
 export interface Run {
   readonly batches: readonly Uint8Array[];
   readonly inflated: ReadonlyMap<Uint8Array, Uint8Array> | undefined;
-  /** Set if the run is a single batch that is too large for a page, and is not decompressed. See `LargeBatches`. */
+  /**
+   * Set if `batches` contains a single batch that is too large for a page. That batch has not been decompressed, and
+   * must be read through `LargeBatches`.
+   */
   readonly isLarge?: boolean;
   /** Set if the batches have passed through `cutRun`, which splits the first batch at the stream's read offset. */
   readonly isCut?: boolean;
@@ -47,7 +50,7 @@ export interface Run {
 export interface Page {
   readonly startOffset: number;
   readonly endOffset: number;
-  /** The approximate memory of the page; it grows with the chunks. */
+  /** The approximate memory use of the page. It increases as encoded chunks are cached. */
   readonly bytes: number;
   /**
    * The first chunk at or after an offset within the page; undefined if the rest of the page has no records. With
@@ -78,7 +81,7 @@ export class RecordPage implements Page {
   /** For each batch with offset gaps, the offsets that do have a record. Indexed like `#run.batches`. */
   readonly #offsets: (readonly number[] | undefined)[] = [];
   readonly #cursor: RecordCursor;
-  /** The current batch of the cursor, and the offset of its next record. */
+  /** `#batch` is the index of the batch that the cursor is in. `#position` is the next offset that it will read. */
   #batch = 0;
   #position = -1;
   #term = 0;
@@ -240,7 +243,7 @@ export class PageCache {
     this.#seen = version();
   }
 
-  /** The page with this key, if it contains the offset. */
+  /** Returns the cached page that starts at the offset `key`, but only if that page contains `offset`. */
   find(key: number, offset: number): Page | undefined {
     this.#dropOld();
     const page = this.#pages.get(key)?.page;

@@ -30,14 +30,17 @@ export class TailRead {
   }
 }
 
-/** Prepares batches for their readers. Only readers of records need them decompressed. */
+/** Converts batches from the log to a `Run`. They are decompressed only for streams that send individual records. */
 type RunOf = (
   batches: readonly Uint8Array[],
   offset: number,
   subject?: string,
 ) => Run | Promise<Run>;
 
-/** Readers share a read only if they need it in the same form. */
+/**
+ * The form in which a disk read returns its data: decompressed for `records`, as stored for `batches`, or with the
+ * first batch split by `cutRun` for `cut`. Streams can share a read only if they need the same form.
+ */
 export type ReadKind = TailFormat["kind"] | "cut";
 
 export interface TailReader {

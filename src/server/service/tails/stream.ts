@@ -14,7 +14,7 @@ import { BatchPage, firstOffset, RecordPage, trimBatches } from "./page.ts";
 import type { Page, PageCache, Run, TailFormat } from "./page.ts";
 import type { ReadKind, TailRead, TailReader, TailReads } from "./reads.ts";
 
-/** An entry in the queues of `Tails`, which calls `serve`. */
+/** A stream or waiting call that `Tails` schedules. The scheduler calls `serve` when it is this entry's turn to run. */
 export abstract class TailEntry extends Linked {
   readonly subject: string;
 
@@ -38,11 +38,11 @@ export interface TailHost {
   readonly large: LargeBatches;
   /** Parks a stream or call until the next commit, because it has no more records to read. */
   wait(entry: TailEntry): void;
-  /** Queues an entry that has work to do. */
+  /** Adds a stream or call to the ready queue, so that the scheduler will run its `serve` method. */
   ready(entry: TailEntry): void;
-  /** Parks an entry whose sink is full, or that is waiting for a read. */
+  /** Parks a stream because its sink is full, or because it is waiting for a read to finish. */
   hold(entry: TailEntry): void;
-  /** Removes a closed entry. */
+  /** Removes a stream or call from the scheduler after it has closed. */
   forget(entry: TailEntry): void;
   turnIsOver(): boolean;
   countRead(records: number): void;
@@ -132,9 +132,9 @@ export class TailStream extends TailEntry implements TailReader {
   #pageKey = -1;
   #read: TailRead | undefined;
   #large: LargeRead<Buffer> | undefined;
-  /** Ends the wait for records from the archive. */
+  /** Set while the stream waits for a download from the archive. Aborting it cancels the wait. */
   #fetching: AbortController | undefined;
-  /** The archive fetches since the offset last advanced. */
+  /** How many downloads from the archive this stream has started since its offset last advanced. */
   #fetches = 0;
   #ended = false;
 
@@ -242,7 +242,7 @@ export class TailStream extends TailEntry implements TailReader {
         const { chunk, nextOffset, isPartial } = step;
         const isBeyondEnd = nextOffset > this.#endOffset && this.format.kind === "records";
         if (chunk === undefined || isBeyondEnd) {
-          // The rest of the page, or of the stream, has only offsets without a record.
+          // No record is left before the end of the page or the stream's end offset, so skip the remaining offsets.
           if (!this.#skipTo(Math.min(nextOffset, this.#endOffset))) return;
           continue;
         }
@@ -268,7 +268,7 @@ export class TailStream extends TailEntry implements TailReader {
     return step;
   }
 
-  /** Returns false if the stream has to pause or has ended. */
+  /** Writes a chunk and advances the offset. Returns false if the sink is now full or the stream has ended. */
   #deliver(chunk: Buffer, nextOffset: number, isPartial: boolean): boolean {
     const records = this.format.kind === "batches" ? nextOffset - this.#offset : Number(!isPartial);
     this.#recordsLeft -= records;
@@ -281,7 +281,7 @@ export class TailStream extends TailEntry implements TailReader {
     return hasCapacity;
   }
 
-  /** Returns false if the stream has to pause or has ended. */
+  /** Advances past offsets that have no records. Returns false if the sink is now full or the stream has ended. */
   #skipTo(nextOffset: number): boolean {
     this.#offset = nextOffset;
     this.#sink.releaseCapacity?.();
@@ -347,7 +347,10 @@ export class TailStream extends TailEntry implements TailReader {
     return undefined;
   }
 
-  /** Looks up a cached page. A page of batches is one chunk, so it must begin at the offset. */
+  /**
+   * Looks up a cached page for the stream's next offset. A page of records can be used from the middle. A page of
+   * batches is sent in one piece, so it is usable only if it starts exactly at that offset.
+   */
   #knownPage(): Page | undefined {
     const offset = this.#offset;
     if (this.#trims) return undefined;

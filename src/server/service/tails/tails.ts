@@ -26,7 +26,7 @@ import { TailEntry, TailStream } from "./stream.ts";
 import type { TailHost, TailOptions, TailSink } from "./stream.ts";
 
 export interface TailsOptions {
-  /** Counts the records that readers get, and is notified of reads that a limit rejects. */
+  /** Receives the count of records sent to clients, and a report whenever a read is rejected by a limit. */
   readonly observer?: Observer | undefined;
   /**
    * Returns a view of the partition in which keys and values are decoded to JSON, if the caller may read their schemas.
@@ -84,7 +84,7 @@ export class Tails {
     this.#runSoon = schedule;
   }
 
-  /** The readers of a partition. */
+  /** Returns the `PartitionTails` that tracks this partition's readers, and creates it on first use. */
   of(log: PartitionReader): PartitionTails {
     let tails = this.#partitions.get(log);
     if (tails === undefined) {
@@ -99,7 +99,7 @@ export class Tails {
     this.observer.count("read_records_total", records);
   }
 
-  /** The number of streams and calls that are served. */
+  /** The number of open streams and waiting calls, across all partitions. */
   get count(): number {
     return this.#entries.total;
   }
@@ -118,8 +118,8 @@ export class Tails {
   }
 
   /**
-   * Takes slots from the quota for whole-topic streams, which applies in addition to `admit`. Throws
-   * `RESOURCE_EXHAUSTED`.
+   * Charges `slots` to the subject's quota for streams that read all partitions of a topic. Throws `RESOURCE_EXHAUSTED`
+   * if the quota is used up. Such streams must also pass the general limit that `admit` enforces.
    */
   takeShare(slots: number, subject = ""): void {
     this.#take(this.#wholeTopics, subject, slots, "are reading all partitions of a topic");
@@ -140,7 +140,10 @@ export class Tails {
     this.#take(this.#entries, subject, 1, "are following the log");
   }
 
-  /** Like `admit`, for a slot that the subject has just released. Skips the quota, which may have shrunk meanwhile. */
+  /**
+   * Takes back a slot that the subject has just released. Unlike `admit`, this does not check the subject's quota, so
+   * it succeeds even if the quota has shrunk in the meantime.
+   */
   readmit(subject: string): void {
     if (this.#closed !== undefined) throw this.#closed;
     this.#entries.add(subject, 1);

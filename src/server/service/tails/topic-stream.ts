@@ -7,7 +7,10 @@ import type { TailFormat } from "./page.ts";
 import type { TailOptions, TailSink, TailStream } from "./stream.ts";
 import type { ChangeListener, ChangeWatch, Tails } from "./tails.ts";
 
-/** The estimated memory per partition of a stream, including the objects that the partition's first reader creates. */
+/**
+ * The estimated memory that a stream needs for each partition. This includes the per-partition objects that all readers
+ * share, which are allocated when the partition gets its first reader.
+ */
 const PARTITION_BYTES = 2 * 1024;
 
 export interface TopicSink extends TailSink {
@@ -23,7 +26,7 @@ export interface TopicSink extends TailSink {
 export interface TopicStreamOptions extends Pick<TailOptions, "subject"> {
   /** All partitions of a topic, in their order. */
   readonly partitions: readonly PartitionReader[];
-  /** The first offset of each partition. */
+  /** The offset at which to start reading each partition. */
   readonly offsets: readonly number[];
   /**
    * The exclusive end offset of each partition. At least one must be above its start offset. If undefined, the stream
@@ -63,7 +66,7 @@ export class WholeTopicStream implements ChangeListener {
   readonly #resumed: Set<number>;
   readonly #sources: Source[] = [];
   readonly #offsets: number[] = [];
-  /** The partitions that have records, in the order of their visits. */
+  /** The partitions with unread records, in the order in which the stream will read them. */
   readonly #queue = new Set<number>();
   /**
    * The number of partitions that have not been read up to their end offset. This includes partitions that an open

@@ -29,12 +29,16 @@ export interface CatalogPorts extends SpoolOptions {
   readonly store: ObjectStore;
   readonly random: Random;
   readonly signal?: AbortSignal | undefined;
-  /** Runs a step with retries. A server gives up sooner than a CLI command, and then starts over. */
+  /**
+   * Runs an archive operation, and retries it on failure. A server stops retrying sooner than a CLI command does, but
+   * then restarts its archiving work.
+   */
   readonly retry: Retry;
   readonly pageRowsMax?: number | undefined;
   /**
-   * Whether tiered storage is enabled. If so, the writer may set `isOnlyCopy` at any time, even between uploading a
-   * pack and adding that pack to the catalog.
+   * Whether tiered storage is enabled. If so, the writer may at any time mark the archive as the only copy of its
+   * entries (`isOnlyCopy`). That can even happen between uploading a pack and adding it to the catalog, so
+   * `Catalog.verifies` checks this flag as well as `isOnlyCopy`.
    */
   readonly tiers?: boolean | undefined;
 }
@@ -78,7 +82,7 @@ export type CatalogChange = Partial<
     Pick<CatalogState, "packs">
 >;
 
-/** The state of a location without an archive. */
+/** Returns the initial catalog state for a storage location that does not contain an archive yet. */
 export function emptyState(kind: ArchiveKind, owner: string, random: Random): CatalogState {
   const numbers = { token: 0, epoch: 0, packsEnd: 0, featureLevel: 0, goalIndex: 0 };
   const lists = { pages: [], rows: [], tails: [], erasures: [], lostPacks: [] };
@@ -127,21 +131,24 @@ export class Catalog {
   readonly #lock = new Semaphore(1);
   /** The keys of uploaded or uploading packs that may yet be added to `head`. A sweep must not delete them. */
   readonly #uploads = new Set<string>();
-  /** The serials of packs that are still being built. They become uploads, so a sweep must not delete them either. */
+  /**
+   * The serial numbers reserved for packs that are still being built. These packs will be uploaded later, so a sweep
+   * must not delete objects with these numbers.
+   */
   readonly #reserved = new Set<number>();
   #state: CatalogState;
   #version: string | undefined;
   #unsettled: { readonly state: CatalogState; readonly bytes: Uint8Array } | undefined;
   #serial = 0;
 
-  /** `version` is that of the stored `head`; undefined if there is none. */
+  /** `version` is the object store's version of the `head` object, or undefined if `head` does not exist yet. */
   constructor(ports: CatalogPorts, state: CatalogState, version: string | undefined) {
     this.ports = { ...ports, retry: (step) => ports.retry(() => this.#asOwner(step)) };
     this.#state = state;
     this.#version = version;
   }
 
-  /** The last `head` that is known to be stored. */
+  /** The latest version of the catalog's root object, `head`, that is known to be in the object store. */
   get head(): Head {
     return this.#state.head;
   }
@@ -159,7 +166,7 @@ export class Catalog {
     return this.head.isOnlyCopy || this.ports.tiers === true;
   }
 
-  /** Stores a lost page again. Its bytes are the same as before. */
+  /** Uploads a catalog page again after the object store has lost it. The new object is identical to the lost one. */
   async restorePage({ link, rows }: Page): Promise<void> {
     const { store, retry, signal } = this.ports;
     await retry(() => store.put(pageKey(link), bodyOf(newPage(rows, link).bytes), { signal }));
@@ -228,7 +235,7 @@ export class Catalog {
     return this.#lock.run(() => this.#settle());
   }
 
-  /** Throws `deposed` unless the stored `head` still has this epoch. */
+  /** Checks that this writer still owns the archive. Throws `deposed` if the stored `head` has a different epoch. */
   async confirm(): Promise<void> {
     const { store, signal } = this.ports;
     const stored = await readHeadSummary(store, { signal });
@@ -311,8 +318,9 @@ export class Catalog {
     packs: readonly Row[],
   ): Promise<Pick<CatalogState, "pages"> & Pick<Head, "rows">> {
     const { store, retry, signal, pageRowsMax = limits.pageRowsMax } = this.ports;
-    // Do not write pages if the packs are unchanged. A claim depends on this: during its update, `#newName` still uses
-    // the previous writer's epoch, so a new page could overwrite one of that writer's pages.
+    // Do not write catalog pages if the packs are unchanged. This is required for correctness when a new writer claims
+    // the archive. During that update, `#newName` still uses the previous writer's epoch, so a new page could overwrite
+    // one of the previous writer's pages.
     if (packs === this.packs) return { pages: this.#state.pages, rows: this.head.rows };
     const divided = paginate(packs, this.#state.pages, pageRowsMax);
     const pages: Page[] = [];
