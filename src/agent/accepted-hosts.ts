@@ -85,7 +85,10 @@ function isAddress(host: string): boolean {
   return isIP(host.replace(/^\[(.*)\]$/, "$1")) !== 0;
 }
 
-/** Names without a dot count as private too, because they name containers, machines and Kubernetes Services. */
+/**
+ * Whether a host name cannot exist in the public DNS. That includes names without a dot, such as those of containers,
+ * local machines and Kubernetes Services.
+ */
 function isPrivate(host: string): boolean {
   return !host.includes(".") || PRIVATE_DOMAINS.some((domain) => host.endsWith(`.${domain}`));
 }

@@ -34,7 +34,7 @@ export interface AgentOptions extends ObservationOptions {
    * applies here too.
    */
   readonly registryListener?: KafkaListener | undefined;
-  /** Cancels startup, and stops any components that have started. Has no effect afterwards. */
+  /** Aborting this signal cancels startup and stops the components started so far. It is ignored after startup. */
   readonly signal?: AbortSignal | undefined;
   /** @internal Only `startTestServer` has this symbol, and the published type declarations omit the property. */
   readonly [TEST_SEAM]?: TestSeam | undefined;

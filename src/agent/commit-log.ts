@@ -29,7 +29,10 @@ export interface CommitLog
   readonly name: string;
   /** Increases when a topic is recreated with the same name; undefined for `default`. */
   readonly topicEpoch?: number | undefined;
-  /** Changes with each erasure. Batches that were read before the change may contain erased records. */
+  /**
+   * A counter that changes whenever records are erased. If it has changed since a batch was read, that batch may still
+   * contain content that is now erased.
+   */
   readonly erasures?: number;
   /** Reads return nothing from this offset on. It is below the high watermark while a transaction is open. */
   readonly stableOffset?: number;

@@ -4,8 +4,8 @@ import type { Observer } from "#base";
 import * as baseLimits from "../base/limits.ts";
 
 /**
- * Limits the share that each subject (authenticated identity) has of the client connections on all ports. A connection
- * counts once its subject is known.
+ * Enforces a connection quota for each subject (authenticated client), summed over all ports. A connection starts to
+ * count against the quota when its client has been identified.
  */
 export class ConnectionShares {
   readonly #quota: Quota;

@@ -51,7 +51,8 @@ export interface DataLogOptions {
   /** Do not modify any file. */
   readonly readOnly?: boolean | undefined;
   /**
-   * Set when a CLI command opens the directory instead of a server. The directory may then be owned by another user.
+   * True if the caller is a CLI command rather than a server. A CLI command is allowed to open a data directory that
+   * another user owns.
    */
   readonly offline?: boolean | undefined;
   /** See `LogOptions`. */
@@ -157,7 +158,8 @@ function warnOfNoLock(directory: string, observer: Observer | undefined): void {
 }
 
 async function rejectIfEmpty(directory: string): Promise<void> {
-  // Other errors, such as missing permissions, are reported when the directory is opened.
+  // Treat a file as missing only for `ENOENT` and `ENOTDIR`. Any other error, such as denied access, is reported later,
+  // when the directory is opened.
   const isThere = (name: string): Promise<boolean> =>
     access(path.join(directory, name)).then(
       () => true,

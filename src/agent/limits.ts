@@ -31,13 +31,19 @@ export const historyCheckRetryMs = 250;
 export const historyCheckAttemptsMax = 240;
 /** A follower that takes this long to reach the leader's commit index is not ready, and rejects reads. */
 export const readLagMsMax = 1_000;
-/** After a server has rejected clients for this long, Kafka clients see it as down, and its replicas as out of sync. */
+/**
+ * After a server has rejected clients for this long, Kafka metadata reports the broker as down, and leaves it out of
+ * the in-sync replicas.
+ */
 export const outOfServiceAfterMs = 5_000;
 /** The interval at which a follower measures its lag. The time limits for readiness are multiples of this interval. */
 export const readinessTickMs = 250;
 /** The timeout of one attempt to transfer the leadership, unless the election timeout is longer. */
 export const transferTimeoutMs = 750;
-/** How long a leadership transfer is retried. Below `controlTimeoutMs`, because a follower may forward the command. */
+/**
+ * How long the leader keeps retrying a leadership transfer. This must be below `controlTimeoutMs`, or a follower that
+ * forwarded the transfer command would time out before the leader responds.
+ */
 export const transferMsMax = 8_000;
 /** While no voter can take over, a leadership transfer checks again at this interval. */
 export const transferPauseMs = 100;
@@ -95,13 +101,19 @@ export const localSegmentsMin = 8;
 export const localBytesExcessRatio = 1.5;
 
 /**
- * The maximum number of worker calls that a follower may have in flight to the leader. This is below the leader's own
- * limit of 64.
+ * The maximum number of calls from consumer workers that a follower forwards to the leader concurrently. This is below
+ * the 64 concurrent calls that the leader accepts.
  */
 export const forwardedWorkCallsMax = 32;
-/** A forwarded request takes one slot per this many bytes. A response above this size is fetched in chunks. */
+/**
+ * A large forwarded worker request counts against `forwardedWorkCallsMax` as several calls, one per this many bytes.
+ * This is also the size above which the follower fetches the leader's response in chunks.
+ */
 export const forwardedWorkCallBytes: number = 128 * 1024;
-/** The size of a response chunk, and the number of chunks in flight. */
+/**
+ * A follower fetches a large response to a forwarded worker call in chunks. These are the size of a chunk, and the
+ * number of chunks that the follower fetches concurrently.
+ */
 export const forwardedWorkChunkBytes: number = 1024 * 1024;
 export const forwardedWorkChunksMax = 2;
 /**
@@ -127,7 +139,10 @@ export const workLeaderWaitMs = 2_000;
 export const archiveIntervalMsMin = 10;
 export const archiveIntervalMsMax = 3_600_000;
 export const archiveIntervalMsDefault = 1_000;
-/** How long a stopping leader waits for archive uploads: before it transfers leadership, and before it closes. */
+/**
+ * A leader that is shutting down waits for archive uploads twice: for `archiveHandOverMsMax` before it transfers the
+ * leadership, and for `archiveFlushMsMax` before it stops archiving.
+ */
 export const archiveHandOverMsMax = 1_000;
 export const archiveFlushMsMax = 10_000;
 /**
@@ -147,7 +162,7 @@ export const peerReportWaitMs: Readonly<Record<"health" | "status", number>> = {
   health: 100,
   status: 400,
 };
-/** A server that does not respond to a report request within this time counts as out of service. */
+/** How long to wait for a peer's health or status report. After this timeout, the peer is treated as out of service. */
 export const peerReportTimeoutMs = 5_000;
 /** How long a peer's report that it is in service is cached for the requests of Kafka clients. */
 export const peerHealthAgeMsMax = 1_000;
@@ -159,7 +174,10 @@ export const peerHealthAgeMsMax = 1_000;
 export const peerOutOfServiceAgeMsMax: number = 2 * peerReportTimeoutMs;
 /** How long the status waits for the count of inodes and file descriptors. */
 export const systemProbeWaitMs = 50;
-/** The status warns if less than this fraction of the file descriptors, or fewer than this many inodes, are free. */
+/**
+ * The status shows a warning if the fraction of free file descriptors is below `descriptorsLowFraction`, or if the
+ * number of free inodes is below `inodesLow`.
+ */
 export const descriptorsLowFraction = 0.1;
 export const inodesLow = 1_000;
 /** The maximum fraction of time that status requests spend updating the gauges of consumer groups. */
@@ -183,8 +201,9 @@ export const speedReportKeptMs = 15_000;
  */
 export const statusDropsWindowMs = 3_600_000;
 /**
- * `limit.reached` is logged once per interval for each limit and subject, and for at most `limitSubjectsLoggedMax`
- * subjects per limit.
+ * The rate limit of the `limit.reached` log event. When a client reaches the same resource limit repeatedly, the event
+ * is logged only once per interval. For each resource limit, at most `limitSubjectsLoggedMax` different clients are
+ * logged per interval.
  */
 export const limitLogIntervalMs = 60_000;
 export const limitSubjectsLoggedMax = 20;
@@ -223,10 +242,16 @@ export const compactionIntervalMsMax = 3_600_000;
 export const keyTableBytesLowest = 1_024;
 export const keyTableBytesHighest: number = 2 ** 30;
 
-/** These limits keep a `ListTransactions` response below gRPC's default limit of 4 MiB. */
+/**
+ * The maximum number of transactions in a `ListTransactions` response, and of partitions listed per transaction.
+ * Together they keep the response below gRPC's default message size limit of 4 MiB.
+ */
 export const listedTransactionsMax = 500;
 export const listedTransactionPartitionsMax = 20;
-/** The maximum of the Kafka timeout settings: 24 days. Timeouts in Kafka requests and Node's timers have 31 bits. */
+/**
+ * The maximum value of the Kafka timeout settings: 24 days. Kafka requests and Node's timers store milliseconds as
+ * signed 32-bit integers, which overflow just before 25 days.
+ */
 export const kafkaTimeoutSettingMsMax: number = 24 * 24 * 60 * 60 * 1000;
 /** The lowest value of `kafka-transaction-timeout-max`. */
 export const kafkaTransactionTimeoutSettingMsMin = 1_000;
@@ -238,8 +263,8 @@ export const compactionExtraBytesPerHourDefault: number = 32 * 1024 * 1024;
 export const lostRangesShownMax = 10_000;
 
 /**
- * An idle pool thread exits after this time. It is long enough to span the pauses between a busy server's rounds of
- * background work.
+ * A worker thread exits after being idle for this long. On a busy server, the next background job normally arrives
+ * sooner, so threads are not restarted between jobs.
  */
 export const poolThreadIdleMs = 20_000;
 /** After a pool thread has died or failed to start, no new thread is started for this long. */

@@ -18,9 +18,10 @@ export interface ObservationOptions extends Pick<TelemetryOptions, "spanExporter
 }
 
 /**
- * The observer for a server without log output, such as a test server. It drops every event except one, which becomes a
- * process warning: a port is bound to only one of the two `localhost` addresses. Clients might then connect to another
- * program on the other address.
+ * The observer for a server without log output, such as a test server. It discards all log events except
+ * `LOOPBACK_INCOMPLETE`, which it emits as a process warning. That event means that a port could be bound on only one
+ * of `127.0.0.1` and `::1`. A client that connects to `localhost` might then reach another program on the other
+ * address.
  */
 const WITHOUT_LOGS: Observer = {
   ...silentObserver,

@@ -31,7 +31,7 @@ import { isLoopback } from "./config/values.ts";
 import * as limits from "./limits.ts";
 
 export interface SecurityOptions {
-  /** The cluster name in the data directory. Peer certificates must contain it. */
+  /** The cluster name stored in the data directory. The certificates of other servers must contain this name. */
   readonly clusterName: string;
   /**
    * The server name stored in the data directory. If this option is omitted, the name in this server's certificate is
@@ -42,13 +42,13 @@ export interface SecurityOptions {
   readonly observer: Observer;
 }
 
-/** The contents of the files, read again when they change. */
+/** The loaded certificate, ACL and user files. Each is reloaded when it changes on disk. */
 interface Files {
   server?: Reloaded<TlsMaterial>;
   peer?: Reloaded<TlsMaterial>;
   policy?: Reloaded<Policy>;
   users?: Reloaded<Users>;
-  /** Reports when the certificates expire. */
+  /** The watchers that report the certificates' expiry dates. */
   readonly ends: ExpiryWatch[];
 }
 
@@ -71,7 +71,7 @@ export class Security implements Disposable {
    * server neither opens nor accepts peer connections.
    */
   readonly rejectsPeers: boolean;
-  /** Replaced when certificates or CAs change. */
+  /** The rules that derive an identity from a certificate. They are rebuilt when certificates or CAs are reloaded. */
   #rules: IdentityRules;
   #peerContext: SecureContextOptions | undefined;
 
@@ -110,7 +110,10 @@ export class Security implements Disposable {
     this.#gateOptions = { authorizer, logins: this.logins, observer, auditAll };
   }
 
-  /** Rejects with `CONFIGURATION` when a file cannot be used. No file is watched then. */
+  /**
+   * Loads the configured certificate, ACL and user files, and watches them for changes. If a file is unusable, rejects
+   * with `CONFIGURATION` and leaves no watcher running.
+   */
   static async open(config: AgentConfig, options: SecurityOptions): Promise<Security> {
     const files: Files = { ends: [] };
     // Initialize the gauges to 0 even for files that are not configured, so that alert rules always find a value.
@@ -344,7 +347,7 @@ function maySendPassword(socket: Socket, { insecurePasswords }: AgentConfig): bo
 
 /**
  * Logs a warning for each ACL line that cannot match any request. Such a line is not treated as an error, because the
- * log name in it may be valid in another proglog version.
+ * resource name that it refers to may be valid in another proglog version.
  */
 async function warnOfUnmatched(
   policy: Policy,

@@ -155,8 +155,8 @@ interface Startup {
   readonly options: AgentOptions;
   readonly stops: StopStack;
   /**
-   * The steps that let in-flight client calls finish. A server that was removed from the cluster runs them before it
-   * reports the removal as a failure.
+   * The shutdown steps that wait for in-flight client calls to finish. When this server is removed from the cluster, it
+   * runs these steps first, and only then calls `onFailure`.
    */
   readonly drains: StopStack;
   readonly telemetry: Observation;

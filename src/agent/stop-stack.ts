@@ -22,8 +22,9 @@ export class StopStack {
   /** Stops all parts, even if one of them fails. Rejects with the first failure. */
   stop(how?: "crash"): Promise<void> {
     this.isCrash ||= how === "crash";
-    // The timers of the server do not keep the process alive. If a part waited only for such a timer, as a leader with
-    // unreachable followers does, the process would exit before the log is closed.
+    // Keep the process alive until the shutdown completes, because the server's timers do not. Otherwise Node would
+    // exit before the log is closed, as soon as a shutdown step waits only for a timer. That happens on a leader whose
+    // followers are unreachable.
     this.#stopping ??= this.#stop().finally(keepAlive());
     return this.#stopping;
   }

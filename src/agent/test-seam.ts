@@ -10,14 +10,17 @@ import type { Topics } from "#server/service";
 export interface TestSeam {
   /** The clock for records, delays, retries and retention. Deadlines of calls and certificates use the real clock. */
   readonly clock: Clock;
-  /** Opens the port with this name, or takes it over from a previous agent. */
+  /** Returns a function that opens the named port, or reuses the open port of the test server's previous agent. */
   readonly portOpener: (name: string) => PortOpener;
   /** See `ProducerTable.idOffset`. */
   readonly producerIdOffset: number;
-  /** The first election uses a term above this one, because Kafka clients ignore a leader epoch that has decreased. */
+  /**
+   * The Raft term that the test server's previous agent had reached. The new agent continues with a higher term,
+   * because Kafka clients ignore a leader epoch that has decreased.
+   */
   readonly previousTerm: number;
   readonly interceptKafka: Interceptor | undefined;
-  /** Called when a client schedules a record with `at`. */
+  /** Called when a client schedules a delayed record for an absolute time, using the `at` option. */
   readonly onScheduledAt: (topic: string, atMs: number) => void;
   /** Called when the consumer groups become idle. */
   readonly onRest: () => void;

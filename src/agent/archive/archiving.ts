@@ -44,8 +44,8 @@ export interface ArchivingOptions {
 }
 
 /**
- * The continuous archive of a server. Create it before the replica, whose retention must not delete entries that are
- * not archived yet.
+ * Continuously uploads a server's log to the archive. Create this object before the replica. Otherwise the replica's
+ * retention pass could delete entries that have not been uploaded yet.
  */
 export class Archiving {
   /** Reads entries from the archive to repair this server's log, if no other server can supply them. */
@@ -115,11 +115,12 @@ export class Archiving {
   }
 
   /**
-   * From now on, uploads entries whenever the replica is the leader. With `archive-restore`, this rejects if another
-   * server owns the archive, so await it before opening the ports.
+   * Starts uploading entries whenever `replica` is the leader. With the `archive-restore` setting, this method rejects
+   * if another server owns the archive, so await it before opening the ports.
    *
-   * The replica cannot be a constructor argument, because this object must exist first. The replica repairs its log
-   * from `entries`, and even its first retention pass must not delete entries that are not archived yet.
+   * The replica cannot be a constructor argument, because `Archiving` must be created first, for two reasons. The
+   * replica needs `this.entries` to repair its log from the archive. And unarchived entries must be protected from
+   * deletion before the replica's first retention pass runs.
    */
   async follow(replica: Replica, signal: AbortSignal | undefined): Promise<void> {
     this.#replica = replica;
@@ -144,7 +145,8 @@ export class Archiving {
   }
 
   /**
-   * Uploads pending entries before a leadership transfer. The next leader would upload them, but may be stopping too.
+   * Uploads the unarchived entries before this server transfers the leadership. The next leader would normally upload
+   * them, but it may be shutting down too, which would leave the archive incomplete.
    */
   async flushBeforeHandOver(): Promise<void> {
     const voters = this.#replica?.status.configuration.voters.length ?? 0;
@@ -154,8 +156,9 @@ export class Archiving {
   /**
    * Uploads the remaining entries if this server is the leader, then stops archiving.
    *
-   * With `archive-restore`, the data directory may be discarded after shutdown, so the archive must be complete. This
-   * method then also repairs objects that the archive has lost, and rejects if any entries remain unarchived.
+   * With the `archive-restore` setting, the data directory may be discarded after shutdown, so the archive must be
+   * complete. In that mode, this method also replaces objects that are missing from the archive, and rejects if any
+   * entries could not be uploaded.
    */
   async finish(): Promise<void> {
     const failure = await this.#flush(limits.archiveFlushMsMax, this.#config.archiveRestore);

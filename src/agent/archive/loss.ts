@@ -1,4 +1,4 @@
-/** How a server with `archive-restore` reports and persists that another server has taken over its archive. */
+/** Handles the case where another server takes over the archive of a server that runs with `archive-restore`. */
 import { type ArchiveWriter, beforeLeaving, type Reliance } from "#storage/archive";
 import { ProglogError } from "#base";
 import type { Clock, Observer } from "#base";
@@ -51,7 +51,7 @@ export class LossGuard {
     this.#options = options;
   }
 
-  /** The `onLost` callback of `ArchiveWriter`. */
+  /** Called by `ArchiveWriter` when another server has taken over the archive. Records that, then stops this server. */
   readonly onLost = (cause: ProglogError): void => {
     void this.#remember(cause).then(this.#options.onFailure);
   };

@@ -107,9 +107,9 @@ export interface RestoredDirectory {
 }
 
 /**
- * Restores a directory whose server is the only voter of a new cluster. The server and cluster names are chosen at the
- * first start. After a failure, the directory is either unchanged or marked incomplete, so that no server starts from
- * it.
+ * Restores a backup or an archive into a data directory. The server that starts from that directory is the only voter
+ * of a new cluster, and chooses its server and cluster names at its first start. If the restore fails, the directory is
+ * either unchanged, or marked incomplete so that no server can start from it.
  */
 export async function restoreDataDirectory(
   options: RestoreDirectoryOptions,
@@ -192,10 +192,10 @@ export async function restoreDataDirectory(
 }
 
 /**
- * Rejects invalid combinations of the `allowLost…` options.
+ * Rejects invalid combinations of `takeOver`, `allowLostPacks` and `allowLostErasures`.
  *
- * This can also modify the archive. Rebuilding its root object, `head`, may have left the last pack out of the pack
- * list. If `takeOver` and both `allowLost…` options are set, that pack is added back to the list.
+ * If all three are set, this function may also modify the archive. The archive's root object, `head`, lists its packs.
+ * If `head` had to be rebuilt, the last pack can be missing from that list, and this function adds it back.
  */
 async function checkAllowances(
   options: RestoreDirectoryOptions,
@@ -242,7 +242,8 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
       onAsking: (owner, waitMsMax) =>
         observer.log("info", "archive.owner-asked", { cluster_id: owner, wait_ms: waitMsMax }),
       check: async (view) => {
-        // Let the takeover itself reject a backup, because the advice in the errors below does not apply to backups.
+        // Skip these checks for a backup, because their error messages give advice that does not apply to backups.
+        // `takeOverForStart` rejects a backup with its own error.
         if (isBackup(view.head)) return;
         if (isIncomplete(view.head, view.nextIndex)) {
           const { restorable } = await describeArchive({ ...access, view });
@@ -413,7 +414,8 @@ export async function create<T>(
     result = await fill(data);
     await data.log.close();
   } catch (error) {
-    // The partial log may have filled the disk. If this cleanup fails, the next restore deletes it.
+    // Delete the partially restored log, because it may have filled the disk. Errors can be ignored here, because the
+    // next restore also deletes a partial log.
     await data.log.close().catch(() => undefined);
     await data.directory.emptyLogs().catch(() => undefined);
     throw error;

@@ -19,12 +19,14 @@ export interface AutopilotDeps extends AutopilotOptions {
 }
 
 /**
- * Removes servers that are permanently gone, if the operator has enabled it. Each removal lowers the majority, so that
- * after several of them a few servers could decide alone. Therefore a server is removed only if:
+ * Automatically removes permanently lost servers from the cluster, if the operator has enabled autopilot. Removing
+ * voters shrinks the quorum, so after several removals a few of the original servers could commit entries on their own.
+ * Therefore a server is removed only if:
  *
- * - this leader has received no message from it for `removeAfterMs`, not counting the leader's own pauses;
+ * - this leader has received no message from it for `removeAfterMs`, not counting time in which the leader's own
+ *   process was paused;
  * - gossip does not report it as alive, because a broken link does not justify a removal;
- * - at least `votersMin` voters remain, and a majority of them is in contact now;
+ * - at least `votersMin` voters remain, and the leader can currently reach a majority of them;
  * - no other configuration change is in progress.
  */
 export class Autopilot {

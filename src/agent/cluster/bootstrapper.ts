@@ -130,7 +130,10 @@ export class Bootstrapper {
     }
   }
 
-  /** The pause is randomized, because two servers that propose at the same time reject each other. */
+  /**
+   * Waits before the next bootstrap attempt. Two servers that propose a cluster simultaneously reject each other's
+   * proposals, so the delay is randomized to keep them from colliding again.
+   */
   #pause(): Promise<void> {
     const { bootstrapPauseMs } = limits;
     const ms = bootstrapPauseMs / 2 + below(this.#random, bootstrapPauseMs);
@@ -317,7 +320,7 @@ export class Bootstrapper {
     throw failure;
   }
 
-  /** Logs the reason for waiting when it changes. */
+  /** Logs why bootstrapping is still waiting, unless the reason is the same as last time. */
   #logWaiting(reason: string): void {
     if (reason === this.#waitsBecause) return;
     this.#waitsBecause = reason;

@@ -27,7 +27,7 @@ export class DivergenceMarker {
     this.#observer = observer;
   }
 
-  /** The saved index, or 0. */
+  /** Reads the index at which the log diverged. Returns 0 if there is no marker file for this cluster and replica. */
   async read(): Promise<number> {
     const bytes = await this.#directory.readSmallFile(FILE);
     if (bytes === undefined) return 0;
@@ -57,8 +57,8 @@ export class DivergenceMarker {
   }
 
   /**
-   * Writes the marker file. A failed write is only logged, and must not stop the server: the divergence is then
-   * recorded only in memory, so after a restart the server would no longer report it.
+   * Writes the marker file. If the write fails, the server logs the error and keeps running. Exiting would lose the
+   * only record of the divergence, which is in memory, and the restarted server would no longer report the problem.
    */
   async #write(): Promise<void> {
     const index = this.#unsavedIndex;

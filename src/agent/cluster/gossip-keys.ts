@@ -75,7 +75,8 @@ export class GossipKeyring implements GossipKeys {
     try {
       fs.rmSync(temporary, { force: true });
       const text = `${JSON.stringify(said)}\n`;
-      // `flush` syncs before the file is closed, because Windows cannot sync a file that is opened for reading.
+      // Use the `flush` option to fsync the file while it is still open for writing. Reopening it read-only to fsync it
+      // would fail on Windows.
       fs.writeFileSync(temporary, text, { mode: MODE, flag: "wx", flush: true });
       fs.renameSync(temporary, this.#file);
       syncDirectorySync(path.dirname(this.#file));

@@ -14,7 +14,7 @@ export const TAG = {
   fsync: "fsync",
 } as const;
 
-/** The addresses that a server announces only for clients. */
+/** The gossiped addresses that only clients connect to. Servers do not use them to reach each other. */
 export type ClientAddress = "externalAddress" | "kafkaAddress" | "kafkaExternalAddress";
 
 /** An address is empty if the server has no such port. */

@@ -40,7 +40,7 @@ export interface AgentGossipOptions {
   readonly profile: Profile | undefined;
 }
 
-/** The gossip port of this server, and the port for Serf's tools. */
+/** This server's running gossip service, including the optional RPC port for the Serf CLI. */
 export interface AgentGossip {
   readonly membership: Membership;
   /** The address for gossip: `host:port`. */

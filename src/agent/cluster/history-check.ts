@@ -4,7 +4,10 @@ import type { Replica } from "#cluster/replica";
 import type { PeerCalls } from "#cluster/transport";
 import * as limits from "../limits.ts";
 
-/** Distinguishes entries with the same index. Rewrites and erasures preserve these fields. Sent as JSON. */
+/**
+ * The fields that two servers compare, as JSON, to check that they have the same entry at an index. These fields stay
+ * the same when a segment is rewritten or records are erased.
+ */
 type Fingerprint = Pick<Entry, "index" | "term" | "appendedAt">;
 
 /**

@@ -66,7 +66,8 @@ export class LeadershipTransfers {
     if (target === this.#replica.replicaId) return this.#replica.leader;
     const endMs = this.#clock.monotonic() + limits.transferMsMax;
     const isInTime = (): boolean => this.#clock.monotonic() < endMs && signal?.aborted !== true;
-    // Exclude the current call from the count, or the attempt would wait for its own caller.
+    // A transfer attempt waits for all calls that are running inside `admit`, and this call is one of them. Subtract it
+    // from the number of running calls, so that it does not wait for itself.
     this.#count(-1);
     try {
       for (let count = 0; this.#otherLeader === undefined && isInTime();) {
@@ -147,7 +148,10 @@ export class LeadershipTransfers {
   }
 }
 
-/** The other voters that are in contact, with the caught-up voters first. */
+/**
+ * Returns the candidates for a leadership transfer: the other voters from which this leader has recently received a
+ * message. Voters that have caught up come first.
+ */
 function successors({
   members,
   status,

@@ -41,7 +41,8 @@ type ResponseListener = (member: ConfigurationMember, response: HelloResponse) =
 /** Decides whether to admit the servers that connect to this one. */
 interface PeerAdmission {
   /**
-   * Runs `join`, unless this server has promised to take part in another cluster, in which case it resolves to false.
+   * Runs `join`, which makes this server join an existing cluster, and resolves with true. If this server has already
+   * agreed to form a new cluster, resolves with false without running `join`.
    */
   readonly whenFree: (join: () => Promise<void>) => Promise<boolean>;
   /** The reason to reject a hello; undefined to accept it. */
@@ -121,7 +122,7 @@ export class Links {
     });
   }
 
-  /** The protocol for the RPC port. */
+  /** The protocol handler that accepts other servers' connections on the RPC port. */
   get protocol(): Protocol {
     return this.#listener.protocol;
   }

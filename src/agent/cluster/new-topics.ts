@@ -10,8 +10,10 @@ type Limits = Pick<
 >;
 
 /**
- * Sets the default retention of new topics. Also warns once if `retention-ms` or `retention-bytes` seems to be set in
- * place of `topic-retention-ms` or `topic-retention-bytes`.
+ * Sets the default retention of new topics from the `topic-retention-ms` and `topic-retention-bytes` settings.
+ *
+ * They are easily confused with `retention-ms` and `retention-bytes`, which apply only to the `default` topic. If only
+ * that pair is set, this logs one warning as soon as another user topic exists.
  */
 export function configureNewTopics(replica: Replica, config: Limits, observer: Observer): void {
   const { retentionMs, retentionBytes, topicRetentionMs: ms, topicRetentionBytes: bytes } = config;

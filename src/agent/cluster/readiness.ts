@@ -44,7 +44,10 @@ export class ClusterReadiness {
   readonly #onChange: (reason: string | undefined) => void;
   readonly #dismissalListeners: ((error: ProglogError) => void)[] = [];
   #rejection: string | undefined;
-  /** Whether a read barrier has completed in time since this server was last without a leader. */
+  /**
+   * Whether this server has caught up with the leader. Set when a read barrier completes within `readLagMsMax`, and
+   * cleared whenever the server has no leader.
+   */
   #isCaughtUp = false;
   /**
    * Whether this server lags too far behind the leader. Initially true. Set when a read barrier fails or takes
@@ -88,14 +91,17 @@ export class ClusterReadiness {
     });
   }
 
-  /** Whether this server has known no leader for longer than an election takes. The other servers may have one. */
+  /**
+   * Whether this server has been without a leader for longer than an election normally takes. The cluster may still
+   * have a leader that this server cannot reach.
+   */
   get isCutOff(): boolean {
     return this.#leaderlessMs >= limits.leaderlessReadsAfterMs;
   }
 
   /**
-   * Whether this server has not been in service since it started, or not for the last `outOfServiceAfterMs`. A server
-   * is in service while it accepts reads and `isCutOff` is false.
+   * A server is in service while it accepts reads and `isCutOff` is false. This is true until the server is in service
+   * for the first time, and again whenever service has been interrupted for at least `outOfServiceAfterMs`.
    */
   get isOutOfService(): boolean {
     return !this.#hasServed || this.#unservedMs >= limits.outOfServiceAfterMs;
@@ -109,7 +115,10 @@ export class ClusterReadiness {
     this.#onOutage = listener;
   }
 
-  /** Calls back when the reads that wait for new records should end, so that their clients continue with another server. */
+  /**
+   * Registers a listener that ends the reads that are waiting for new records. It is called when this server can no
+   * longer serve those reads, with an error that makes their clients switch to another server.
+   */
   onDismissal(listener: (error: ProglogError) => void): void {
     this.#dismissalListeners.push(listener);
   }

@@ -27,7 +27,7 @@ export class Reconciler {
   /** The replica ids of servers that accepted this server's handshake and reported that they belong to no cluster. */
   readonly #new = new Set<number>();
   readonly #unsubscribe: readonly (() => void)[];
-  /** Why a server was not added, by its replica id. Logged again only if the reason changes. */
+  /** For each replica id, the last reason why that server could not be added. Used to avoid logging it repeatedly. */
   readonly #rejections = new Map<number, string>();
 
   constructor(deps: ReconcilerDeps) {

@@ -50,8 +50,8 @@ export class Removals {
   /** Why a hello is rejected; undefined if it is accepted. */
   rejects({ from }: Hello): Rejected | undefined {
     const { clusterId, replicaId, name } = from;
-    // Accept a current member even if its replica id is also in `#removed`. The id can be there if another server used
-    // it to connect before the member was added, and was classified as removed.
+    // Check `#members` before `#removed`, because a current member's replica id can be in both. That happens if a
+    // different server connected with the same id before the member was added, and the leader classified it as removed.
     if (clusterId === "" || this.#members.has(replicaId)) return undefined;
     if (this.#removed.has(replicaId)) {
       return { rejection: "removed", text: `${name} was removed from the cluster` };
@@ -75,9 +75,11 @@ export class Removals {
   }
 
   /**
-   * Whether this leader is running on an outdated copy of its disk, given the commit index that a peer reports. A
-   * legitimate leader has every committed entry. But if the copy dates from when this server was the only voter, the
-   * server elects itself without any other voter checking its log.
+   * Detects that this leader's disk was reverted to a time when this server was the only voter. Such a server elects
+   * itself, although it lacks the entries that the cluster has committed since.
+   *
+   * `committedIndex` is a peer's commit index. A legitimate leader has every committed entry, so a commit index beyond
+   * the end of the local log reveals the outdated disk.
    */
   #isOldDisk(committedIndex: number): boolean {
     const { configuration, lastIndex } = this.#deps.replica.status;

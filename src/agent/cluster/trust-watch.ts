@@ -97,7 +97,8 @@ export class TrustWatch {
       );
       this.#report(peer.name, undefined);
     } catch {
-      // A failed connection says nothing about certificates, so it leaves the previous result unchanged.
+      // Report only a certificate problem. After any other connection failure, the state of the peer's certificate is
+      // unknown, so keep the result of the previous probe.
       if (problem !== undefined) this.#report(peer.name, problem);
     } finally {
       cancel();

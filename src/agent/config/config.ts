@@ -139,7 +139,10 @@ export function completeConfig(settings: Partial<AgentConfig>): AgentConfig {
   return finish(gathered);
 }
 
-/** Strips surrounding quotes and spaces, and expands `~`. `completeConfig` skips this step. */
+/**
+ * Strips surrounding quotes and spaces from string values, and expands `~` in paths. Values that a program passes to
+ * `completeConfig` do not go through this function, and are taken literally.
+ */
 function readAsMeant({ given, problems }: Gathered): void {
   for (const [name, { value, source }] of given) {
     if (typeof value !== "string") continue;
@@ -270,7 +273,10 @@ function isServiceLink(variable: string, value: string): boolean {
   return variable.endsWith("_PORT") && /^(?:tcp|udp|sctp):\/\//.test(value);
 }
 
-/** Collects values that are keyed by setting name. `spell` gives a name as the user writes it. */
+/**
+ * Adds the values of `named`, which is keyed by setting name, to `gathered`. `spell` converts a setting name to the
+ * form that error messages should show, such as `--data-dir`.
+ */
 function takeNamed(named: object, spell: (name: string) => string, gathered: Gathered): void {
   for (const [name, value] of Object.entries(named) as [SettingName, unknown][]) {
     if (value === undefined) continue;

@@ -51,10 +51,10 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
     if (config[name] === "" || config[name] === false || config[needed] !== "") continue;
     yield `--${keyOf(name)} was specified without --${keyOf(needed)}: set both`;
   }
-  // An ACL without TLS does not protect the data. It denies all clients, because they have no identity. But it does not
-  // apply to other servers, which are authenticated only by certificates, so any server could join and read all
-  // records. The combination is allowed only for a standalone server on loopback, which then rejects all clients and
-  // peers.
+  // An ACL without TLS does not protect the data. Clients have no identity without TLS, so the ACL denies them all. But
+  // servers are not subject to the ACL, and without certificates they cannot be authenticated, so any server could join
+  // the cluster and read all records. An ACL without TLS is therefore allowed only for a standalone server on loopback,
+  // which then rejects all clients and peers.
   const isAlone = isLoopback(host) && config.startJoinAddrs.length === 0;
   if (config.aclPolicyFile !== "" && !hasTls && !isAlone) {
     yield (

@@ -91,7 +91,7 @@ function hasData(directory: string): boolean {
  */
 function whyNotOurs(directory: string): string | undefined {
   const user = process.geteuid?.();
-  // On Windows each user has a temporary directory.
+  // Windows has no user ids. It needs no ownership check either, because each user has a private temporary directory.
   if (user === undefined) return undefined;
   const found = fs.lstatSync(directory);
   if (!found.isDirectory()) return "it is a link, not a directory";

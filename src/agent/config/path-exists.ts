@@ -12,8 +12,10 @@ const ABSENT: readonly unknown[] = [
 ];
 
 /**
- * Unlike `existsSync`, this throws `STORAGE_FAILED` on an I/O error, so that the server does not fall back to a
- * different data directory. Returns `ifDenied` if this user may not search a parent directory.
+ * Whether a path exists. Returns `ifDenied` if access to a parent directory is denied.
+ *
+ * Unlike `existsSync`, this throws `STORAGE_FAILED` on an I/O error. Returning false could make the server overlook its
+ * data directory and start with a different one.
  */
 export function pathExists(path: string, ifDenied: boolean = false): boolean {
   try {

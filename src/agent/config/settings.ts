@@ -17,9 +17,9 @@ export const KAFKA_PORT = 9092;
 /** The settings of an agent. `SETTINGS` describes each field. */
 export interface AgentConfig {
   readonly dataDir: string;
-  /** Empty: the name in the data directory, or the host name for a new directory. */
+  /** The server's name. If empty, the name stored in the data directory is used, or the host name if there is none. */
   readonly nodeName: string;
-  /** Empty: the name in the data directory, or `proglog` for a new directory. */
+  /** The cluster's name. If empty, the name stored in the data directory is used, or `proglog` if there is none. */
   readonly clusterName: string;
   readonly bindAddr: string;
   /** 0: any free port. */
@@ -34,7 +34,7 @@ export interface AgentConfig {
   readonly kafkaPort: number | "auto" | "if-free";
   /** 0: off; `auto`: any free port. */
   readonly kafkaExternalPort: number | "auto";
-  /** Create topics that Kafka's clients ask for. */
+  /** Whether to create a missing topic automatically when a Kafka client requests it. */
   readonly kafkaCreateTopics: boolean;
   /** The default settings of topics created by Kafka clients. A retention of 0 means unlimited. */
   readonly kafkaTopicPartitions: number;
@@ -46,7 +46,7 @@ export interface AgentConfig {
   readonly kafkaSessionTimeoutMin: number;
   readonly kafkaSessionTimeoutMax: number;
   readonly kafkaTransactionTimeoutMax: number;
-  /** Empty: Kafka's clients need no password. */
+  /** The file with the Kafka users and their credentials. If the path is empty, Kafka clients need no password. */
   readonly kafkaUsersFile: string;
   /** Accept the users of `kafkaUsersFile` on the ports for HTTP and gRPC too. */
   readonly basicAuth: boolean;
@@ -66,7 +66,7 @@ export interface AgentConfig {
   readonly peerTlsCertFile: string;
   readonly peerTlsKeyFile: string;
   readonly peerTlsCaFile: string;
-  /** All servers may use the same certificate. */
+  /** Whether servers are allowed to share one peer certificate, instead of each having its own. */
   readonly peerTlsShared: boolean;
   /** Casbin files. Without a model, the built-in one applies; without a policy, there is no ACL. */
   readonly aclModelFile: string;
@@ -75,14 +75,14 @@ export interface AgentConfig {
   readonly bootstrap: boolean;
   /** The number of servers to wait for before bootstrapping a cluster together. 0: off. */
   readonly bootstrapExpect: number;
-  /** In milliseconds. 0: only an operator removes servers. */
+  /** How long a server must be unreachable before it is removed automatically, in milliseconds. 0 means never. */
   readonly autopilotRemoveAfter: number;
   /** Autopilot keeps at least this many voters. */
   readonly autopilotVotersMin: number;
-  /** Empty: the address that the server listens on. */
+  /** The RPC and HTTP addresses to advertise. If one is empty, the corresponding listening address is advertised. */
   readonly advertiseRpcAddr: string;
   readonly advertiseHttpAddr: string;
-  /** Empty: the address that the server gossips on. */
+  /** The gossip address to advertise to other servers. If empty, the gossip socket's own address is advertised. */
   readonly advertiseGossipAddr: string;
   /** The address advertised to clients of `externalPort`. Required if that port is enabled; empty if unset. */
   readonly advertiseExternalAddr: string;
@@ -91,11 +91,14 @@ export interface AgentConfig {
   /** The address advertised to clients of `kafkaExternalPort`. Required if that port is enabled; empty if unset. */
   readonly advertiseKafkaExternalAddr: string;
   readonly startJoinAddrs: readonly string[];
-  /** In base64. The first key encrypts, all of them decrypt. Empty: plaintext, on loopback only. */
+  /**
+   * The gossip encryption keys, in base64. Messages are encrypted with the first key, and can be decrypted with any of
+   * them. Without keys, gossip is unencrypted and listens only on loopback.
+   */
   readonly gossipKey: readonly string[];
   /** The address on which to serve the Serf CLI. An empty string disables it. */
   readonly serfRpcAddr: string;
-  /** Empty: no token is required. */
+  /** The token that the Serf CLI must send. If empty, no token is required. */
   readonly serfRpcAuth: string;
   readonly fsync: "always" | "relaxed";
   readonly segmentBytes: number;
@@ -118,7 +121,7 @@ export interface AgentConfig {
   readonly compactionInterval: number;
   /** The rate limit for compaction. 0 means unlimited. */
   readonly compactionBytesPerSecond: number;
-  /** 0 disables this limit. */
+  /** Each topic's hourly compaction budget, in addition to four times the bytes appended to it. 0 means unlimited. */
   readonly compactionExtraBytesPerHour: number;
   readonly compactionKeyTableBytes: number;
   /** `s3://bucket/prefix` or a directory. Empty: none. */
@@ -127,16 +130,16 @@ export interface AgentConfig {
   readonly archiveInterval: number;
   readonly archiveRetention: number;
   readonly archiveRestore: boolean;
-  /** Empty: taken from the AWS environment variables. */
+  /** The object store's endpoint and region. If empty, they are taken from the AWS environment variables. */
   readonly archiveEndpoint: string;
   readonly archiveRegion: string;
   readonly archiveCredentials: "env" | "aws";
-  /** `default`: the bucket's own setting applies. */
+  /** The server-side encryption method for uploads. The value `default` uses the bucket's own setting. */
   readonly archiveEncryption: "default" | "AES256" | "aws:kms" | "aws:kms:dsse";
   readonly archiveKmsKey: string;
   /** With tiered storage, roughly how much of the log to keep on the local disk. 0 keeps the whole log there. */
   readonly localBytes: number;
-  /** In bytes, for the whole process. 0: the limit of the container, or the memory of the machine. */
+  /** The process's memory limit in bytes. 0 uses the container's limit, or the machine's memory if there is none. */
   readonly memoryLimit: number;
   readonly logLevel: LogLevel;
   /** `auto`: text on a terminal, JSON elsewhere. */
@@ -167,8 +170,9 @@ export interface Setting<T> {
   /** Whether the setting is a retention limit. A value of 0 then causes a warning that it means "keep everything". */
   readonly isRetention?: boolean;
   /**
-   * Whether a unitless number below 1000 is an error or a warning, because `30` rarely means milliseconds. Set for
-   * durations that control data deletion and have no unit in their name.
+   * How to treat a number below 1000 without a unit: reject it, or warn about it. Such a number is parsed as
+   * milliseconds, which a user who writes `30` rarely intends. This option is set for durations that control data
+   * deletion, unless the setting's name includes the unit.
    */
   readonly withoutUnit?: "refuse" | "warn";
 }
@@ -613,7 +617,8 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     description: "directory to write all metrics and traces to, for analysing a short run",
     schema: values.optionalText("a path"),
     isPath: true,
-    // Read here so that it also applies to embedded servers: `npm test -- --debug-telemetry` sets it.
+    // Embedded servers do not load their settings from environment variables. Read this variable as the default value,
+    // so that `npm test -- --debug-telemetry`, which sets it, also applies to the servers that tests embed.
     fallback: () => process.env["PROGLOG_DEBUG_TELEMETRY"] ?? "",
     fallbackText: "none",
   },

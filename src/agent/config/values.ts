@@ -81,7 +81,10 @@ export function count(max: number): ValueSchema<number> {
   );
 }
 
-/** Accepts the levels of later releases too, so that the setting can stay in place after a downgrade. */
+/**
+ * Parses a feature level. Levels that only newer releases support are accepted too, so that a configuration written for
+ * a newer release remains valid after a downgrade.
+ */
 export const featureLevel: ValueSchema<number> = value("a feature level, like 5", (given) =>
   given === "" ? FEATURE_LEVEL_MAX : between(0, 2 ** 32 - 1, wholeNumber(given)),
 );
@@ -129,7 +132,7 @@ export const optionalPort: ValueSchema<number | "auto"> = value(
   (given) => (given === "auto" ? given : readPort(given)),
 );
 
-/** Like `optionalPort`, and also `if-free` for the standard Kafka port. */
+/** Accepts the same values as `optionalPort`, plus `if-free`, which means port 9092 unless that port is in use. */
 export const kafkaPort: ValueSchema<number | "auto" | "if-free"> = value(
   "a port (0 to 65535), auto or if-free",
   (given) => (given === "auto" || given === "if-free" ? given : readPort(given)),
@@ -162,7 +165,10 @@ export function bytes(
   );
 }
 
-/** Node's own memory flags are in MiB, so a size below 1 MiB is rejected as a forgotten unit. */
+/**
+ * Parses a memory size. A nonzero size below 1 MiB is rejected, because the user has probably omitted the unit: a plain
+ * `256` means MiB in Node's own memory flags, but would mean bytes here.
+ */
 export const memorySize: ValueSchema<number> = value(
   "a memory size with a unit such as MiB or GiB, like 256MiB, or 0 for the container's limit",
   (given) => {
@@ -231,7 +237,7 @@ export function parseAddress(given: string): HostAndPort | undefined {
   return { host: host.toLowerCase(), port: number };
 }
 
-/** Whether a host is loopback, judged by its name only. */
+/** Whether a host is `localhost` or a loopback IP address. Makes no DNS lookup. */
 export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(?:\.\d{1,3}){3}$/.test(host);
 }

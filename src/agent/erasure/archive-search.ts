@@ -5,7 +5,10 @@ import type { ArchiveStatus } from "#base";
 import type { DataLog } from "../data-log.ts";
 import type { ArchiveSearch } from "./search.ts";
 
-/** Searches the continuous archive, once this leader has verified that the archive is a copy of its own log. */
+/**
+ * Returns a function that searches the continuous archive for records to erase. That function rejects with
+ * `UNAVAILABLE` until this leader has verified that the archive matches the local log.
+ */
 export function archiveSearchOf(
   store: ObjectStore,
   { directory }: DataLog,

@@ -44,9 +44,9 @@
  * 1. **No read returns hidden content**, even if the bytes are still stored. Every read is filtered through the erasure
  *    table, whether it is served from memory, a segment or a pack. A range stays in that table until its batches are
  *    removed, or the log start has passed its erasure entry. By then the records cannot be read anyway.
- * 2. **An erasure makes no other record unreadable.** It cannot be revoked, so the leader first erases each
- *    readable batch in memory (`tryErasure`, `Search`). Otherwise, a compressed batch could turn out
- *    to be impossible to rewrite, and every read of it would fail.
+ * 2. **An erasure makes no other record unreadable.** A committed erasure cannot be undone, so the leader first does a
+ *    dry run on an in-memory copy of each readable batch (`tryErasure`, `Search`). Otherwise, a compressed batch could
+ *    turn out to be impossible to rewrite, and every read of that batch would fail.
  * 3. **An erasure by key finds removed records too.** Retention and compaction leave them on disks and in
  *    the archive for a time, and a restore to an earlier time would return them. The response names what
  *    could not be searched, in `incomplete`.
@@ -164,7 +164,7 @@ export class Eraser {
   readonly #shares = new RangeShares();
   /** One lock per topic, so that erasures in different topics do not wait for each other. */
   readonly #locks = new Map<string, { readonly lock: Semaphore; count: number }>();
-  /** The work that `close` waits for, because it reads the log. */
+  /** The running erasure tasks. `close` waits for them, so that the log is not closed while they are reading it. */
   readonly #running = new Set<Promise<unknown>>();
   /**
    * The queued searches (see `ErrorSearch`), keyed by the topic whose records were erased. A search is removed from
@@ -177,7 +177,7 @@ export class Eraser {
     deps.calls.handle("findRemoved", (payload) => this.#track(Search.respond(this.#deps, payload)));
   }
 
-  /** Erases the records in a range. Rejects like `RangeEraser.eraseRecords`. */
+  /** Erases the records in an offset range. Rejects with the same errors as `RangeEraser.eraseRecords`. */
   async eraseRange(
     of: TopicPartition,
     range: OffsetRange,
@@ -387,8 +387,8 @@ export class Eraser {
   }
 
   /**
-   * Rejects with `RESOURCE_EXHAUSTED` if `more` additional erased ranges would exceed either the log's overall limit or
-   * the quota of the topic's administrator.
+   * Checks that there is room for an erasure that adds `more` offset ranges to the erasure table. Rejects with
+   * `RESOURCE_EXHAUSTED` if they would exceed the table's size limit, or the quota of the topic's administrator.
    */
   #ensureCapacity(topicId: number, more: number, administers?: Administers): Promise<void> {
     const { eraser, forgetter } = this.#deps.replica;
@@ -530,9 +530,9 @@ export class Eraser {
     const search = new Search(this.#deps, { kind: "errors", topicIds: [stateId], sourceIds });
     await search.searchReadable();
     await search.searchRemoved(archiveFromIndex);
-    // Erasing the error messages adds erased ranges, which are subject to a quota. Check the quota of `topic`, whose
-    // erasure caused them. Also check the quota of the consumer state topic, because the error messages are stored
-    // there, so the new ranges will count against that topic.
+    // Erasing the error messages adds ranges to the erasure table, so check two quotas. One is that of `topic`, because
+    // the operator's erasure in that topic is the cause. The other is that of the consumer state topic, because it
+    // stores the error messages, so the new ranges will be counted against it.
     for (const id of [topicId, stateId]) await this.#ensureCapacity(id, search.found.count);
     const end = search.found.all.at(-1)?.to ?? 0;
     const state = replica.topicTable.partition({ topicId: stateId, partition: 0 });

@@ -11,13 +11,14 @@ export const waitingErasuresMax = 1_000;
 /** The maximum number of search failures, such as an unreachable server, that an erasure's response lists. */
 export const problemsShownMax = 20;
 /**
- * The search for dead letters is repeated while it finds some, because a dead letter can itself be dead-lettered. This
- * limits the repetitions, and also those of the search for delayed records.
+ * The limit on how often an erasure by key repeats its search for dead letters, or for delayed records. One search is
+ * not enough, because new ones can be appended in the meantime: for example, a dead letter can be dead-lettered again.
  */
 export const letterSearchesMax = 8;
 /**
- * The maximum number of ranges in the `errorless` cache, which lists the archived offsets of the consumer state topic
- * that contain no consumer error messages. Ranges that do not fit are read again by every search.
+ * The maximum number of offset ranges in the `SearchDeps.errorless` cache. The cache lets a search for consumer error
+ * messages skip the parts of the archive in which an earlier search found none. Ranges that do not fit into the cache
+ * are read again by every search.
  */
 export const errorlessRangesMax = 50_000;
 /**
@@ -32,12 +33,18 @@ export const tombstoneBatchBytes: number = MiB / 4;
  * offset.
  */
 export const tombstoneAttemptsMax = 8;
-/** From the second attempt to append tombstones, client appends to the partition are paused, for at most this long. */
+/**
+ * If a client's append conflicts with an append of tombstones, client appends to that partition are paused so that the
+ * retry can succeed. This is the maximum duration of the pause.
+ */
 export const tombstoneHoldMsMax = 1_000;
 /**
- * After this time, records are erased even if their tombstones are not appended yet. It is below the 30 s timeout of
- * 0.3.0 clients.
+ * How long an erasure waits for its tombstones to be appended before it erases the records anyway. The wait must end
+ * before 0.3.0 clients time out, which they do after 30 s.
  */
 export const tombstonesWaitMsMax = 20_000;
-/** How long an erasure by offset waits for the consumers' stored errors to be erased too, before it responds. */
+/**
+ * An erasure by offset also erases the error messages that consumers have stored about the records. It waits at most
+ * this long for that step, and then responds while the step continues in the background.
+ */
 export const errorsWaitMsMax = 5_000;

@@ -16,18 +16,21 @@ interface Table {
 const OWN = "own";
 
 /**
- * The log does not store which client erased a range, so a client is charged for the ranges of all topics that it may
- * administer.
+ * Enforces each client's quota of erased offset ranges. The log does not record which client erased a range. So a
+ * client's usage is the number of erased ranges in all topics that the client is allowed to administer.
  */
 export class RangeShares {
   /**
-   * Topic names by id, including those of deleted topics. A deleted topic's erased ranges still take up space, so they
-   * must keep counting against its administrator's quota, and permissions are looked up by name. This map is neither
-   * replicated nor persisted.
+   * Maps topic ids to names, even after a topic is deleted. A deleted topic's erased ranges stay in the erasure table,
+   * so they must keep counting against its administrator's quota. Checking who administers the topic requires its name.
+   * This map is neither replicated nor persisted.
    */
   readonly #names = new Map<number, string>();
 
-  /** Throws `RESOURCE_EXHAUSTED` if erasing `more` additional ranges in a topic would exceed the client's quota. */
+  /**
+   * Throws `RESOURCE_EXHAUSTED` if an erasure in a topic would exceed the client's quota of erased offset ranges.
+   * `more` is the number of ranges that the erasure would add.
+   */
   check(table: Table, topicId: number, more: number, administers?: Administers): void {
     const counts = new Map([[topicId, 0]]);
     for (const range of table.erasures.all) {
@@ -37,9 +40,9 @@ export class RangeShares {
     for (const id of this.#names.keys()) {
       if (!counts.has(id) && table.withId(id) === undefined) this.#names.delete(id);
     }
-    // A client is normally charged for the erased ranges of every topic that it administers. For a cluster
-    // administrator that would be all topics, so other teams' erasures could exhaust its quota. Charge such a client
-    // only for the ranges of `topicId`.
+    // A client's quota normally covers the erased ranges of every topic that the client administers. A cluster
+    // administrator administers all topics, so other teams' erasures could exhaust that quota. For a cluster
+    // administrator, therefore, count only the ranges of `topicId`.
     const isOwn = administers?.(DEFAULT_TOPIC) === false ? administers : () => false;
     const quota = new Quota(logLimits.erasedRangesMax);
     for (const [id, count] of counts) {

@@ -86,7 +86,10 @@ export class Search {
     this.#batches = new Batches(deps.replica, deps.signal);
   }
 
-  /** The handler of the call `findRemoved`. */
+  /**
+   * Handles the leader's `findRemoved` call. Searches the deleted and compacted records that are still on this server's
+   * disk, and responds with the offset ranges of the matches.
+   */
   static async respond(deps: SearchDeps, payload: Uint8Array): Promise<Uint8Array> {
     const sought = parseBoundedJson(Buffer.from(payload).toString()) as { readonly kind: string };
     if (sought.kind !== "key" && sought.kind !== "errors") {
@@ -105,15 +108,16 @@ export class Search {
   }
 
   /**
-   * Searches the readable records, including open and aborted transactions. A later call resumes where this one ended.
+   * Searches the records that have not been deleted or compacted away, including those of open and aborted
+   * transactions. Calling it again searches only the records that were appended since.
    */
   async searchReadable(topicIds: readonly number[] = this.#sought.topicIds): Promise<void> {
     /** The offset at which to stop in each partition still being searched: its high watermark when first read. */
     const ends = new Map<PartitionId, number | undefined>(
       this.#partitionsOf(topicIds).map((id) => [id, undefined]),
     );
-    // Read the partitions round robin. Their batches are interleaved in the log, so this makes one pass over the log
-    // instead of one per partition.
+    // Alternate between the partitions, one read at a time. Their batches are interleaved in the log, so searching each
+    // partition to its end before starting the next would scan the log once per partition.
     while (ends.size > 0) {
       for (const [id, end] of ends) {
         const to = await this.#searchNext(id, end).catch((error: unknown) => {
@@ -171,8 +175,8 @@ export class Search {
     // other servers and the archive must be searched even if `ranges` is empty.
     const seeksLetters = this.#sought.kind === "key" && replica.levels.current >= CONSUMERS_LEVEL;
     if (ranges.length === 0 && !seeksLetters) return;
-    // If this disk still has every record, other servers cannot have more, so it does not matter if they are
-    // unreachable.
+    // Determine whether this disk still has every record of the searched topics. If so, no other server can have
+    // additional matches, and the search is complete even if some servers are unreachable.
     const [firstId = 0] = this.#sought.topicIds;
     this.#isDiskComplete =
       ranges.length === 0 &&
@@ -288,7 +292,10 @@ export class Search {
     if (errors === 0) errorless.add({ topicId, partition, ...offsetsOf(batch), index: 0 });
   }
 
-  /** Adds the matching records of a batch to `found`. Records from offset `readableFrom` on count as readable. */
+  /**
+   * Adds the offsets of a batch's matching records to `found`. Those at or above `readableFrom` are also added to
+   * `readable`.
+   */
   async #take(stored: Omit<StoredBatch, "isCopy">, readableFrom = Infinity): Promise<void> {
     const { topicId, partition, batch } = stored;
     const id = { topicId, partition };

@@ -74,8 +74,9 @@ export function testsOf(
   const isOrigin = (name: string): boolean =>
     sought.names.includes(name) ||
     (table.named(name) === undefined && sourcesOf(name).includes(topic));
-  // A matching key is not enough: the headers must also show that the dead letter came from the searched topic. Clients
-  // can append directly to a dead-letter topic, and two source topics can share one.
+  // A matching key is not enough: the headers must also show that the dead letter came from the searched topic. A
+  // dead-letter topic can contain unrelated records with the same key, either appended directly by a client or
+  // dead-lettered from another source topic.
   const isLetter: RecordTest = (record) => {
     const isKeyless = record.keyStart < 0;
     if (record.headerCount === 0 || !(isKeyless || hasKey(record))) return false;

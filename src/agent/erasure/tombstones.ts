@@ -27,7 +27,7 @@ interface Last {
 
 /** The state tracked for each distinct key among the records being erased. */
 interface Key {
-  /** The key's last record in the erased range. */
+  /** The last record that has this key, among the records being erased. */
   erased: Omit<Last, "hasValue">;
   readonly staying: Map<Partition, Last>;
   /** Whether a transaction that may still be open has a record with this key. */
@@ -215,10 +215,11 @@ export class Tombstones {
   }
 
   /**
-   * Calls `visit` for each keyed record in the range. Below the stable offset, aborted records are skipped. From that
-   * offset on, transactional records have `isFinal` false, because their transaction may still be open.
+   * Calls `visit` for each record in the range that has a key. Aborted records below the last stable offset are
+   * skipped. Transactional records at or above that offset are passed with `isFinal` set to false, because their
+   * transaction may still be open.
    *
-   * Unreadable batches are skipped, because a client-side table cannot read past them either.
+   * Unreadable batches are skipped. A client-side table cannot read them either, and stops at the first one.
    */
   async #read(
     partition: Partition,

@@ -5,8 +5,8 @@ import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 /**
- * Sends a follower's commands to the leader. Concurrency is limited, and waiting clients are served round robin, by
- * subject.
+ * Forwards commands from a follower to the leader, with a limit on how many are in flight. Queued commands are sent
+ * round robin across subjects (authenticated clients).
  */
 export class CommandSender {
   readonly #calls: Pick<PeerCalls, "call">;
@@ -25,7 +25,11 @@ export class CommandSender {
     this.#observer = observer;
   }
 
-  /** Rejects like `PeerCalls.call`. A command that gets no slot within `baseLimits.controlTimeoutMs` is never sent. */
+  /**
+   * Sends a command to the leader, queuing it first if too many commands are in flight. A command that is still queued
+   * after `baseLimits.controlTimeoutMs` fails without being sent. Otherwise rejects with the errors of
+   * `PeerCalls.call`.
+   */
   send(
     leader: ConfigurationMember,
     payload: Uint8Array,

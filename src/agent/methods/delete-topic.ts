@@ -59,8 +59,8 @@ async function isIntact(
     return true;
   } catch (error) {
     if (!isDamage(error)) throw error;
-    // The error may be about a different topic, in which case this one counts as intact. `ListDelayed` and `ListGroups`
-    // each read the consumer state topic plus one other: the delayed records or the Kafka group state, respectively.
+    // `ListDelayed` and `ListGroups` each read two internal topics, one of which is the consumer state topic. So check
+    // which topic the error is about. If the damage is in the other topic, the topic `name` counts as intact.
     const isConsumerStateDamaged = error.details["topic"] === CONSUMERS_TOPIC;
     return name === CONSUMERS_TOPIC ? !isConsumerStateDamaged : isConsumerStateDamaged;
   }

@@ -27,8 +27,9 @@ export interface ForwardedCall {
 }
 
 /**
- * The encoding is a sequence of strings, each prefixed with its length as a u8, then the request. The strings are the
- * name alone, or `CHECKED` · subject · peer · name.
+ * Encodes a command as a header followed by the request bytes. The header consists of strings, each prefixed with its
+ * length as a u8. Without `caller`, the only string is the method name. With `caller`, there are four: `CHECKED`,
+ * `caller.subject`, `caller.peer` and the method name.
  */
 export function encodeForwardedCall({ name, request, caller }: ForwardedCall): Uint8Array {
   const texts = caller === undefined ? [name] : [CHECKED, caller.subject, caller.peer, name];

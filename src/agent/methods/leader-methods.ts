@@ -38,7 +38,7 @@ export interface LeaderMethodsDeps {
   readonly replica: Replica;
   readonly calls: PeerCalls;
   readonly ownName: string;
-  /** Stops the appends of this server before it is removed. */
+  /** Rejects new appends and waits for in-flight ones, before this server is removed from the cluster. */
   readonly appendDrain: AppendDrain;
   readonly ownRemoval: OwnRemoval;
   readonly transfers: Pick<LeadershipTransfers, "admit">;
@@ -58,10 +58,10 @@ const CALLER_REJECTED: ReadonlySet<string> = new Set(["PERMISSION_DENIED", "UNKN
 
 /**
  * Routes admin commands to the leader, which executes them. Any other server forwards a command to the leader and
- * relays the response. A command is forwarded over at most one hop.
+ * relays the response. A forwarded command is never forwarded a second time.
  *
- * The server that receives a command from the client checks the client's permissions. If the client may access only
- * some consumer groups, the leader also applies its own ACL.
+ * The server that receives a command from the client checks the client's permissions. If those permissions cover only
+ * some consumer groups, the leader checks them again, against the leader's own copy of the ACL.
  *
  * The handlers are in the other files of this folder. Each server component registers its handlers when it starts.
  */
@@ -162,7 +162,7 @@ export class LeaderMethods implements ClusterControl {
     }
   }
 
-  /** Waits until this server leads or `isSo` is true, for a limited time. */
+  /** Waits until this server becomes the leader, `isSo` returns true, or a timeout expires. */
   #leadingOr(isSo: () => boolean): Promise<boolean> {
     const { replica } = this.#deps;
     const isOver = (): boolean => replica.isLeading || isSo();
@@ -296,7 +296,8 @@ export class LeaderMethods implements ClusterControl {
     signal?: AbortSignal,
   ): Promise<ControlResponse<Name>> {
     const { replica, transfers, observer } = this.#deps;
-    // Called only to validate: it rejects an invalid partition of `default` before the command waits or is logged.
+    // The result is unused. The call throws if the request names a nonexistent partition of the `default` topic, so
+    // such a command fails immediately and is not logged.
     partitionOf(request);
     const handler = this.handlerOf(name);
     if (name === "GetStatus") return handler(request, access, signal);
@@ -318,8 +319,8 @@ export class LeaderMethods implements ClusterControl {
 }
 
 function loggable(request: object): Record<string, string> {
-  // An empty string means that the field is absent. `key` is omitted, because an erased key must not remain in the
-  // server's log.
+  // Omit empty strings, which stand for unset fields. Also omit `key`, because logging an `EraseKey` request would
+  // otherwise preserve the erased key in the server's log output.
   const given = Object.entries(request).filter(
     ([name, value]) => value !== undefined && value !== "" && name !== "key",
   );

@@ -67,8 +67,9 @@ export class MemberMethods {
   }
 
   /**
-   * Removes the named member. If that member is this leader, it transfers the leadership instead, and the command is
-   * retried on the new leader. This ensures that the remaining servers learn that the removal is committed.
+   * Removes the named member from the cluster. A leader never removes itself, because the remaining servers might not
+   * learn that the removal is committed. It transfers the leadership instead, and throws `NOT_LEADER` so that the
+   * command is retried on the new leader.
    */
   async #remove(
     { name, force = false }: ControlRequest<"RemoveMember">,
@@ -91,8 +92,8 @@ export class MemberMethods {
   }
 
   /**
-   * Lets a server complete its appends before the removal. Does not wait for a server that is unreachable or runs an
-   * earlier version.
+   * Asks a server that is about to be removed to finish its in-flight appends, and waits for it. If the server is
+   * unreachable, or its version does not support the request, the removal proceeds anyway.
    */
   async #letDepart(member: ConfigurationMember): Promise<void> {
     const { replica, links } = this.#cluster;

@@ -388,7 +388,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.retention.set(rule);
   }
 
-  /** `removeBefore` for `default`. */
+  /** Removes the records of the `default` topic below `offset`. See `removeBefore`. */
   deleteBefore(offset: number): Promise<void> {
     return this.removeBefore(DEFAULT_TARGET, offset);
   }
@@ -405,7 +405,10 @@ export class ReleasedReplica implements AsyncDisposable {
 
   // --- erasure -----------------------------------------------------------------------------------
 
-  /** Changes with each erasure. Batches that were read before the change may contain erased records. */
+  /**
+   * A counter that changes whenever records are erased. If it has changed since a batch was read, that batch may still
+   * contain content that is now erased.
+   */
   get erasures(): number {
     return this.#replica.log.committedTopics.erasures;
   }

@@ -40,7 +40,7 @@ export function clusterStatusOf(
     next: replica.partitions.default.highWatermark,
     retention: replica.retention.rule,
     storage: {
-      // Add 1 for `default`, which is not in the topic table.
+      // Add 1 to both counts for the `default` topic, which has one partition and is not in the topic table.
       topics: replica.topicTable.size + 1,
       partitions: replica.topicTable.partitionCount + 1,
       sizeBytes: replica.log.entries.sizeBytes,

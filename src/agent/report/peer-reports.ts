@@ -18,8 +18,8 @@ export interface PeerReportsDeps {
   readonly isConnected: (replicaId: number) => boolean;
   readonly isOutOfService: () => boolean;
   /**
-   * This server's status, with its own warnings. Undefined on the leader, because followers get its status through
-   * `GetStatus`.
+   * Returns this server's status and warnings, for a peer that requests a report. Returns undefined if this server is
+   * the leader, because followers fetch the leader's status with `GetStatus` instead.
    */
   readonly status: () => Promise<ClusterStatus | undefined>;
   readonly clock?: Clock | undefined;
@@ -39,9 +39,11 @@ interface Peer {
 }
 
 /**
- * Fetches reports from the other servers on demand. Their health determines which brokers Kafka clients see, and their
- * warnings appear in the status. A frozen server does not respond for seconds, so callers wait briefly, and then get
- * its previous report, if that is recent.
+ * Fetches health and status reports from the other servers on demand. Health reports determine which brokers are listed
+ * to Kafka clients. Status reports provide the other servers' warnings for this server's status.
+ *
+ * A hung server may not respond for seconds. So callers wait only briefly, and then fall back to that server's previous
+ * report, provided that it is recent.
  */
 export class PeerReports {
   readonly #deps: PeerReportsDeps;
@@ -59,7 +61,7 @@ export class PeerReports {
     });
   }
 
-  /** Brings `isAvailable` up to date. */
+  /** Requests the health reports that `isAvailable` uses. Skips peers that have recently reported being in service. */
   refreshHealth(): Promise<void> {
     const sinceMs = this.#clock.monotonic() - limits.peerHealthAgeMsMax;
     return this.#refresh(

@@ -11,7 +11,7 @@ export interface Recent {
   readonly slowFsyncs: number;
   /** A lower bound for the total duration of the slow fsyncs. */
   readonly slowFsyncsMs: number;
-  /** How often the event loop was blocked. */
+  /** The number of times that the event loop was blocked. */
   readonly blocks: number;
   readonly blockedMs: number;
   readonly elections: number;
@@ -42,8 +42,8 @@ export class Readings {
   }
 
   /**
-   * The increase in each total since the oldest sample in the window. Only this method takes samples, so `SpeedWatch`
-   * calls it regularly.
+   * Returns how much each counter has increased in the sliding window, by comparing it with the oldest stored sample.
+   * Samples are stored only as a side effect of this method, so `SpeedWatch` calls it regularly to advance the window.
    */
   recent(): Recent {
     const atMs = this.#clock.monotonic();
@@ -77,7 +77,10 @@ export class Readings {
   }
 }
 
-/** Counts the durations above `ms`, which must be a bucket bound, or negative to count them all. */
+/**
+ * Counts the durations in a histogram that exceed `ms`. `ms` must be one of the histogram's bucket boundaries. Pass a
+ * negative value to count all durations.
+ */
 function countAbove({ boundsMs, counts }: DurationCounts, ms: number): number {
   return counts.reduce(
     (sum, count, at) => ((boundsMs[at] ?? Infinity) > ms ? sum + count : sum),
@@ -85,7 +88,10 @@ function countAbove({ boundsMs, counts }: DurationCounts, ms: number): number {
   );
 }
 
-/** The sum of the durations above `ms`, each counted with the lower bound of its bucket. */
+/**
+ * Returns a lower bound for the sum of the durations in a histogram that exceed `ms`. The exact durations are unknown,
+ * so each is rounded down to its bucket's lower boundary.
+ */
 function leastMsAbove({ boundsMs, counts }: DurationCounts, ms: number): number {
   return boundsMs.reduce(
     (sum, boundMs, at) => sum + (boundMs >= ms ? boundMs * (counts[at + 1] ?? 0) : 0),

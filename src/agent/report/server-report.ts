@@ -22,9 +22,9 @@ export interface ServerReportDeps {
   readonly state: Pick<ServerState, "readiness">;
   readonly log: Pick<DataLog["log"], "repairs" | "retention" | "space">;
   readonly replica: Replica;
-  /** Asks the leader for its status. */
+  /** Used to send `GetStatus` requests to the leader. */
   readonly methods: ClusterControl;
-  /** The status of this server without warnings. */
+  /** Returns this server's status. The result has no warnings yet, because `ServerReport` adds them. */
   readonly clusterStatus: () => ClusterStatus;
   readonly readings: Readings;
   readonly speed: Pick<SpeedWatch, "followerSpeeds">;
@@ -47,7 +47,7 @@ export class ServerReport {
   readonly #leader: LeaderStatus;
   readonly #startedAtMs: number;
   readonly #recordsAtStart: number;
-  /** When the gauges of groups may be updated again; Infinity during an update. */
+  /** The earliest time for the next update of the consumer group gauges. `Infinity` while an update is running. */
   #groupsDueAtMs = 0;
 
   constructor(deps: ServerReportDeps) {
@@ -59,8 +59,9 @@ export class ServerReport {
   }
 
   /**
-   * Builds this server's response to `GetStatus`. It queries the other servers for their warnings only if it is the
-   * leader or knows no leader. A follower gets those warnings with the leader's status instead.
+   * Builds this server's response to `GetStatus`. The leader queries the other servers and includes their warnings, and
+   * so does a server that currently has no leader. A follower skips those queries, because the leader's status already
+   * includes the warnings of the other servers.
    */
   async ownStatus(): Promise<ClusterStatus> {
     const { replica, peers } = this.#deps;
@@ -79,7 +80,7 @@ export class ServerReport {
     return warnings.length === 0 ? status : { ...status, warnings };
   }
 
-  /** The warnings of this server, for its response to `GetStatus`. */
+  /** Computes this server's own warnings, which are included in its `GetStatus` response. */
   async warnings(own: ClusterStatus): Promise<StatusWarning[]> {
     const { config, state, log, replica, readings, speed } = this.#deps;
     // The result of `admission` is unused. The call measures the free disk space again, which an idle log does not do
@@ -187,7 +188,7 @@ export class ServerReport {
     try {
       await this.#deps.updateGroups();
     } catch (error) {
-      // The previous values stay until the next update.
+      // Ignore a failed update. The gauges keep their previous values until the next update.
       if (!(error instanceof ProglogError)) throw error;
     }
     const endedAtMs = this.#clock.monotonic();

@@ -5,7 +5,9 @@ import type { PeerCalls } from "#cluster/transport";
 import * as limits from "../limits.ts";
 import type { Readings } from "./readings.ts";
 
-/** The measurements that show what slows a server down, in wire order. */
+/**
+ * The measurements used to diagnose a slow server, in the order in which they are encoded in a report to the leader.
+ */
 const FIGURES = [
   "fsyncs",
   "slowFsyncs",
@@ -16,7 +18,10 @@ const FIGURES = [
   "slowFsyncsMs",
 ] as const;
 
-/** `writeWaitMs` is the current value; the other fields cover `limits.statusWindowMs`. */
+/**
+ * A server's slowness measurements. `writeWaitMs` is how long the current disk write has been running. The other fields
+ * are totals over the last `limits.statusWindowMs`.
+ */
 export type Speed = Readonly<Record<(typeof FIGURES)[number], number>>;
 
 export type Slowness = "disk-hangs" | "fsync-slow" | "event-loop-blocked" | "entries-stalled";
@@ -149,7 +154,7 @@ function encode(speed: Speed): Uint8Array {
   return bytes;
 }
 
-/** Missing values decode as 0, and extra values are ignored. */
+/** Decodes one u32 per field in `FIGURES`. If the message is too short, the rest are 0. Extra bytes are ignored. */
 function decode(bytes: Uint8Array): Speed {
   const figureAt = (at: number): number => (at + 4 <= bytes.length ? getU32(bytes, at) : 0);
   return Object.fromEntries(FIGURES.map((name, at) => [name, figureAt(4 * at)])) as Speed;

@@ -46,7 +46,7 @@ export class SystemProbe {
 
 async function inodesOf(directory: string): Promise<Capacity | undefined> {
   const stats = await statfs(directory).catch(() => undefined);
-  // File systems such as Btrfs report no total.
+  // File systems without a fixed inode limit, such as Btrfs, report a total of 0 inodes.
   return stats && stats.files > 0 ? { free: stats.ffree, total: stats.files } : undefined;
 }
 

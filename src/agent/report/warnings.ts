@@ -34,10 +34,11 @@ export interface ServerFacts {
   readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
   readonly damage?: Pick<Log["repairs"], "damagedFiles" | "orphanedFile"> | undefined;
   /**
-   * How much space can be reclaimed from deleted records. Undefined until a full disk has made the server compute it.
+   * How much disk space can be reclaimed from deleted records. The server computes this only when its disk is full, so
+   * it is undefined before then.
    */
   readonly reclaim: ReclaimOutlook | undefined;
-  /** Why the log cannot be raised to the feature level that pending work needs. */
+  /** Set if this server needs a higher feature level, but the log cannot be raised to it. The text gives the reason. */
   readonly levelRejection?: string | undefined;
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
   /** The measurements that slow followers have sent, keyed by name. */
@@ -104,8 +105,8 @@ export function furtherOf(own: ClusterStatus, leader: ClusterStatus): StatusWarn
 }
 
 /**
- * Whether a warning from the leader duplicates a warning of the named member. Numbers are ignored, because they may
- * have been measured at different times.
+ * Whether the leader's warning `forwarded` is a duplicate of the warning `original` from the member `name`. The
+ * comparison ignores numbers in the messages, because the two warnings may use measurements from different times.
  */
 function repeats(forwarded: StatusWarning, original: StatusWarning, name: string): boolean {
   const withoutFigures = ({ message }: StatusWarning): string => message.replaceAll(/\d+/g, "");
@@ -558,8 +559,8 @@ function* archiveWarnings(
 }
 
 /**
- * The internal tables that get no "nearly full" warning. They remove items only to make room for new ones, so that
- * warning would never clear. `limitWarnings` reports the evictions instead.
+ * The internal tables that get no "nearly full" warning. Like caches, they evict items only to make room for new ones,
+ * so once full they stay full, and the warning would never clear. `limitWarnings` reports their evictions instead.
  */
 const EVICTING_TABLES: ReadonlySet<string> = new Set<SharedTable>([
   "producers",
@@ -664,8 +665,9 @@ function* groupWarnings(readings: ServerFacts["readings"]): Warnings {
 }
 
 /**
- * A sentence naming the topic that has kept records past its retention limit for longest, and the consumer group
- * responsible. Empty if there is no such topic, and on followers, because only the leader has this metric.
+ * Retention can be held back by a consumer group that has not finished the records. Returns a sentence that names the
+ * topic where this has lasted longest, and the group. Returns an empty string if there is no such topic, and always on
+ * followers, because only the leader has the metric.
  */
 function heldText(readings: ServerFacts["readings"]): string {
   const [oldest] = readings.series("retention_held_seconds").toSorted((a, b) => b.value - a.value);

@@ -30,7 +30,7 @@ export async function check(address: string, service: string): Promise<string> {
   }
 }
 
-/** The results for all services of the health check. */
+/** Runs the gRPC health check for each service name, and returns the statuses keyed by that name. */
 export async function checks(address: string): Promise<Record<string, string>> {
   const names = ["startup", "readiness", "liveness", ""];
   return Object.fromEntries(

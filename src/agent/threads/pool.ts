@@ -24,20 +24,21 @@ export interface ThreadPoolOptions {
   readonly observer: Observer;
   /** Default: one less than the number of CPUs, so that one stays free for the event loop. */
   readonly threadsMax?: number;
-  /** The script of a thread. */
+  /** Returns the JavaScript source that each worker thread runs. */
   readonly program?: () => Promise<string>;
   readonly clock?: Clock;
 }
 
 /**
- * The threads for a server's background work. A thread starts when a job finds no idle thread, and exits when it has
- * been idle for a while, so an idle server has none.
+ * A pool of worker threads for a server's background jobs. A thread is started when a job is submitted and no thread is
+ * idle. It exits after being idle for a while, so an idle server has no worker threads.
  *
- * There is no queue: a job goes immediately to the thread with the fewest jobs, which runs other jobs while one waits
- * for the network. Each caller limits the jobs that it has in flight, because it also holds their memory.
+ * There is no queue: each job is sent immediately to the thread with the fewest jobs. A thread runs its jobs
+ * concurrently, so a job that waits for the network does not block the others. Callers must limit their own in-flight
+ * jobs, because they are responsible for the memory that those jobs use.
  *
- * If no thread can start, for example because of a process limit, jobs run on the event loop. Appends are then slower,
- * but retention and the archive continue.
+ * If no thread can start, for example because of a process limit, jobs run on the main event loop. That slows down
+ * appends, but retention and archiving keep working.
  */
 export class ThreadPool implements JobRunner {
   readonly #observer: Observer;
@@ -105,13 +106,13 @@ class Thread implements JobRunner {
   /** Undefined if the thread could not start. */
   readonly #worker: Promise<Worker | undefined>;
   readonly #callers = new Map<number, (response: JobResponse | undefined) => void>();
-  /** The ids of the sessions that have sent a job, and have not ended. */
+  /** Maps each open `JobSession` to its id. A session is added when its first job is sent to this thread. */
   readonly #sessions = new Map<JobSession, number>();
   #lastId = 0;
   #cancelIdle: (() => void) | undefined;
   #ended: Promise<void> | undefined;
 
-  /** `onEnd` is called once, when the thread takes no further jobs. */
+  /** `onEnd` is called once, when the thread stops accepting jobs because it has failed or is being terminated. */
   constructor(program: () => Promise<string>, clock: Clock, onEnd: (error: unknown) => void) {
     this.#clock = clock;
     this.#onEnd = onEnd;
@@ -201,7 +202,8 @@ class Thread implements JobRunner {
     if (response === undefined) throw threadEnded(name);
     if (response.failure === undefined) return response.output;
     const error = errorOf(response.failure);
-    // The job does not know the abort reason, so take it from the caller's signal.
+    // The abort reason is not sent to the worker thread, so an aborted job fails with a generic error. Replace that
+    // error with the reason from the caller's signal.
     const isAbort = error.name === "AbortError" || hasCode(error, "CANCELLED");
     throw isAbort && signal?.aborted === true ? abortError(signal) : error;
   }

@@ -74,7 +74,7 @@ export class HeldPoll {
 
 class PollGroup {
   readonly clock: Clock;
-  /** Ordered by their last request to the leader, oldest first. */
+  /** The polls that are waiting to be resent to the leader. The poll that was sent least recently comes first. */
   readonly waiting: Set<HeldPoll> = new Set<HeldPoll>();
   /** The number of this group's polls: those in `waiting`, plus those with a request in flight to the leader. */
   polls = 0;
