@@ -8,8 +8,8 @@ import { runInNewContext } from "node:vm";
 import { memoryPlan, usedMemoryBytes } from "./process-memory.ts";
 
 /**
- * Garbage may always grow to this fraction of the live heap, even if that exceeds its budget. The cost of a collection
- * is proportional to the live objects, so a large heap should be collected less often.
+ * A thread may accumulate garbage up to this fraction of its live heap, even if that is more than the thread's garbage
+ * budget. A collection takes time proportional to the live heap, so a large heap should be collected less often.
  */
 const GARBAGE_OF_LIVE_HEAP = 0.5;
 /**
@@ -17,7 +17,10 @@ const GARBAGE_OF_LIVE_HEAP = 0.5;
  * cause an election.
  */
 const FORCED_HEAP_BYTES_MAX = 128 * 2 ** 20;
-/** A process is idle after this many checks with a low event loop utilization. By then, its caches have expired. */
+/**
+ * The process counts as idle once its event loop utilization has stayed below `utilizationMax` for `checks` consecutive
+ * intervals of `checkMs`. That is long enough for its caches to expire.
+ */
 const IDLE = { checkMs: 15_000, checks: 3, utilizationMax: 0.1 };
 /** An idle process forces a collection only if its memory use has grown by this much. Less is not worth the pause. */
 const BURST_BYTES_MIN = 32 * 2 ** 20;

@@ -9,10 +9,13 @@ import { dedicateProcess, memoryPlan, usedMemoryBytes } from "./process-memory.t
 const HEAP_GROWING_PERCENT = 300;
 /** The minimum growth, which applies as the heap approaches its memory budget. */
 const HEAP_GROWING_PERCENT_MIN = 20;
-/** The minimum interval between checks of the flags, because a small young generation is collected very often. */
+/**
+ * `followPlan` adjusts the V8 flags at most once in this interval. It is called after every garbage collection, and
+ * collections are very frequent if the young generation is small.
+ */
 const CHECK_MS = 50;
 
-/** The values that were last set. */
+/** The value that `setFlag` last assigned to each V8 flag. */
 const flags = new Map<string, number>();
 let nextCheckMs = 0;
 

@@ -33,8 +33,8 @@ const OWN_MIB = {
   /** The cache of the newest batches, which serves readers that have caught up with a partition. */
   tailCacheBytes: [2, 4, 8, 32],
   /**
-   * The cache of the newest Raft entries, which serves followers that are caught up. It must hold at least two large
-   * entries, which together are accounted as 6 MiB.
+   * The cache of the newest Raft entries, which serves followers that are caught up. The budget must exceed 6 MiB,
+   * which is the space that two large entries take in the cache.
    */
   raftTailBytes: [7, 8, 8, 32],
   /** The cache of older Raft entries that the leader has read for lagging followers. */
@@ -53,8 +53,8 @@ const OWN_MIB = {
   /** The limit for in-flight appends, summed over all gRPC streams. */
   grpcAppendingBytes: [6, 12, 24, 24],
   /**
-   * The limit for in-flight Kafka appends. It is large enough to fill the current disk write and the next, but at most
-   * half of the pending append bytes that one user is allowed.
+   * The limit for in-flight Kafka appends. It allows enough data for one disk write in progress and for the next write.
+   * It is at most half of the log's per-user limit on pending append bytes.
    */
   kafkaAppendingBytes: [4, 8, 12, 12],
   /**
@@ -78,8 +78,9 @@ const GARBAGE_MIB = {
   /** The size of one semi-space of the main thread's young generation. V8 allocates two of them. */
   semiSpaceBytes: [2, 8, 16, 64],
   /**
-   * V8 runs a minor collection, which frees short-lived buffers, when those buffers total a multiple of this size. Node
-   * 24's default of 32 MiB is too high: a full collection would be triggered first, after every 64 MB.
+   * Controls how soon V8 frees short-lived buffers: it runs a minor collection when they total a multiple of this size.
+   * With Node 24's default of 32 MiB, that threshold is not reached, because V8 already runs a more expensive full
+   * collection after every 64 MB of buffers.
    */
   youngBufferBytes: [2, 4, 8, 8],
   /** How much garbage (objects and buffers) the main thread may accumulate while memory use exceeds `pressureBytes`. */
@@ -96,14 +97,18 @@ const GARBAGE_MIB = {
 const METERED_MIB = {
   /** The cache that lets readers of different partitions share one scan of a segment (see `shared-windows.ts`). */
   windowCacheBytes: [8, 16, 32, 128],
-  /** The file positions of batches that were evicted from the cache above before a lagging reader had read them. */
+  /**
+   * If the shared scan cache (`windowCacheBytes`) evicts batches that a lagging reader has not read yet, it keeps their
+   * file positions. This is the budget for those positions.
+   */
   windowPlacesBytes: [2, 6, 16, 64],
   /**
    * Segments are sorted by partition in chunks of this size. Sorting a chunk briefly takes three times as much memory.
    */
   sortedChunkBytes: [2, 4, 8, 8],
   /**
-   * The cache of chunks of partition-sorted segments and packs, from which readers reconstruct the original entries.
+   * The cache of chunks read from segments and archive packs that are sorted by partition. Readers use these chunks to
+   * reconstruct the original log entries.
    */
   sortedChunkCacheBytes: [5, 10, 20, 64],
   /** Entries that were downloaded from the archive. */
@@ -135,9 +140,7 @@ const COUNTS = {
   mirrorPartitions: [6, 16, 16, 16],
   /** The maximum number of background threads. Few jobs run concurrently, so more threads would be idle. */
   poolThreads: [1, 2, 4, 4],
-  /**
-   * The number of schema threads. At least 2, because anonymous clients must always leave one thread free for others.
-   */
+  /** The number of schema threads. Anonymous clients may use all threads but one, so there must be at least two. */
   schemaThreads: [2, 2, 3, 3],
 } as const;
 

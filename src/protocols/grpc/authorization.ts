@@ -59,9 +59,9 @@ class RejectedCall extends InterceptedCall {
 }
 
 /**
- * A unary call whose permission is checked again when its request arrives, and before its response is sent. The
- * permission may have been revoked meanwhile, for example while a read waited for a record. Appends skip the last
- * check, so their response is always sent.
+ * A unary call that rechecks the client's permission when the request message arrives, and again before the response is
+ * sent. The permission may have been revoked meanwhile, for example while a read waited for a record. An append is not
+ * rechecked before its response, so the client always learns the result.
  */
 class RecheckedCall extends InterceptedCall {
   readonly #access: CallAccess;

@@ -24,8 +24,8 @@ class CoalescingCall extends InterceptedCall {
 
   override sendMessage(message: Buffer, callback: () => void): void {
     const { length } = message;
-    // The handler charges the message to the memory meter only until `callback` runs. If `callback` is called early
-    // (`isAhead`), the message is still in memory, so this class charges it until it has been sent.
+    // The handler stops counting the message in the memory meter when `callback` runs. `isAhead` means that `callback`
+    // ran before the message was sent. This class then counts the message in the meter until the send completes.
     let isAhead = false;
     this.#bytes += length;
     super.sendMessage(message, () => {

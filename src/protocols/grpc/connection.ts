@@ -42,12 +42,14 @@ const CALL_ALLOWANCE_BYTES = 16 * 1024;
 const ACKNOWLEDGED_FRACTION = 0.25;
 
 /**
- * One HTTP/2 connection and its budgets. Node limits most floods itself, with two exceptions: it
- * accepts empty legal frames without limit, and after it closes a session with too many reset calls
- * (GOAWAY), it stops reading but leaves the socket open.
+ * Enforces the resource limits of one HTTP/2 connection. Node defends against most frame floods itself, but leaves two
+ * cases to this class:
  *
- * Waste is received data that is neither part of a request, nor the frames and headers around it,
- * nor an acknowledgement of sent data.
+ * - Node accepts any number of valid but empty frames.
+ * - If a client resets too many calls, Node sends GOAWAY and stops reading, but leaves the socket open.
+ *
+ * To detect floods, this class counts *waste*: all received bytes other than request data, the requests' headers and
+ * framing, and acknowledgements of data that the server sent.
  */
 export class GrpcConnection {
   readonly socket: Duplex;
@@ -89,7 +91,10 @@ export class GrpcConnection {
     return this.caller && this.account.subject;
   }
 
-  /** True if no call was open for a while. Closing such a connection hardly affects its client. */
+  /**
+   * True after `unusedChecksMin` consecutive checks without an open call. Closing the connection then interrupts no
+   * call.
+   */
   get isUnused(): boolean {
     return !this.#isDismissed && this.#unusedChecks >= limits.unusedChecksMin;
   }
@@ -114,8 +119,9 @@ export class GrpcConnection {
   }
 
   /**
-   * Sends GOAWAY once all awaited calls have finished. An earlier GOAWAY would break the client: Node's client then no
-   * longer sends pings, and grpc-js treats that as a lost connection and drops its calls.
+   * Closes the connection gracefully. GOAWAY is sent only after all state-changing calls have finished (see `begin`),
+   * because it would make those calls fail: Node's HTTP/2 client stops sending pings after a GOAWAY, so grpc-js
+   * considers the connection lost and drops its calls.
    */
   dismiss(): void {
     this.#isDismissed = true;
@@ -172,8 +178,8 @@ export class GrpcConnection {
   }
 
   /**
-   * Sends one ping when a client goes silent, and returns true if the ping times out. This also detects sessions that
-   * HTTP/2 has closed: it stops reading them, but leaves their sockets open.
+   * Sends one ping when the client stops sending data, and returns true if that ping has timed out. The timeout also
+   * detects a session that Node has closed and stopped reading, but whose socket is still open.
    */
   isGone(nowMs: number): boolean {
     if (!this.#isSilent) {
@@ -188,9 +194,10 @@ export class GrpcConnection {
   }
 
   /**
-   * Stops reading until the next turn of the event loop; calls that are already read still begin.
-   * Node would read 2 MiB of each socket in one turn. That is enough for all calls that a connection
-   * may have, and timers, heartbeats and other clients would wait for seconds.
+   * Stops reading from the socket until the next event loop turn. Calls that were already received still start.
+   *
+   * Without this pause, Node reads up to 2 MiB from a socket per turn, which is enough to start the connection's
+   * maximum number of calls. Handling them in one turn would delay timers, heartbeats and other clients for seconds.
    */
   #pause(): void {
     this.#handle()?.readStop?.();

@@ -186,7 +186,10 @@ export class GrpcConnections {
     http2.on("stream", guard);
   }
 
-  /** Interceptors are synchronous, so a call is passed to grpc-js only after its password has been checked. */
+  /**
+   * Waits for the password check (`login`), and then passes the call to grpc-js. An interceptor cannot do this waiting,
+   * because interceptors run synchronously.
+   */
   #afterLogin(call: OpenCall, login: Caller | Promise<Caller>, dispatch: () => void): void {
     const { stream } = call;
     if (login instanceof Promise) {
@@ -306,9 +309,9 @@ export class GrpcConnections {
 type StreamListener = (this: Http2Server, ...event: StreamEvent) => void;
 
 /**
- * Makes grpc-js reject compressed messages. It would decompress a message as soon as it is received: two kilobytes
- * become two megabytes that no limit counts. grpc-js responds to an unknown encoding with `UNIMPLEMENTED`, so the
- * header is replaced with an unknown encoding. Compressed record batches are still accepted.
+ * Makes grpc-js reject gRPC message compression. grpc-js would decompress each message on arrival, so a client could
+ * turn 2 KB of traffic into 2 MB of untracked memory. This function replaces the `grpc-encoding` header with an unknown
+ * encoding, which grpc-js rejects with `UNIMPLEMENTED`. Compressed record batches are still accepted.
  */
 function rejectCompression(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
   stream.respond = respondWithEncodings;

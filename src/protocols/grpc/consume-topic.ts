@@ -50,8 +50,8 @@ class GatheringSink extends CallSink implements TopicSink {
   #count = 0;
   #sentCount = 0;
   /**
-   * True while the call's send buffer is full. The topic stream pauses only on the result of its next
-   * `write`, because it must be able to finish a read that it has already started.
+   * True while the call's send buffer is full. Setting this does not pause the topic stream immediately, because the
+   * stream must be able to finish a read in progress. Instead, the next `write` returns false, which pauses the stream.
    */
   #isFull = false;
 
@@ -83,8 +83,7 @@ class GatheringSink extends CallSink implements TopicSink {
   }
 
   override write(chunk: Buffer): boolean {
-    // Flush before adding a large chunk. The chunk alone may reach the maximum message size, leaving no room for
-    // others.
+    // Send the buffered chunks before adding a large chunk. Together they could exceed the maximum message size.
     if (this.#bytes > 0 && chunk.length >= limits.topicMessageBytes) this.#flush();
     this.#parts.push(chunk);
     this.#bytes += chunk.length;

@@ -66,8 +66,8 @@ export class HealthServer {
       "grpc.enable_channelz": 0,
     });
     this.#health.addToServer(this.#grpc);
-    // A separate meter: the memory held for callers of other ports must not make a probe fail,
-    // because a healthy server would then be restarted.
+    // Give the health port its own memory meter. With the process-wide meter, load on the other ports could make a
+    // health probe fail, and a healthy server would be restarted.
     const meter = new Meter({
       bytesMax: limits.healthBytesMax,
       callsBytesMax: limits.healthBytesMax,

@@ -12,7 +12,7 @@ import type { HealthRequest, HealthStatus } from "#api/codecs";
 type CheckCall = ServerUnaryCall<HealthRequest, HealthStatus>;
 type WatchCall = ServerWritableStream<HealthRequest, HealthStatus>;
 
-/** The empty name is the whole server. */
+/** The service names that clients can check by default. The empty name stands for the server as a whole. */
 const SERVICES = ["", LOG_SERVICE];
 
 const UNKNOWN = Object.freeze({ service: "?" });
@@ -24,7 +24,7 @@ export class Health {
 
   #isClosed = false;
 
-  /** `names`: all services that can be checked. */
+  /** `names` lists the services that clients can check, and `serving` is their initial status. */
   constructor(serving: boolean, names: readonly string[] = SERVICES) {
     this.setServing(serving, names);
   }

@@ -5,7 +5,10 @@ export type Next = ServerInterceptingCallInterface;
 export type Listener = Parameters<Next["start"]>[0];
 export type Status = Parameters<Next["sendStatus"]>[0];
 
-/** grpc-js declares its own class as an interceptor's return type, but uses only the interface. */
+/**
+ * Like grpc-js's `ServerInterceptor`, but may return any object that implements the call interface. grpc-js's own type
+ * requires an instance of its class, although it uses only the interface at runtime.
+ */
 export type Interceptor = (...args: Parameters<ServerInterceptor>) => Next;
 
 /**

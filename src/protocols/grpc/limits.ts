@@ -29,9 +29,9 @@ export const connectionCallsPerTurn = 100;
 /** The minimum interval between log lines about rejected calls. */
 export const callsRejectedLogIntervalMs = 60_000;
 /**
- * If the server has sent nothing on a gRPC connection for this many checks (2 s), the connection may exceed its memory
- * limit by a few responses. It could otherwise deadlock: for example, the client may read stream A only after it has
- * received data on stream B.
+ * If the server has sent nothing on a gRPC connection for this many checks (2 s), it allows a few responses beyond the
+ * connection's memory limit. This prevents a deadlock in which unread responses on stream A use up the limit, while the
+ * client waits for data on stream B before it reads stream A.
  */
 export const stillChecksMin = 4;
 /** After this many checks without a call (10 s), a gRPC connection may be closed to admit a new connection. */
@@ -46,7 +46,10 @@ export const wasteBytesPerCheck: number = 512 * KiB;
  * flow-control window.
  */
 export const wasteBytesMax: number = 4 * MiB;
-/** Calls that a connection may cancel in a burst (Node's limit is 1,000), and then per check interval. */
+/**
+ * The rate limit for cancelled calls on one connection. A client may cancel `resetsBurstMax` calls in a burst (Node
+ * itself allows 1,000), and after that `resetsPerCheck` calls per check interval.
+ */
 export const resetsBurstMax = 500;
 export const resetsPerCheck = 100;
 /** Concurrent calls per health connection. */

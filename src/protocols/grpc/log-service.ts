@@ -68,7 +68,7 @@ export interface LogServiceOptions {
   /** The name of this server in the log's list of servers. */
   readonly name: string;
   readonly work: WorkCalls;
-  /** The servers, with the addresses that this client can reach. */
+  /** Returns the cluster's servers, with the addresses that the client of `call` should connect to. */
   readonly serversAt: (call: UnaryCall) => ServersInfo;
 }
 

@@ -52,8 +52,8 @@ function tooLarge(path: string, bytes: string): ProglogError {
 }
 
 /**
- * The methods that are exempt from the lower size limit of `limitMessages`, because their requests carry records.
- * `Consume` is exempt to save time: it is called frequently, and its request has no lists that could be long.
+ * The methods that `limitMessages` does not check. `Produce*` and `Work*` requests carry records, and so need the
+ * higher size limit. `Consume` skips the check for speed: it is called frequently, and its request has no list fields.
  */
 const MAY_BE_LARGE: ReadonlySet<string> = new Set(
   Object.entries(LOG_METHODS)

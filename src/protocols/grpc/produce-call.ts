@@ -50,7 +50,9 @@ export interface ProduceCallOptions {
   readonly statusOf: StatusOf;
 }
 
-/** The part of an append stream that orders the responses and handles failures. */
+/**
+ * The callbacks through which `ProduceCall` notifies its owner. The owner orders the responses and handles failures.
+ */
 interface Receiver {
   /** Passed to the log with each append of this stream. Once one append fails, the log rejects the later ones. */
   readonly stream?: ReadStream;
@@ -130,7 +132,7 @@ export class ProduceCall {
     this.#options.inFlight.release(this.#subject, bytes);
   }
 
-  /** Makes a message the next one to be read. Reading must have paused. */
+  /** Puts a message back at the front of the stream's read buffer. Call this only while reading is paused. */
   putBack(message: Buffer): void {
     this.#call.unshift(message);
   }
@@ -142,7 +144,10 @@ export class ProduceCall {
     if (!this.#call.write(response)) this.#peerReads = false;
   }
 
-  /** Reads messages while there is memory for them. */
+  /**
+   * Pauses reading if an in-flight limit is reached or the client is not reading its responses. Otherwise, resumes
+   * reading.
+   */
   readOrHold(): void {
     if (!this.isOpen) return;
     const { inFlight } = this.#options;

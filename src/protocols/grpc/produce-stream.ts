@@ -19,11 +19,11 @@ interface Slot {
 }
 
 /**
- * One stream of appends. Requests are proposed as they arrive, and responses are sent in order.
+ * Handles one stream of appends. Requests are proposed as they arrive, and responses are sent in request order.
  *
- * After a failure no further request is proposed. The stream ends only when all proposed requests have an outcome,
- * because only then is it known whether anything after the last response is in the log. It ends with the error of the
- * first request without a response. `notAppended` is set if that request and all later ones were rejected.
+ * Once a request fails, no more requests are proposed. The stream waits for the outcome of those already proposed, and
+ * then ends with the error of the first failed request. The wait is needed to set `notAppended` correctly: the error
+ * has that flag only if neither the failed request nor any later request can be in the log.
  *
  * One gRPC message can carry several requests. Each is handled as if it had arrived in its own message.
  */
@@ -35,7 +35,10 @@ export class ProduceStream {
   #last: Slot | undefined;
   #unsettled = 0;
   #hasResponded = false;
-  /** The client has sent several requests in a message, so it can read several responses in one message. */
+  /**
+   * Whether to combine several responses into one message. Set once the client has sent several requests in one
+   * message, which shows that it supports this format.
+   */
   #joinsResponses = false;
   #willRespond = false;
 
@@ -131,7 +134,7 @@ export class ProduceStream {
     else this.#respond();
   }
 
-  /** Responds on the next tick, when all requests of the same commit have settled. */
+  /** Defers `#respond` to the next tick, so that one call handles all requests that were committed together. */
   #respondSoon(): void {
     if (this.#willRespond) return;
     this.#willRespond = true;

@@ -42,7 +42,8 @@ export function addReflection(server: Pick<Server, "addService">): void {
       (loading ??= load()).then(
         () => library().handle(call),
         (error: unknown) => {
-          // The next call tries again: the process may only have run out of file descriptors.
+          // Let the next call retry loading the library. The failure may be temporary, such as a lack of file
+          // descriptors.
           loading = undefined;
           call.emit("error", error);
         },

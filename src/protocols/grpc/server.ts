@@ -100,7 +100,7 @@ export class GrpcServer implements AsyncDisposable {
       interceptors: [
         ...(options.calls === undefined ? [] : [watching(options.calls)]),
         coalescing(this.#connections),
-        // The last interceptor before the handlers, so that the others also see its rejections.
+        // Authorization comes last, so that the interceptors above also see the calls that it rejects.
         ...(gate === undefined ? [] : [authorizing(gate, this.#connections)]),
       ] as ServerInterceptor[],
     });
@@ -209,13 +209,11 @@ export class GrpcServer implements AsyncDisposable {
 }
 
 /**
- * Sets the flow-control window of each stream and connection to `limits.serverWindowBytes`. HTTP/2
- * starts with 64 KiB. A producer's batch is larger, so it would wait several times for the server
- * to read.
+ * Sets the flow-control window of each stream and connection to `limits.serverWindowBytes`. With HTTP/2's default of 64
+ * KiB, a producer would have to wait for several window updates to send one batch.
  *
- * grpc-js has this setting only for clients, so this function uses a private field. It does nothing
- * if a later version does not have the field. Call it after the servers are created and before the
- * first connection.
+ * grpc-js offers this setting only for clients, so this function uses a private field, and does nothing if that field
+ * is missing. Call it after grpc-js has created its HTTP/2 servers, and before the first connection.
  */
 export function widenWindows(server: Server): void {
   const { http2Servers } = server as unknown as Inside;

@@ -32,7 +32,9 @@ export interface BodyRules {
   readonly limits?: ListLimits;
 }
 
-/** Reads one request. All methods throw `INVALID_ARGUMENT`. */
+/**
+ * Converts the JSON body of one request to a request message. All methods throw `INVALID_ARGUMENT` for invalid input.
+ */
 export class BodyReader {
   readonly #readers: Readonly<Record<string, FieldReader<unknown> | undefined>>;
   readonly #limits: ListLimits;
@@ -130,7 +132,7 @@ export class BodyReader {
 
 const knownNames = new WeakMap<readonly Field[], ReadonlySet<string>>();
 
-/** The names that an object with these fields can have. */
+/** Returns the JSON property names that are valid for `fields`, including `<name>_base64` for each `bytes` field. */
 export function jsonNamesOf(fields: readonly Field[]): ReadonlySet<string> {
   let names = knownNames.get(fields);
   if (names === undefined) {

@@ -31,8 +31,8 @@ export function checkBody(
 }
 
 /**
- * Resolves with the whole body, as UTF-8 without a byte-order mark. Received bytes are counted as
- * held memory. Nothing is kept beyond the limit.
+ * Resolves with the whole body, as UTF-8 without a byte-order mark. The buffered bytes count towards the request's
+ * memory (`open`). If the body exceeds `bodyBytesMax`, discards it and rejects.
  */
 export function receiveBody(
   request: IncomingMessage,
@@ -93,7 +93,7 @@ export function receiveBody(
   });
 }
 
-/** `bytes`: the size of the body, as far as it is known. */
+/** Builds the error for an oversized body. `bytes` is the declared length, or the number of bytes received so far. */
 function tooLargeError(code: TooLargeCode, bytes: number, bodyBytesMax: number): ProglogError {
   const isRecord = code === "RECORD_TOO_LARGE";
   const recordLimit = Math.round(

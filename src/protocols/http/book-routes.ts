@@ -39,8 +39,8 @@ const RECORD_FIELDS: ReadonlySet<string> = new Set([
 const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value"]);
 
 /**
- * `{"record":{"value":"…"}}` → `{"offset":0}`, with any content type. The book's server ignores unknown fields, so they
- * are only reported in `warnings`.
+ * Appends one record: `{"record":{"value":"…"}}` → `{"offset":0}`. Any content type is accepted. Unknown fields cause
+ * `warnings` rather than an error, because the server in "Distributed Services with Go" accepts them.
  */
 export async function produceOne(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   readQuery(exchange.search, []);

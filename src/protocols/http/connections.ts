@@ -85,12 +85,13 @@ export class HttpConnections {
     const { account, responseSlots, last } = connection;
     connection.last = response;
     const open = new OpenRequest(account, responseSlots, request);
-    // Charging the headers may have exceeded the memory limit, which closes the account.
+    // `OpenRequest` adds the headers' size to the connection's memory account. If that exceeded the memory limit, the
+    // account is now closed, and the request must not start.
     if (account.isClosed) return;
     response.once("close", () => open.end());
-    // Start the request now if no earlier response is pending. Node attaches the socket to one response at a time, so a
-    // response that has the socket is first in line. `last`, the previous response seen here, is not enough to decide
-    // this: Node responds to some invalid requests itself, without emitting a `request` event.
+    // Start the request now if no earlier response is pending. Node sets `response.socket` only when the response is
+    // first in line. Checking only the previous response (`last`) is not enough, because this class does not see the
+    // responses that Node itself sends to some invalid requests.
     if (response.socket !== null || last === undefined || last.closed) {
       begin(open);
     } else if (open.isRejected || connection.waiting === this.#requestsAheadMax) {

@@ -3,7 +3,10 @@ import { extname, join, sep } from "node:path";
 
 export const PAGE = "index.html";
 
-/** The files of a built console, by their paths with `/`. Rejects if the page is missing. */
+/**
+ * Reads the files of a console build, keyed by their slash-separated relative paths. Rejects if the console's HTML page
+ * is missing.
+ */
 export async function readConsoleDirectory(directory: string): Promise<Map<string, Buffer>> {
   await stat(join(directory, PAGE));
   const files = new Map<string, Buffer>();

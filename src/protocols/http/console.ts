@@ -13,7 +13,7 @@ import type { Headers } from "./origin.ts";
 
 export const CONSOLE_PATH = "/console";
 const HOME = `${CONSOLE_PATH}/`;
-/** The files in this folder have a hash of their content in their names. */
+/** The URL folder for console files whose names include a content hash. */
 const ASSETS = "assets/";
 
 const TYPES: Readonly<Record<string, string>> = {
@@ -24,7 +24,7 @@ const TYPES: Readonly<Record<string, string>> = {
   ".svg": "image/svg+xml",
 };
 
-/** The package has the assets only in compressed form. */
+/** The suffix of gzip-compressed files. The npm package ships only the compressed version of each asset. */
 const GZIP_SUFFIX = ".gz";
 
 const SECURITY_HEADERS: Headers = {
@@ -72,7 +72,9 @@ export function isRead({ method }: IncomingMessage): boolean {
   return method === "GET" || method === "HEAD";
 }
 
-/** Reads the files at the first request, so that a server without visitors has none in memory. */
+/**
+ * Serves the console's files. They are loaded on the first request, so they take no memory if the console is unused.
+ */
 export class ConsoleFiles {
   readonly #directory: string | undefined;
   #files: Promise<Files> | undefined;

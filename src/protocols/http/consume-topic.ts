@@ -174,7 +174,10 @@ function split(text: string, name: string): string[] {
   );
 }
 
-/** Resolves the start offsets one partition at a time, so that a request holds the memory of only one read. */
+/**
+ * Returns the start offset of each partition. Finding an offset can require a read from the log, so the partitions are
+ * handled one at a time to limit memory use.
+ */
 async function offsetsAt(
   partitions: readonly PartitionReader[],
   start: Start,

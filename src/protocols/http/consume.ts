@@ -66,7 +66,7 @@ export async function consumeRecords(
   const offset = resumeAt ?? start;
   const left = needsStart && limit > 0 ? Math.min(limit, start + limit - offset) : limit;
   if (limit > 0 && left <= 0) {
-    // An `EventSource` that has received all records reconnects until it gets this status.
+    // The client has already received `limit` records. Status 204 stops an `EventSource` from reconnecting again.
     exchange.empty(204);
     return;
   }
@@ -98,7 +98,7 @@ function readMinOffset(query: Query): number | undefined {
   return text === undefined ? undefined : asWholeNumber(text, "min_offset");
 }
 
-/** 0: no limit. */
+/** Parses the `limit` parameter. Returns 0, meaning unlimited, if the parameter is absent. */
 function readLimit(query: Query): number {
   const text = query.get("limit");
   if (text === undefined) return 0;
@@ -129,8 +129,8 @@ async function readStart(
 }
 
 /**
- * Throws if `offset` is above the high watermark. If this server has no readable record at `offset`, it may only be
- * lagging behind the leader, so it waits for a read barrier before it decides.
+ * Throws if `offset` is above the high watermark. If `offset` is not readable here yet, first waits for a read barrier,
+ * so that a lagging follower does not reject an offset that the leader has already committed.
  */
 async function checkNotBeyondEnd(
   { log, all }: PartitionTails,

@@ -9,7 +9,7 @@ import * as limits from "./limits.ts";
 export type Readiness =
   { readonly ready: true } | { readonly ready: false; readonly reason: string };
 
-/** A stream that the gateway ends when it closes. */
+/** A streaming response that the gateway must stop at shutdown. */
 export interface OpenStream {
   stop(error: ProglogError): void;
 }

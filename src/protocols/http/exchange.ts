@@ -25,8 +25,8 @@ import type { Headers } from "./origin.ts";
 export const JSON_TYPE = "application/json";
 
 /**
- * The `AppendOrigin` for unauthenticated clients. An append with no origin is treated as written by the server itself,
- * and would have to wait until earlier appends of that kind have passed schema validation.
+ * The `AppendOrigin` for unauthenticated clients. Without an origin, their appends would be treated as the server's
+ * internal appends, and would queue behind earlier internal appends that are waiting for schema validation.
  */
 const ANONYMOUS: AppendOrigin = { subject: "", deadlineMs: undefined };
 
@@ -49,8 +49,9 @@ export class HttpExchange {
   /** The query string, without the `?`. */
   readonly search: string;
   /**
-   * Whether the handler has submitted its append or other change. Until then, nothing can have changed, so every failed
-   * POST gets the header `proglog-not-appended`. Afterwards, only errors with `notAppended` get it.
+   * Whether the handler has submitted its append or other change. While this is false, the request has had no effect,
+   * so every error response to a POST has the header `proglog-not-appended`. Once it is true, the header is sent only
+   * if the error has `notAppended`.
    */
   proposed = false;
   /** Identifies the client on whose behalf this request appends. */
@@ -243,9 +244,9 @@ export class HttpExchange {
   }
 
   /**
-   * Whether the server cannot rely on draining the rest of the request body before the connection's next request. This
-   * is true for a rejected body. It is also true for an incomplete body if its length is unknown or above the limit, or
-   * if the client is still waiting for `100 Continue`.
+   * Whether the unread rest of the request body prevents reusing the connection. This is the case if the body was
+   * rejected. It is also the case for an incomplete body whose length is unknown or above the limit, or whose client is
+   * still waiting for `100 Continue`.
    */
   get #receivesBody(): boolean {
     if (this.#bodyRejected) return true;

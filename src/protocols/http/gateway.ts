@@ -264,7 +264,8 @@ export class HttpGateway implements ExchangeHost {
 
   async #awaitLogin(login: Promise<Caller>, { response }: HttpExchange): Promise<Caller> {
     const caller = await login;
-    // The response has already closed, so a handler would wait for events that have already fired.
+    // Do not run the handler if the client disconnected during the login. The handler would wait forever for stream
+    // events that have already fired.
     if (response.destroyed) throw new ProglogError("CANCELLED", "the client has disconnected");
     if (this.closing) throw shutdownError({ notAppended: true });
     return caller;
@@ -322,7 +323,7 @@ export class HttpGateway implements ExchangeHost {
 
   async #close(timeoutMs: number): Promise<void> {
     const { server } = this;
-    // Frees the port. It also stops Node's timer for timeouts, which runs even without a port.
+    // Close the HTTP server even if it never listened on a port, because this also stops Node's timeout check timer.
     const closed = new Promise<void>((resolve) => server.close(() => resolve()));
     for (const stream of this.#streams) stream.stop(shutdownError({ notAppended: true }));
     this.#context.work.stop(shutdownError({ notAppended: true }));

@@ -100,7 +100,8 @@ export class Http2Requests {
     const { account, responseSlots, socket } = connection;
     const open = new OpenRequest(account, responseSlots, request, socket);
     response.once("close", () => open.end());
-    // Charging the headers may have exceeded the memory limit, which closes the account.
+    // `OpenRequest` adds the headers' size to the connection's memory account. If that exceeded the memory limit, the
+    // account is now closed, and the request must not start.
     if (connection.account.isClosed) return;
     if (!stream.endAfterHeaders) this.#limitTime(incoming);
     this.#receive(request, asResponse(response), open, awaitsContinue);
@@ -125,7 +126,7 @@ function asResponse(response: Http2ServerResponse): ServerResponse {
   const { stream } = response;
   return Object.defineProperties(response as unknown as ServerResponse, {
     destroyed: { get: () => stream.destroyed || stream.closed },
-    // Node also finishes the response when the client resets the stream.
+    // Node sets `writableFinished` even if the client reset the stream. Do not report such a response as finished.
     writableFinished: { get: () => stream.writableFinished && !stream.aborted },
     // Closing the stream without an error would make a truncated response look complete.
     destroy: { value: () => stream.close(constants.NGHTTP2_INTERNAL_ERROR) },

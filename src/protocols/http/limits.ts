@@ -14,7 +14,7 @@ export const largeJsonPauseMs = 10;
 export const httpRequestTimeoutMs = 60_000;
 /** Idle connections are closed after this time. It is longer than the idle timeout of common load balancers (60 s). */
 export const httpIdleTimeoutMs = 75_000;
-/** The interval at which these timeouts are checked. */
+/** How often Node checks the HTTP connections for expired header and request timeouts. */
 export const httpTimeoutsCheckIntervalMs = 1_000;
 /**
  * After rejecting a request, the server discards the rest of its body up to this time and size, so that the client can
@@ -31,7 +31,13 @@ export const httpRequestsAheadMax = 1_000;
  * reconnects sends the last id in a header. With this limit an id has at most 2.2 KB, which proxies accept.
  */
 export const eventIdPartitionsMax = 128;
-/** Topic settings per request that are checked for warnings. Kafka has fewer settings than this. */
+/**
+ * Only this many topic settings of a request are checked for warnings. That is more than the number of settings that
+ * Kafka defines.
+ */
 export const settingsWarnedMax = 100;
-/** The most JSON brackets and commas in a worker's request: enough for every output to have a key and two headers. */
+/**
+ * The maximum number of JSON brackets and commas in a worker's request. The limit allows each output record in the
+ * request to have a key and two headers.
+ */
 export const workMarksMax = 250_000;

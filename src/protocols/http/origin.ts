@@ -38,8 +38,8 @@ const EXPOSED_HEADERS = `${NOT_APPENDED_HEADER}, ${PARTITIONS_HEADER}, ${HELD_BA
 const PREFLIGHT_SECONDS = "600";
 
 /**
- * Selects the origin rules for a request. Health checks accept any `Host`, because load balancers send arbitrary names.
- * A search is a read-only POST, so it is allowed wherever a GET from the same page is.
+ * Selects the origin rules for a request. Health checks may have any `Host`, because load balancers send arbitrary
+ * names. A search uses POST but changes nothing, so a web page that may send a GET may also search.
  */
 export type RequestPurpose = "health-check" | "search" | "other";
 
@@ -73,13 +73,14 @@ export class OriginCheck {
   }
 
   /**
-   * Returns the CORS headers of the response. Throws `PERMISSION_DENIED` for a request that is not allowed, and
-   * `INVALID_ARGUMENT` for one with two `Host` headers, because a proxy may have checked the other one.
+   * Returns the CORS headers for the response. Throws `PERMISSION_DENIED` if the request is not allowed. Throws
+   * `INVALID_ARGUMENT` if it has several `Host` headers, because a proxy and this server might check different ones.
    */
   admit(request: IncomingMessage, purpose: RequestPurpose, socket: Duplex): Headers {
     if (purpose !== "health-check") this.checkHost(request);
     const { origin } = request.headers;
-    // The browser may have added the password by itself, if a proxy once prompted the user for it.
+    // Apply stricter rules to requests with a password. If a proxy once prompted the user for the password, the browser
+    // may attach it automatically, even to requests from other web pages.
     const hasPassword = this.#acceptsPasswords && isBasic(request.headers.authorization);
     if (origin === undefined) {
       if (!isFromOtherPage(request, socket, hasPassword)) return NO_HEADERS;
@@ -141,7 +142,7 @@ export class OriginCheck {
     return site !== undefined && origin === `https://${host}`;
   }
 
-  /** The part of `admit` that is about `Host`. */
+  /** Throws if the `Host` header is repeated or names a host that is not allowed. Unlike `admit`, ignores `Origin`. */
   checkHost(request: IncomingMessage): void {
     if (countOf(request.rawHeaders, "host") > 1) {
       throw invalid("the request has more than one Host header");

@@ -25,7 +25,7 @@ export function readPosition(value: unknown, name: string): Position {
   );
 }
 
-/** The parameter that says where a read begins. */
+/** Returns the name and value of the query parameter that sets a read's start position. The default is `from=start`. */
 export function startIn(query: Query): { readonly name: "offset" | "from"; readonly text: string } {
   const offset = query.get("offset");
   if (offset === undefined) return { name: "from", text: query.get("from") ?? "start" };
@@ -35,7 +35,7 @@ export function startIn(query: Query): { readonly name: "offset" | "from"; reado
   return { name: "offset", text: offset };
 }
 
-/** Resolves a position to an offset. For the position "end", returns `end`, the offset at which the read would stop. */
+/** Converts a position to an offset. The caller passes the offset to use for the position "end" as `end`. */
 export async function offsetAt(
   log: PartitionReader,
   position: Position,

@@ -52,7 +52,7 @@ interface Conditions {
 interface ProduceRequest extends Conditions {
   readonly count: number;
   recordAt(index: number): RecordInput;
-  /** The JSON of a record, unless it is parsed already. */
+  /** Returns a record's raw JSON. This method is absent if the request's records are already parsed. */
   bytesAt?(index: number): Buffer;
 }
 
@@ -98,7 +98,7 @@ export async function produceRecords(
     (start) => (hasOneRecord(start, isNdjson) ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE"),
     recordLimitOf(topics.named(to.topic)?.settings),
   );
-  // The encoded batch takes about as much memory again.
+  // Reserve memory for the encoded batch, which is about as large as the body.
   exchange.open.hold(body.length);
   const { jsonDepthMax: depthMax, recordsMax } = context.limits;
   const { clock } = context;
@@ -162,7 +162,7 @@ const FIRST_FIELD =
 /** How much of the body is searched for `FIRST_FIELD`. The append conditions always fit. */
 const FIRST_FIELD_BYTES_MAX = 1_024;
 
-/** Whether a body that is too long has only one record, judged by its start. */
+/** Guesses from the first bytes of an oversized body whether it contains a single record rather than a batch. */
 function hasOneRecord(start: Buffer, isNdjson: boolean): boolean {
   if (isNdjson) return splitLines(start, 2).length === 1;
   const field = FIRST_FIELD.exec(start.toString("latin1", 0, FIRST_FIELD_BYTES_MAX))?.[1];
@@ -196,7 +196,7 @@ async function append(
   return topics.appendBatch(batch, { to, expectedOffset, signal, span, origin });
 }
 
-/** `partition=all`: one batch for each partition that gets records, and all of them are appended or none. */
+/** Handles `partition=all`: splits the records into one batch per partition, and appends the batches atomically. */
 async function appendByKey(
   context: GatewayContext,
   exchange: HttpExchange,
@@ -296,7 +296,10 @@ function batchFullError(): ProglogError {
   );
 }
 
-/** Reads one record or `{"records":[…]}`, with the conditions in the same object. */
+/**
+ * Parses a body that is either one record or `{"records":[…]}`. Both forms may also have the precondition fields
+ * `expected_offset` and `producer`.
+ */
 function readJson(object: JsonObject): ProduceRequest {
   const records = fieldOf(object, "records");
   const { expectedOffset, stamp } = readConditions(object);
@@ -325,7 +328,7 @@ function readJson(object: JsonObject): ProduceRequest {
 
 /** Reads one record per line; blank lines are skipped. */
 function readNdjson(body: Buffer, query: Query, recordsMax: number): ProduceRequest {
-  // One line more than allowed is enough to reject the request.
+  // Stop splitting at one line over the limit, which is enough to detect that the request has too many records.
   const lines = splitLines(body, recordsMax + 1);
   const stamp = ["producer_id", "producer_epoch", "producer_sequence"].map((name) =>
     query.get(name),
@@ -365,7 +368,7 @@ function readStamp([id, epoch, sequence]: readonly unknown[]): ProducerStamp {
   };
 }
 
-/** The first lines that are not blank. */
+/** Returns the body's first `linesMax` non-blank lines. */
 function splitLines(body: Buffer, linesMax: number): Buffer[] {
   const lines: Buffer[] = [];
   for (let at = 0; lines.length < linesMax;) {

@@ -6,8 +6,8 @@ import type { PartitionReader, RecordFormat } from "#server/service";
 export type StreamKind = "ndjson" | "sse";
 
 /**
- * The formats for single-partition streams. Records have no `topic` and `partition` fields, because adding them would
- * break released programs that compare whole records, or that append them to a server that rejects these fields.
+ * The formats for single-partition streams. For backward compatibility, their records have no `topic` and `partition`
+ * fields. Existing programs may compare whole records, or append them unchanged to a server that rejects those fields.
  */
 export const FORMATS: Readonly<Record<StreamKind, RecordFormat>> = {
   ndjson: lineFormat(undefined),

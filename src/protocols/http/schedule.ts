@@ -22,7 +22,7 @@ const RULES: BodyRules = {
 export async function schedule(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const query = readQuery(exchange.search, ["topic", "create"]);
   const bytes = await exchange.readBody("BATCH_TOO_LARGE");
-  // The decoded records take about as much memory again.
+  // Reserve memory for the decoded records, which are about as large as the body.
   exchange.open.hold(bytes.length);
   const json = parseJson(bytes, context.limits.jsonDepthMax, "the body", limits.workMarksMax);
   const request = new BodyReader(RULES).body("ScheduleRequest", json, {
@@ -35,7 +35,10 @@ export async function schedule(context: GatewayContext, exchange: HttpExchange):
   exchange.respond(200, JSON_TYPE, `${toJson("ScheduleResponse", { results })}\n`);
 }
 
-/** Reads a schedule change that may have the given fields. `reader` needs a rule for `ScheduleChange.record`. */
+/**
+ * Parses one `ScheduleChange`, accepting only `fields`. `reader` must have a custom field reader for
+ * `ScheduleChange.record` (see `BodyRules.readers`).
+ */
 export function readChange(
   fields: readonly Field[],
   json: unknown,

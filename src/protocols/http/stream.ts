@@ -35,11 +35,11 @@ type StreamExchange = Pick<
 export const LAST_OF_ALL = "end";
 
 /**
- * Writes a stream of the log to an HTTP response. Records of the same turn of the event loop are sent as one chunk. The
- * unsent bytes are limited: beyond the limit, the log is not read for this client.
+ * Streams records from the log to an HTTP response. Records written in the same event loop turn are sent as one chunk.
+ * Reading from the log pauses while the response has too many unsent bytes.
  *
- * The headers wait for the first record, for the end, or until the stream has caught up with the log. A failure before
- * that has an error status, so that no client mistakes it for an empty response.
+ * The response headers are delayed until the stream has its first record, ends, or catches up with the log. An earlier
+ * failure can therefore be reported with an HTTP error status, which no client mistakes for an empty response.
  */
 export class HttpRecordStream implements TopicSink {
   readonly #exchange: StreamExchange;
@@ -71,7 +71,7 @@ export class HttpRecordStream implements TopicSink {
   #ended = false;
   #heartbeat: NodeJS.Timeout | undefined;
   #active = false;
-  /** The last chunk ended within a record, so nothing else can be written. */
+  /** True while a record is only partly written. Writing anything else at that point would corrupt the record. */
   #isInRecord = false;
   #lastId: string | undefined;
   readonly #open: OpenRequest;
@@ -213,9 +213,12 @@ export class HttpRecordStream implements TopicSink {
   }
 
   /**
-   * Ends the stream with an error. If the response has begun, the error is its last line or event. A retryable error is
-   * not sent as an event, at most as a comment, because an `EventSource` reconnects and resumes by itself. In the
-   * middle of a record, the response is aborted, so that no client mistakes a partial record for a complete one.
+   * Ends the stream with an error. If the headers were already sent, the error is written as the last line or event,
+   * with two exceptions:
+   *
+   * - An event stream omits a retryable error or writes it as an SSE comment, because an `EventSource` reconnects and
+   *   resumes automatically.
+   * - If a record is only partly written, the response is aborted, so that no client treats that record as complete.
    */
   fail(error: ProglogError): void {
     if (this.#ended) return;

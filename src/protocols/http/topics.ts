@@ -1,4 +1,4 @@
-/** The topic in the query of a request. */
+/** Resolves the topic and partition that a request's query string selects. */
 import { asWholeNumber, quote } from "#api/codecs";
 import type { RequestedTopic } from "#api/codecs";
 import { ALL_PARTITIONS, invalid, withFields } from "#base";
@@ -42,7 +42,10 @@ export function namesAllPartitions(query: Query): boolean {
   return query.get("partition") === ALL_PARTITIONS;
 }
 
-/** All partitions of the topic in the query. Rejects with `UNKNOWN_LOG` if it has fewer than `countMin`. */
+/**
+ * Returns a reader for each partition of the topic that the query string names. Rejects with `UNKNOWN_LOG` if the topic
+ * has fewer than `countMin` partitions.
+ */
 export async function partitionsIn(
   { tails }: GatewayContext,
   query: Query,

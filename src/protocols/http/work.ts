@@ -24,7 +24,10 @@ import { readPosition } from "./position.ts";
 import { readChange } from "./schedule.ts";
 import { readTopic } from "./topics.ts";
 
-/** In JSON, an output is one flat object: its topic, and the `ScheduleChange` fields except cron and deduplication. */
+/**
+ * The JSON fields of a worker's output record: `topic`, and the fields of `ScheduleChange` other than those for cron
+ * and deduplication. In JSON, they all belong to one flat object.
+ */
 export const OUTPUT_FIELDS: readonly Field[] = [
   ...fieldsOf("WorkOutput").filter(({ name }) => name === "topic"),
   ...fieldsOf("ScheduleChange").filter(({ name }) => !/^(cron|timeZone|dedupe)/.test(name)),
@@ -52,7 +55,7 @@ export async function work(context: GatewayContext, exchange: HttpExchange): Pro
   const query = readQuery(exchange.search, ["topic", "group", "topic_epoch"]);
   // Use the largest record limit, because the outputs' topics are unknown until the body is read.
   const body = await exchange.readBody("BATCH_TOO_LARGE", baseLimits.largeRecordBytesMax);
-  // The decoded outputs take about as much memory again.
+  // Reserve memory for the decoded output records, which are about as large as the body.
   exchange.open.hold(body.length);
   const { jsonDepthMax } = context.limits;
   const scan = (): Buffer => scanJson(body, jsonDepthMax, "the body", limits.workMarksMax);

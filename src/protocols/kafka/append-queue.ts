@@ -20,11 +20,12 @@ interface Waiting {
 
 /**
  * Passes a connection's batches to the log in order, as fast as the log commits them. One request can be several times
- * the log's limit on pending appends, so without this queue the log would reject batches and the client would resend
- * them.
+ * larger than the log's limit on pending appends. Without this queue, the log would reject the excess batches, and the
+ * client would have to resend them.
  *
- * Only the head of the queue waits in the pool, so connections are served round robin, and a small request does not
- * wait for all of a large one. The request memory limit bounds the queue.
+ * Each connection asks the shared pool for capacity for only one batch at a time. Connections are therefore served
+ * round robin, and a small request does not wait for all batches of a large request. The queue needs no size limit,
+ * because its batches already count against the request memory limit.
  */
 export class AppendQueue {
   readonly #pool: Pool;
@@ -48,7 +49,7 @@ export class AppendQueue {
     timeout: AbortSignal,
     append: () => Promise<T>,
   ): Promise<T> {
-    // The fixed cost per batch makes the pool limit the number of batches too.
+    // Add a fixed overhead to each batch, so that the pool's byte limit also bounds the number of batches.
     const cost = bytes + limits.kafkaElementBytes;
     if (this.#waiting.length === 0) {
       const allocation = new Allocation();

@@ -14,7 +14,7 @@ export interface Broker extends HostPort {
 
 /** A server's view of the availability of the other servers. */
 export interface Availability {
-  /** Whether this server has a connection to another one. */
+  /** Whether this server is connected to the named server. */
   readonly isConnected: (name: string) => boolean;
   /** Whether another server is connected and serves clients. A server that is catching up does not. */
   readonly isAvailable: (name: string) => boolean;
@@ -25,11 +25,11 @@ export interface Availability {
 }
 
 /**
- * The view of the cluster that all responses use. Broker ids are unique.
+ * The cluster's brokers and its leader, as all Kafka responses report them. The leader leads every partition. Broker
+ * ids are unique.
  *
- * It lists the servers that have an address for the client's listener, and identifies the leader, which leads all
- * partitions. As in Kafka, other servers are omitted: from the client's network, an address meant for another network
- * may lead to a different cluster.
+ * As in Kafka, a server is omitted if it has no address for the listener that the client uses. Another listener's
+ * address is no substitute, because on the client's network that address may belong to a different cluster.
  */
 export interface Brokers {
   readonly all: readonly Broker[];
@@ -50,7 +50,7 @@ export interface Brokers {
   readonly voters: readonly number[];
   /** −1 if there is no leader, or if clients cannot reach it. */
   readonly leaderId: number;
-  /** The term of the leader, which is the epoch of all partitions. */
+  /** The leader's Raft term, which is reported as the leader epoch of every partition. */
   readonly term: number;
   readonly clusterId: string;
 }

@@ -193,7 +193,7 @@ export class KafkaCall {
     return { subject: this.subject, access: this.access() };
   }
 
-  /** Resolves when this server has each change that was acknowledged before the request. */
+  /** Resolves once this server has applied every change that the cluster acknowledged before this request arrived. */
   readBarrier(): Promise<void> {
     return (this.#barrier ??= this.topics.readBarrier(this.ending));
   }
@@ -210,7 +210,10 @@ export class KafkaCall {
     );
   }
 
-  /** Converts an exception to an error for the client, without any hint that names a topic the client may not list. */
+  /**
+   * Converts an exception to an error for the client. If the error's hint names a topic that the client has no
+   * permission to list, the hint is removed.
+   */
   shown(caught: unknown): ProglogError {
     const error = ProglogError.from(caught);
     return this.access()?.shown(error) ?? error;

@@ -22,7 +22,7 @@ interface TaggedCodec {
   readonly tag: number;
 }
 
-/** Shared by all messages, and therefore frozen. */
+/** The empty array that all messages share. It is frozen, because modifying it would affect every message. */
 const NO_ELEMENTS: readonly unknown[] = Object.freeze([]);
 
 export type StructCodec = Required<Codec<Struct>>;
@@ -37,7 +37,8 @@ class Reusable {
     if (this.#bytes === undefined || this.#codec !== codec) {
       const writer = new WireWriter();
       codec.write(writer, this);
-      // A copy, because a view would keep one of Node's pooled buffers in memory.
+      // Copy the result of `Buffer.concat`. It can be a view of Node's buffer pool, and caching the view would keep the
+      // whole pooled buffer in memory.
       this.#bytes = new Uint8Array(Buffer.concat(writer.finish()));
       this.#codec = codec;
     }

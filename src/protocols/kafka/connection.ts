@@ -43,7 +43,7 @@ export interface ConnectionOptions {
   readonly number: number;
   /** Closes the connection with RST. */
   readonly reset: () => void;
-  /** Called once when the server closes the connection because of the client. */
+  /** Called once if the server closes the connection to reject the client or one of its requests. */
   readonly onRejected: (reason: string, client: string) => void;
 }
 
@@ -101,8 +101,8 @@ export class KafkaConnection {
   #bytes = 0;
   #timeoutMs: number = limits.kafkaIdleMs;
   /**
-   * The total bytes received and sent when the connection last made progress, and how long it has since been stalled
-   * while holding memory that other requests wait for.
+   * Detects a stalled client. `bytes` is the connection's total traffic when it last made progress. `stalledMs` is how
+   * long the connection has since been holding memory that other requests are waiting for.
    */
   #progress = { bytes: 0, stalledMs: 0 };
   #clientId = "";
@@ -139,7 +139,7 @@ export class KafkaConnection {
     };
     this.#outbox = new ResponseOutbox(socket, () => this.#proceed());
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
-    // Requests that arrived before the client's FIN are still processed.
+    // Keep the socket open after the client's FIN, so that the requests already received can still be processed.
     socket.allowHalfOpen = true;
     socket.on("end", () => {
       this.#state.hasEnded = true;
@@ -187,7 +187,7 @@ export class KafkaConnection {
     else this.#socket.destroy();
   }
 
-  /** Finishes the running requests and then closes the connection, after `timeoutMs` at the latest. */
+  /** Closes the connection once its running requests have finished, or after `timeoutMs`, whichever comes first. */
   drain(timeoutMs: number): void {
     this.#ending.abort();
     this.#proceed();
@@ -247,9 +247,9 @@ export class KafkaConnection {
   }
 
   /**
-   * How many bytes the connection may buffer without reserving pool memory. Before authentication, this covers the
-   * largest request that is allowed. An unauthenticated client therefore cannot tie up pool memory by sending an
-   * incomplete request.
+   * How many bytes the connection may buffer without reserving pool memory. Before authentication, this equals the
+   * maximum request size. An unauthenticated client therefore cannot tie up pool memory by sending an incomplete
+   * request.
    */
   get #aheadBytes(): number {
     return this.#login.isOpen ? limits.kafkaReadAheadBytes : limits.kafkaLoginBytesMax;
@@ -279,9 +279,9 @@ export class KafkaConnection {
   }
 
   /**
-   * Whether the connection may accept another request from its receive buffer. If requests are in flight, the newest of
-   * them must allow pipelining and must have started. Pipelined requests must also use the same API, but `#startLast`
-   * checks that later.
+   * Whether the connection may take another request from its receive buffer. If requests are in flight, this requires
+   * that the newest one has started and allows pipelining. Whether the next request uses the same API, as pipelining
+   * requires, is checked later by `#startLast`.
    */
   get #mayTake(): boolean {
     if (this.#isOver || this.#outbox.isBehind) return false;
@@ -336,8 +336,8 @@ export class KafkaConnection {
   #checkFits(length: number): void {
     const { bytesMax } = this.#options.memory.meter;
     if (length <= bytesMax) return;
-    // The message omits the length, which varies per attempt, because the server logs only a limited number of distinct
-    // messages.
+    // Leave the request's length out of the error text. The server logs only a limited number of distinct messages, and
+    // attempts with different lengths would use up that limit.
     throw invalid(
       `a request exceeds the ${Math.floor(bytesMax)} bytes of memory available for requests: increase the server's memory, or reduce the client's maximum request size`,
     );
@@ -387,7 +387,7 @@ export class KafkaConnection {
     if (this.#exchanges.peek()?.handler !== handler) return false;
     const rejection = this.#rejectionOf(header);
     if (rejection !== undefined) {
-      // Wait until earlier appends have their responses.
+      // Delay the reset until the earlier pipelined requests have their responses.
       if (this.#exchanges.length > 1) return false;
       // Reset the connection (RST) to make the client try another server. No Metadata error code has that effect on all
       // clients, and kafkajs moves on to its next bootstrap server only after a reset.
@@ -465,7 +465,7 @@ export class KafkaConnection {
     exchange.state = "running";
     const { errorCode, authBytes } = await this.#login.authenticate(exchange.frame);
     if (errorCode !== KAFKA_ERROR.none) return undefined;
-    // Length-prefixed bytes have the same encoding as a frame.
+    // A raw SASL response is only a length prefix followed by the token, which is exactly what `writer.bytes` writes.
     const writer = new WireWriter();
     writer.bytes(authBytes, false);
     return writer.finish();
@@ -510,8 +510,8 @@ export class KafkaConnection {
     const reader = new WireReader(exchange.frame);
     decodeRequestHeader(reader);
     const request = handler.decode(reader, header.apiVersion);
-    // Decoding many elements has already used much of this event loop turn. Add an empty entry to the queue in
-    // `long-steps.ts`, so that other large requests find the queue busy and wait for a later turn.
+    // If the request had many elements, decoding it has used much of this event loop turn. Call `ownTurn` only to
+    // occupy the queue in `long-steps.ts`, which makes other large requests wait for a later turn.
     if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn(this.#account.subject);
     const { workBytes } = request;
     if (!memory.tryToWork(workBytes)) return { hasCapacity: false, workBytes };

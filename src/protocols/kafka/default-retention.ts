@@ -46,7 +46,8 @@ export interface RetentionChange {
   /** Overrides for the settings in the request. */
   readonly settings: GivenSettings;
   /**
-   * The limits that the client reset, but that did not get the server's default because it would delete more records.
+   * The retention settings that keep their current value although the client reset them. Applying the server's default
+   * to these settings would have deleted more records.
    */
   readonly kept: readonly string[];
 }

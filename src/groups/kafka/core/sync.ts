@@ -8,7 +8,7 @@ import { rejectParked, syncError, synced } from "./replies.ts";
 import { NO_BYTES } from "./stored.ts";
 import { storeGroup } from "./storing.ts";
 
-/** Heartbeat. The client joins again when it learns of a rebalance. */
+/** Handles a Heartbeat. While a rebalance is being prepared, responds with an error that makes the member rejoin. */
 export function heartbeat(group: GroupContext, event: HeartbeatEvent): void {
   const member = senderOf(group, event);
   const rejection = typeof member === "number" ? member : GROUP_ERROR.none;
@@ -68,7 +68,7 @@ export function endAssignment(
     if (parked !== undefined) group.reply(parked.request, synced(group, member));
     group.renew(member);
   }
-  // Keep the deadline while any member has yet to send SyncGroup.
+  // Cancel the timeout of the sync phase only after every member has sent its SyncGroup request.
   if (isComplete) group.deadlines.delete(PHASE);
 }
 

@@ -36,9 +36,9 @@ interface Row {
    * Undefined if the group has only been used to commit offsets.
    */
   group: Uint8Array | undefined;
-  /** The members of a modern group. */
+  /** The encoded members, if the group uses the modern (KIP-848) protocol. */
   modern: Map<string, Uint8Array> | undefined;
-  /** By topic id, so that the offsets of a deleted topic are found immediately. */
+  /** The group's committed offsets. They are keyed by topic id, so that a deleted topic's offsets are found quickly. */
   readonly offsets: Map<number, OffsetsByPartition>;
   /** The cached keys of `offsets`, cleared when they change. */
   topicIds: readonly number[] | undefined;
@@ -70,9 +70,9 @@ export class GroupTable {
   #rows = new Map<string, Row>();
   #bytes = 0;
   #bytesByOwner = new UsageBySubject();
-  /** The ids of the groups with offsets, by topic. */
+  /** Maps each topic id to the ids of the groups that have committed offsets for that topic. */
   #topics = new Map<number, Set<string>>();
-  /** Unused groups with the time of their last change, oldest first. */
+  /** Maps each group that has neither members nor offsets to the time of its last change. Ordered oldest first. */
   #unused = new Map<Row, number>();
   #unusedBytes = 0;
   /** The append timestamp of the last applied entry. */
@@ -146,7 +146,7 @@ export class GroupTable {
     return row === undefined ? NO_TOPICS : (row.topicIds ??= [...row.offsets.keys()]);
   }
 
-  /** Removes groups without members and offsets. */
+  /** Removes every group that has neither members nor offsets. */
   deleteUnused(): void {
     for (const row of this.#unused.keys()) this.#delete(row);
   }
@@ -193,8 +193,8 @@ export class GroupTable {
    */
   growthTo(groupId: string, entryBytes: number): number {
     const bytes = entryBytes - (this.#rows.get(groupId)?.group?.length ?? 0);
-    // The entry contains the group id as well as the state, so it is about the size of the group's table row without
-    // offsets. A new or unused group is charged for all of it. Any other group has already been charged for its id.
+    // A new or unused group does not count against the quota yet, so the growth is the whole entry: the group id and
+    // the rebalance result. For any other group, subtract the id and the old result, because both are already counted.
     return Math.max(0, this.bytesOf(groupId) === 0 ? entryBytes : bytes - headBytes(groupId));
   }
 
@@ -241,7 +241,7 @@ export class GroupTable {
     this.forgetUnused(entry.appendedAt);
   }
 
-  /** Removes the offsets of deleted topics. Looks at all groups. */
+  /** Removes every group's offsets for the given deleted topics. This scans the whole table. */
   deleteTopics(topicIds: ReadonlySet<number>): void {
     for (const row of this.#rows.values()) {
       const deleted = this.topicIdsOf(row.id).filter((topicId) => topicIds.has(topicId));
@@ -358,8 +358,9 @@ export class GroupTable {
       const { topicId: id, offset } = withSign({ topicId, offset: reader.u64() });
       const committedAt = reader.u64();
       const metadata = reader.text();
-      // Version 0.2.0 treats a stored negative offset as belonging to another topic (see `NEGATIVE_TOPIC_IDS`), so its
-      // snapshot can contain both that offset and a newer regular one for the same partition. Keep the regular one.
+      // Negative offsets are stored under special topic ids (see `NEGATIVE_TOPIC_IDS`), which version 0.2.0 treats as
+      // separate topics. A snapshot from that version can therefore contain both a negative offset and a newer regular
+      // offset for one partition. In that case, ignore the negative offset.
       if (offset < 0 && row.offsets.get(id)?.has(partition) === true) continue;
       this.#store(row, id, partition, { offset, leaderEpoch, metadata, committedAt });
     }
@@ -408,7 +409,10 @@ export class GroupTable {
     else this.#unused.delete(row);
   }
 
-  /** Removes unused groups that have expired or exceed the size limit. `nowMs` is on the same clock as `appendedAt`. */
+  /**
+   * Removes the groups that have been unused for `groupUnusedMs`. Also removes the oldest unused groups while the total
+   * size of unused groups exceeds its limit. `nowMs` must come from the same clock as the entries' `appendedAt`.
+   */
   forgetUnused(nowMs: number): void {
     for (const [row, sinceMs] of this.#unused) {
       const isOld = nowMs - sinceMs >= limits.groupUnusedMs;
@@ -430,7 +434,8 @@ export class GroupTable {
       this.#topics.set(topicId, (this.#topics.get(topicId) ?? new Set<string>()).add(row.id));
     }
     const known = partitions.get(partition);
-    // An existing partition keeps its place in the map, so a listing that spans turns does not return it twice.
+    // Overwrite the map entry in place. Deleting and reinserting it would move the partition to the end of the map, and
+    // a suspended iteration over the offsets could then return the partition twice.
     partitions.set(partition, stored);
     row.bytes +=
       offsetBytes(stored.metadata) - (known === undefined ? 0 : offsetBytes(known.metadata));

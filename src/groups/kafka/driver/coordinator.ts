@@ -158,7 +158,7 @@ export class Coordinator {
     this.#state.follow();
   }
 
-  /** The committed offsets; undefined while this server does not coordinate. */
+  /** The stored groups and their committed offsets. Undefined while this server is not the active coordinator. */
   get table(): GroupTable | undefined {
     return this.#log?.table;
   }
@@ -171,8 +171,8 @@ export class Coordinator {
   }
 
   /**
-   * Sets the callback for when this server becomes the leader. The only listener is the Kafka server, which itself
-   * depends on this object.
+   * Sets the callback that runs when this server becomes the leader. The callback cannot be a constructor option,
+   * because the Kafka server, which supplies it, is created with this coordinator.
    */
   onElected(listener: () => void): void {
     this.#onElected = listener;
@@ -261,7 +261,7 @@ export class Coordinator {
     await this.#raisingLevel;
   }
 
-  /** Lookups about modern groups. */
+  /** The query methods for groups that use the modern (KIP-848) protocol. */
   get modern(): Pick<Groups, "describeModern" | "modernBytesOf" | "fetchErrorOf"> {
     this.#forgetUnused();
     return this.#groups;
@@ -304,7 +304,7 @@ export class Coordinator {
     return this.#lastCommits.get(groupId);
   }
 
-  /** Whether a Kafka group has this name. Only valid while there is a `table`. */
+  /** Whether a Kafka group has this name. The result is valid only while the groups are loaded (`table` is defined). */
   has(groupId: string): boolean {
     this.#forgetUnused();
     return this.#groups.has(groupId);
@@ -355,8 +355,8 @@ export class Coordinator {
     if (access === undefined) return true;
     await access.prepareFor({ topics: this.#claimsOf(groupId)?.topics ?? [] });
     const claims = this.#claimsOf(groupId);
-    // Another client can become the owner of a group that is not reserved (see `GroupUse.isTaken`). For such a group,
-    // check the permissions as if this client were already the owner.
+    // If the group is not reserved for its current owner (see `GroupUse.isTaken`), this client could take over the
+    // ownership. So check the permissions as if this client already owned the group.
     const isFree = claims?.isTaken === false;
     return access.allowsToSee(isFree ? { ...claims, owner: access.caller.subject } : claims);
   }
@@ -557,7 +557,7 @@ export class Coordinator {
     if (usage !== undefined && usage.offsetsRatio >= 1) this.#warnOfFullTable(usage.subject);
   }
 
-  /** Warns once per leadership. */
+  /** Logs that a client has used up its quota for committed offsets. Logs once, until the groups are reloaded. */
   #warnOfFullTable(subject: string | undefined): void {
     if (this.#log === undefined || this.#hasWarnedOfFullTable) return;
     this.#hasWarnedOfFullTable = true;

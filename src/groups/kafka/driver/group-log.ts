@@ -67,8 +67,8 @@ export class GroupLog {
   #writingTable: Promise<boolean> | undefined;
   #hasIgnored = false;
   /**
-   * Links the appends that are in flight: once one fails, the later ones in the same stream are rejected too, and none
-   * is retried automatically. A new stream starts whenever no append is in flight.
+   * Passed to the log with each append. Once an append fails, the log rejects all later appends that have the same
+   * stream object, and does not retry any of them. The object is replaced whenever no append is in flight.
    */
   #stream: AppendStream = {};
   readonly #phases = new Phases<"own" | "transactions">();
@@ -153,8 +153,9 @@ export class GroupLog {
           "",
           this.#over,
         ));
-      // If this server was deposed, these records may come from the new coordinator. Advancing `#next` past them would
-      // make this server's expected offset match again, so its stale appends would be accepted.
+      // Stop if this server was deposed during the read, because the new coordinator may have written these records.
+      // Applying them would advance `#next`, the expected offset of this server's appends, to the end of the topic. The
+      // log would then accept appends from this deposed coordinator.
       if (this.#over.aborted || !topics.isLeading) throw notCoordinating();
       for (const { key, ...entry } of recordsOf(batches)) {
         if (key === "" && entry.offset >= this.#next) this.#apply(entry);
@@ -182,9 +183,9 @@ export class GroupLog {
     // event loop turn, so that no entry is between those two steps.
     await nextTurn();
     this.#over.throwIfAborted();
-    // The snapshot covers all records below `from`. It does not include in-flight entries, so if there are any, stop at
-    // `#applied`. Otherwise use `#next`: snapshot records do not advance `#applied`, so with `#applied`, a previous
-    // snapshot at the end of the topic would not be deleted.
+    // The snapshot replaces all records below `from`. In-flight entries are not in the table yet and must be kept, so
+    // if there are any, `from` is `#applied`. Otherwise `from` is `#next`, the end of the topic. This also deletes a
+    // previous snapshot at the end of the topic, whose records do not advance `#applied`.
     const from = this.#inFlight === 0 ? this.#next : this.#applied;
     const encoded = this.table.encode();
     const count = Math.ceil(encoded.length / groupLimits.groupEntryBytesMax);
@@ -201,7 +202,10 @@ export class GroupLog {
     );
   }
 
-  /** Drops the offsets of deleted topics. They never apply to a recreated topic, which has a new id. */
+  /**
+   * Removes the committed offsets of deleted topics. A topic that is recreated under the same name gets a new id, so it
+   * could never use those offsets.
+   */
   forgetDeletedTopics(): void {
     const isDeleted = (id: number): boolean => this.#options.topics.withId(id) === undefined;
     const deleted = new Set([...this.table.topicIds].filter(isDeleted));

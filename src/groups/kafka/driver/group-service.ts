@@ -29,8 +29,9 @@ export class GroupService {
   }
 
   /**
-   * Starts a permanent coordinator, which is active whenever this server is the leader. Call this only if Kafka clients
-   * can connect to this server, because their sessions would otherwise expire.
+   * Starts a permanent coordinator, which is active whenever this server is the leader. Do not call this on a server
+   * that Kafka clients cannot connect to: the coordinator would receive no heartbeats, and expire all members'
+   * sessions.
    */
   start(): Coordinator {
     assert(this.#running === undefined, "the coordinator starts once");
@@ -58,12 +59,13 @@ export class GroupService {
   }
 
   /**
-   * Whether a Kafka group has this name. Native consumers reserve the name in their own table before calling this, so
-   * the two kinds of group cannot both take it. Rejects with `NOT_LEADER`.
+   * Whether a Kafka group has this name. A new native consumer group reserves its name before this check, so that a
+   * Kafka group cannot take the name right after the check. Rejects with `NOT_LEADER` if this server is not the leader.
    */
   isKafkaGroup(name: string): Promise<boolean> {
     return this.use(async ({ coordinator, table }) => {
-      // The name is also in use if an open transaction has offsets for it, because its commit can create the group.
+      // Committing a transaction that contains offsets for this group name can create the group. So treat the name as
+      // taken while such a transaction is open.
       const pending = await coordinator.transactions.pendingIn(new Set([name]));
       if (coordinator.table !== table) throw notCoordinating();
       return pending.size > 0 || coordinator.has(name);
@@ -101,7 +103,7 @@ export class GroupService {
     }
   }
 
-  /** Rejects the requests that wait for other members, and stops coordinating. */
+  /** Closes the permanent coordinator, if any. Requests that are waiting for other group members are rejected. */
   close(): void {
     this.#running?.close();
   }

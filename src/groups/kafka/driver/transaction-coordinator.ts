@@ -48,9 +48,11 @@ export class TransactionCoordinator {
   /** For each transactional id with requests in progress, a promise that resolves when its last queued request ends. */
   readonly #lastRequests = new Map<string, Promise<unknown>>();
   /**
-   * Offsets entries that must count as pending although `#transactions` may not list them. This covers two periods:
-   * from the group's acceptance until the entry is in the log, and from the start of the transaction's commit until the
-   * entry is applied to the group table.
+   * Encoded offset commits that are pending, although `#transactions` may not list them. An offset commit is in this
+   * set during two periods:
+   *
+   * - after the group has accepted the offsets, until they are stored in the log as part of the transaction;
+   * - after the transaction has started to commit, until the offsets are applied to the group table.
    */
   readonly #inTransit = new Set<Uint8Array>();
   readonly #claims = new WeakMap<Uint8Array, Claim>();
@@ -120,7 +122,7 @@ export class TransactionCoordinator {
     return [...(this.#topicIdsByGroup.get(groupId) ?? [])];
   }
 
-  /** Ends a transaction. When a commit resolves, its offsets are in the group table. */
+  /** Commits or aborts a transaction. A commit resolves only after the transaction's offsets are in the group table. */
   end(request: EndTransaction, call: TransactionCall): Promise<ProducerIdentity> {
     const { transactionalId, producer, commit } = request;
     const end = this.#inThisTerm(() => this.#transactions.end(request, call));
@@ -138,8 +140,9 @@ export class TransactionCoordinator {
   }
 
   /**
-   * Returns the partitions for which unfinished transactions have offsets, by group. Groups without any are omitted.
-   * Also waits until the group table contains the offsets of all transactions that committed before this call.
+   * Maps each of the given groups to the partitions for which an unfinished transaction contains an offset commit.
+   * Groups with no such partitions are omitted. Before resolving, waits until the group table contains the offsets of
+   * all transactions that committed before this call.
    */
   async pendingIn(groupIds: ReadonlySet<string>): Promise<Map<string, GroupPartition[]>> {
     const pending = new Map<string, GroupPartition[]>();
@@ -172,8 +175,9 @@ export class TransactionCoordinator {
   }
 
   /**
-   * Wraps `run` so that it fails with `NOT_LEADER` unless this server still leads in the term in which `run` was
-   * wrapped. An election closes the existing client connections, and requests queued from them must not run afterwards.
+   * Returns a function that calls `run` only if this server is still the leader in the current term, and otherwise
+   * rejects with `NOT_LEADER`. Client connections are closed after an election, and a request that is still queued from
+   * a closed connection must not run in the new term.
    */
   #inThisTerm<Result>(run: () => Promise<Result>): () => Promise<Result> {
     const term = this.#groups.term();
@@ -184,7 +188,8 @@ export class TransactionCoordinator {
   }
 
   /**
-   * Serializes requests per transactional id. The queues are bounded, as each connection has one request in progress.
+   * Runs `request` after all earlier requests for the same transactional id have finished. The queue needs no size
+   * limit, because each connection has at most one of these requests in progress.
    */
   #exclusively<Result>(
     { transactionalId }: { readonly transactionalId: string },

@@ -13,7 +13,10 @@ import { responseSchemaOf, bodyOf, valueOf } from "./messages.ts";
 import { inQuery, NOT_APPENDED, operation, ref, TEXT } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
-/** Generated clients depend on these operation and schema names. An empty name means that the schema is inlined. */
+/**
+ * Maps method and message names to the OpenAPI names under which they were released, because generated clients depend
+ * on those names. An empty string means that the message's schema is inlined.
+ */
 const RELEASED_NAMES: Readonly<Record<string, string>> = {
   GetServerStatus: "getStatus",
   ListReaders: "getTopicReaders",

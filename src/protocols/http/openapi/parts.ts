@@ -35,7 +35,7 @@ export const NOT_APPENDED: Json = {
   [NOT_APPENDED_HEADER]: { $ref: "#/components/headers/NotAppended" },
 };
 
-/** Errors that any request may get, in addition to its own. */
+/** The error statuses that every operation can return. An operation may list further statuses. */
 const COMMON_ERRORS: Readonly<Record<string, string>> = {
   400: "The request is invalid. The message says why.",
   401: "The client has no certificate or password that identifies it.",

@@ -42,7 +42,7 @@ export const SEARCH_SCHEMAS: Json = {
   SearchPage: responseSchemaOf("SearchResponse", { from: OFFSETS, to: OFFSETS, end: OFFSETS }),
 };
 
-/** `parameters` select the topic and its partitions. */
+/** Builds the OpenAPI operation for searches. `parameters` are the query parameters for the topic and partitions. */
 export function searchOperation(parameters: readonly unknown[]): Json {
   return operation("searchRecords", {
     tag: "Records",

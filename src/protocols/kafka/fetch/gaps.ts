@@ -19,7 +19,7 @@ import { WORKAROUNDS } from "#server/service";
 import type { KafkaClientTraits } from "#server/service";
 import * as limits from "../limits.ts";
 
-/** Producer ids begin at 1, so no real producer has this id. */
+/** The producer identity for the commit markers built here. Real producer ids start at 1, so it matches no producer. */
 const NO_PRODUCER = { id: 0, epoch: 0 };
 const CRC_AT = BATCH_CRC_START - 4;
 const LAST_OFFSET_DELTA_AT = 23;

@@ -50,8 +50,8 @@ interface UncoveredGap {
 }
 
 /**
- * Gaps for which no substitute batch (`GapCover`) could be built, so that the client's position stays at `from`. When
- * the client fetches `from` again, the server starts reading at `to` instead of scanning the gap again.
+ * The offset gaps past which a client could not be advanced, because no substitute batch (`GapCover`) could be built.
+ * Such a client keeps fetching the offset `from`. The server then starts reading at `to` instead of rescanning the gap.
  */
 const uncoveredGaps = new WeakMap<WatchedPartition, UncoveredGap>();
 
@@ -271,8 +271,9 @@ export class PartitionRead {
     if (!isGapBatch(last)) return kept;
     const cover = gapCoverFor(this.#context.client.traits, this.#context.isolation);
     if (cover === "marker") return [...kept, markerFor(last)];
-    // The other two kinds of substitute batch rely on the client discarding records before its fetch offset, so they
-    // must be the partition's first batch in a response. If other batches come first, leave the gap to the next fetch.
+    // A "hidden marker" or "previous batch" contains records below the fetch offset, which the client must discard.
+    // That works only for the partition's first batch in a response. If the response has earlier batches, stop here,
+    // and let the next fetch handle the gap.
     if (kept.length > 0 || this.#bytes > 0) {
       this.close();
       return kept;
@@ -282,7 +283,8 @@ export class PartitionRead {
       return [hiddenMarkerFor(last, this.#from)];
     }
     const previous = await this.#previousBatch().catch((error: unknown) => {
-      // The client did not ask for that batch, so its fetch must not fail if the batch is deleted, damaged or cold.
+      // The previous batch is needed only to cover the gap. Do not fail the fetch if that batch was deleted, is
+      // damaged, or exists only in the archive.
       if (error instanceof ProglogError || error instanceof ColdRead) return undefined;
       throw error;
     });
@@ -386,7 +388,10 @@ export class PartitionRead {
     return { bytes, leftOut: batches[count] };
   }
 
-  /** Ends this read, because the next batch exceeds the partition's limit or must begin a new response. */
+  /**
+   * Stops adding this partition's batches to the response. Called if the next batch would exceed the partition's byte
+   * limit, or can only be sent as the first batch of a response.
+   */
   close(): void {
     this.#isOver = true;
     this.#isAtLimit = true;
@@ -425,7 +430,8 @@ export class PartitionRead {
     const isDeleted = this.#log !== undefined && ends === undefined;
     const errorCode = isDeleted ? KAFKA_ERROR.unknownTopicOrPartition : this.errorCode;
     if (ends === undefined || errorCode !== KAFKA_ERROR.none) {
-      // Drop the read-ahead, because the client may have lost its permission, or this server its leadership.
+      // Discard all prefetched batches. The error may mean that the client has lost its permission, or that this server
+      // is no longer the leader.
       this.#context.ahead.clear();
       return { partitionIndex, errorCode, highWatermark: -1, abortedTransactions, records: NONE };
     }

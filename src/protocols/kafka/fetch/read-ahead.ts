@@ -191,7 +191,10 @@ export class ReadAhead {
     this.#isReading = false;
   }
 
-  /** Starts as many reads of the next topic as fit into memory, in partition order, which is their order on disk. */
+  /**
+   * Starts the next queued read-aheads that belong to one topic, as many as the memory limit allows. They start in
+   * partition order, because that is the order of their data on disk.
+   */
   #beginReads(): Promise<void>[] {
     const ranges: Range[] = [];
     let reserved = 0;

@@ -158,7 +158,9 @@ export class Lab {
     this.nowMs = untilMs;
   }
 
-  /** Another server takes over with what was committed. */
+  /**
+   * Simulates a leader change: discards the uncommitted entries, and starts a new `Groups` from the committed table.
+   */
   changeLeader(): void {
     this.act(this.groups.deposed(this.nowMs));
     this.entries.length = 0;
