@@ -61,7 +61,7 @@ export interface GroupProgress {
 /** The progress of each group of a topic. */
 export type ProgressLookup = (topic: TopicState, partition: number) => readonly GroupProgress[];
 
-/** What the leader's retention needs from the consumer groups. */
+/** Gives retention on the leader access to consumer group progress, so that it can keep unfinished records. */
 export interface RetentionGuard {
   /**
    * Returns the consumer groups' progress, for planning which records to delete. It is only an estimate, because it may

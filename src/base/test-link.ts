@@ -16,7 +16,7 @@ export const TEST_SEAM: unique symbol = Symbol("the seam of a test server");
 
 const SERVERS = Symbol.for("proglog.testServers.1");
 
-/** A running worker, as a test server sees it. */
+/** The interface through which a test server inspects and controls a running worker. */
 export interface LinkedWorker {
   readonly topic: string;
   readonly group: string;
@@ -36,7 +36,7 @@ export interface LinkedWorker {
   resume(): void;
 }
 
-/** An open table, as a test server sees it. */
+/** The interface through which a test server inspects and syncs a client's open table. */
 export interface LinkedTable {
   readonly topic: string;
   /** The next offset of each partition. */
@@ -44,7 +44,7 @@ export interface LinkedTable {
   sync(): Promise<void>;
 }
 
-/** A test server, as its clients see it. */
+/** The interface through which clients call a test server in the same process. */
 export interface LinkedServer {
   readonly resets: number;
   readonly workers: Set<LinkedWorker>;
@@ -52,7 +52,7 @@ export interface LinkedServer {
   readonly tables?: Set<LinkedTable>;
   /** Called with what a handler has thrown. */
   readonly onThrown?: (thrown: unknown) => void;
-  /** Called with a worker's error that no `onError` has handled. Missing before release 0.7.0. */
+  /** Receives worker errors that no `onError` listener has handled. Test servers before 0.7.0 lack this callback. */
   readonly onUnhandled?: (worker: string, error: unknown, describe: () => string) => void;
   /** Returns the test server's time, if its `fakeDate` option is set. proglog's own code still sees the real `Date`. */
   readonly fakeNow?: (() => number) | undefined;

@@ -23,7 +23,7 @@ export function settingOf(settings: TopicSettings, name: EffectiveSettingName): 
   return settings[name] ?? EFFECTIVE_SETTINGS[name].fallback;
 }
 
-/** How much of a partition is kept; −1 keeps everything. */
+/** The age and size limits for each partition of a topic. A value of −1 disables that limit. */
 export interface TopicRetentionRule {
   readonly retentionMs: number;
   readonly retentionBytes: number;
@@ -77,8 +77,8 @@ export function skipsErased(settings: TopicSettings = {}): boolean {
 export const SCHEMA_VALIDATION = "schema.validation";
 
 /**
- * The record parts that are validated against their schemas; undefined if there are none. Earlier releases stored any
- * string under this name, so an invalid value is ignored.
+ * Returns which parts of a record (key, value) need schema validation, or undefined if validation is off. An invalid
+ * `schema.validation` setting is ignored, because earlier releases accepted any value for it.
  */
 export function validatedParts(
   settings: TopicSettings | undefined,
@@ -100,7 +100,7 @@ export function recordLimitOf(settings: TopicSettings | undefined): number {
   return bytes > recordBytesMax ? Math.min(bytes, largeRecordBytesMax) : recordBytesMax;
 }
 
-/** The items of a list, as Kafka reads them: without spaces around them, and each once. */
+/** Splits a comma-separated setting as Kafka does: trims each item, and drops duplicates. */
 export function settingItems(list: string): string[] {
   if (list.trim() === "") return [];
   return [...new Set(list.split(",").map((item) => item.trim()))];
@@ -305,7 +305,7 @@ export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, Effective
   ...COMPACTION_SETTINGS,
 };
 
-/** A `Map`, because names from clients can collide with the properties of `Object.prototype`. */
+/** The implemented settings by name. With a plain object, a client-supplied name like `toString` would match. */
 const BY_NAME: ReadonlyMap<string, EffectiveSetting> = new Map(Object.entries(EFFECTIVE_SETTINGS));
 
 /** The other settings of a topic in Kafka 4.4. They are only stored and shown, because Kafka's tools set them. */
@@ -341,7 +341,7 @@ const STORED_SETTINGS = [
 ] as const;
 export type StoredSettingName = (typeof STORED_SETTINGS)[number];
 
-/** The names of all known settings, with an effect or without, in alphabetical order. */
+/** Returns the names of all known topic settings in alphabetical order, including those that proglog only stores. */
 export function topicSettingNames(): (EffectiveSettingName | StoredSettingName)[] {
   const effective = Object.keys(EFFECTIVE_SETTINGS) as EffectiveSettingName[];
   return [...effective, ...STORED_SETTINGS].sort();
@@ -516,8 +516,9 @@ export function settingsToStore(settings: TopicSettings): TopicSettings {
 }
 
 /**
- * Reverses `settingsToStore`. If a stored substitute no longer matches the exact value saved with it, release 0.2.0 has
- * changed the setting since. The outdated exact value is then dropped.
+ * Reverses `settingsToStore`, which stores some settings twice: as the exact value, and as a substitute that release
+ * 0.2.0 accepts. If the two no longer correspond, a 0.2.0 server has since changed the setting. Its value is then kept,
+ * and the outdated exact value is dropped.
  */
 export function settingsFromStore(stored: TopicSettings): TopicSettings {
   let settings = stored;

@@ -102,7 +102,10 @@ export function delayedTopicSettings(owner: string): TopicSettings {
   };
 }
 
-/** Applying these settings to an internal delayed-record topic raises the log's feature level to `OVERLAP_LEVEL`. */
+/**
+ * Applying these settings to an internal topic that stores delayed records raises the log's feature level to
+ * `OVERLAP_LEVEL`. Schedules need that level in order to use the `overlap` option.
+ */
 export const OVERLAP_SETTINGS: TopicSettings = { [STATE_SETTING]: "delayed-with-overlap" };
 
 export function allowsOverlap(settings: TopicSettings): boolean {
@@ -138,7 +141,7 @@ function isReservedLater(name: string): boolean {
   );
 }
 
-/** What an internal topic stores, and the command that changes it. For messages. */
+/** Returns text for messages about an internal topic: what it stores, and which CLI command manages that data. */
 export function internalContentOf(name: string): { what: string; command: string } {
   if (sourceIdOfDelayed(name) !== undefined) {
     return { what: "delayed records", command: "produce() and cancel() on the target topic" };
@@ -173,7 +176,7 @@ export type TopicSettings = Readonly<Record<string, string>>;
 /** Identifies a partition by topic name and partition number. */
 export interface TopicPartition {
   readonly topic: string;
-  /** From 0. */
+  /** The partition number, starting at 0. */
   readonly partition: number;
 }
 
@@ -210,7 +213,7 @@ export function deferredUntilOf({ partitions }: TopicInfo): number | undefined {
 
 /** A server's progress in reclaiming the disk space of removed and erased records. */
 export interface ReclaimStatus {
-  /** The disk space that these records still use, and that the server will reclaim. */
+  /** The disk space that removed and erased records still occupy, and that the server will free. */
   readonly reclaimableBytes: number;
   /** The disk space already freed within the log's current segments. Deleted segments are not counted. */
   readonly reclaimedBytes: number;
@@ -318,7 +321,10 @@ export function otherPartitionCount(topic: string, placedFor: number, count: num
   );
 }
 
-/** The present number of partitions, if the error is an `otherPartitionCount` for `topic`. */
+/**
+ * Extracts the actual partition count of `topic` from an error created by `otherPartitionCount`. Returns undefined for
+ * any other error.
+ */
 export function partitionCountIn(error: unknown, topic: string): number | undefined {
   if (!hasCode(error, "UNKNOWN_LOG") || error.details["placed_for"] === undefined) return undefined;
   const count = Number(error.details["partitions"]);

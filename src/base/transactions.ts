@@ -36,12 +36,12 @@ export interface MarkerOptions {
   readonly result: TransactionResult;
   readonly producer: ProducerIdentity;
   readonly offset: number;
-  /** The term of the entry. */
+  /** The Raft term of the log entry that contains the marker. */
   readonly leaderEpoch: number;
   readonly timestampMs: number;
 }
 
-/** The size of every marker. */
+/** The size of a transaction marker, which is the same for commits and aborts. */
 export const MARKER_BYTES: number = BATCH_OVERHEAD_BYTES + 17;
 const BASE_SEQUENCE_AT = 53;
 /**

@@ -61,7 +61,7 @@ export function backoffMs(failures: number, msMin: number, msMax: number): numbe
   return Math.min(msMax, msMin * 2 ** Math.min(Math.max(0, failures - 1), DOUBLINGS_MAX));
 }
 
-/** Keeps the process alive, which the timers of a `Clock` do not, until the returned function is called. */
+/** Keeps the process from exiting until the returned function is called. A pending `Clock` timer does not do that. */
 export function keepAlive(): () => void {
   const timer = setInterval(() => undefined, timerMsMax);
   return () => clearInterval(timer);

@@ -34,7 +34,7 @@ export function addAgentOptions(
       `--${keyOf(name)} ${argument}`,
       `${setting.description} (default: ${text})`,
     );
-    // A list can be given in one flag or in several.
+    // If a flag that takes a list is repeated, combine its values.
     if (LISTS.includes(argument)) option.argParser(joinLists);
     if (!usual.includes(name)) option.helpGroup(OTHER_SETTINGS);
     command.addOption(option);
@@ -45,7 +45,7 @@ export function isAgentFlag(flag: string): boolean {
   return ["configFile", ...NAMES].some((name) => flag === `--${keyOf(name)}`);
 }
 
-/** Placeholders of the flags that take lists. */
+/** A flag takes a list if its argument is shown in the help as one of these placeholders. */
 const LISTS: readonly string[] = ["<origins>", "<hosts>", "<addresses>", "<keys>"];
 
 function joinLists(value: string, before: string | undefined): string {

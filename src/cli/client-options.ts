@@ -155,7 +155,7 @@ export function topicName(text: string): string {
   return text;
 }
 
-/** The client's handle for the selected topic and partition. */
+/** Returns the `Topic` that the `--topic` and `--partition` options select. */
 export function topicOf(client: Client, { topic, partition }: TopicChoice, create = false): Topic {
   // Select partition 0 explicitly. Otherwise the client library would warn that the topic has more partitions, which
   // would duplicate the CLI's own warning.
@@ -177,8 +177,8 @@ export function serverAddress(text: string): string {
 }
 
 /**
- * The address from the flag, else from the variable, else the default. An empty variable counts as not set. An empty
- * flag is an error, because it usually means that a variable of a script is not set.
+ * Returns the server address from `--address`, `PROGLOG_ADDRESS` or the default, in that order. An empty environment
+ * variable counts as unset. An empty `--address` is an error, because it usually comes from an unset shell variable.
  */
 export function addressOf({ env }: Context, options: ClientOptions): string {
   return options.address ?? variable(env, "PROGLOG_ADDRESS") ?? ADDRESS;
@@ -312,7 +312,10 @@ function tlsOf({ env }: Context, options: ConnectionOptions): ClientTls | undefi
 /** Caches passwords by file. A pipe can be read only once, and a command may open several clients. */
 const passwords = new WeakMap<Context, Map<string, string>>();
 
-/** No flag takes the password itself, because all users of a machine can read the arguments of a process. */
+/**
+ * Returns the username and the password, which comes from `--password-file` or `PROGLOG_PASSWORD`. There is no
+ * `--password` flag, because every user of a machine can read a process's arguments.
+ */
 function passwordOf(context: Context, options: ConnectionOptions): PasswordOptions {
   const { env } = context;
   const { passwordFile, username = variable(env, "PROGLOG_USERNAME") } = options;

@@ -15,7 +15,10 @@ export interface GroupChoice extends ClientOptions, PartitionsChoice {
   readonly keySeparator?: string;
 }
 
-/** `consume --group`. A record is finished only after its output line is flushed to the operating system. */
+/**
+ * Implements `consume --group`. Each record is acknowledged to the consumer group only after its output line has been
+ * flushed to the operating system.
+ */
 export async function consumeGroup(
   context: Context,
   group: string,
@@ -61,7 +64,10 @@ export async function consumeGroup(
   if (!follow) signal.throwIfAborted();
 }
 
-/** Resolves the start position. This also fails fast on a wrong address, which a consumer would keep retrying. */
+/**
+ * Returns the consumer's start position. It always contacts the server, so that a wrong address fails the command here.
+ * The consumer itself would keep retrying.
+ */
 async function startOf(
   log: WholeTopic,
   { from, follow }: GroupChoice,

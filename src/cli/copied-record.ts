@@ -30,8 +30,9 @@ export function isOversized(record: RecordInput): boolean {
 }
 
 /**
- * Builds a batch for an oversized record. Above `recordLimit`, the target accepts the record only in a compressed
- * batch, which the server does not inspect. Throws `RECORD_TOO_LARGE`, prefixed with `where`, if it still does not fit.
+ * Builds a batch for an oversized record. If the record exceeds `recordLimit` or the header limit, the batch is
+ * compressed with lz4, because the server does not check individual records in such batches. Throws `RECORD_TOO_LARGE`,
+ * with `where` as the message prefix, if the record is too large even for that.
  */
 export function oversizedBatch(
   record: RecordInput,

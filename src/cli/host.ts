@@ -1,6 +1,6 @@
 import type { Readable, Writable } from "node:stream";
 
-/** Termination signals. `SIGHUP`: its terminal was closed. `SIGBREAK`: Ctrl-Break on Windows. */
+/** The signals that stop a command. `SIGHUP` means that the terminal was closed; `SIGBREAK` is Windows' Ctrl-Break. */
 export type EndSignal = "SIGINT" | "SIGBREAK" | "SIGTERM" | "SIGHUP";
 
 /** The environment in which a command line runs: the process, or a test. */

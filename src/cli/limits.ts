@@ -14,11 +14,11 @@ export const exportMarkBytesMax: number = 8 * topicSettingsBytesMax;
  */
 export const exportPartitionsMax: number = 2 * partitionsMax;
 /**
- * The maximum number of reads of one partition in an export. A further read is needed whenever compaction has advanced
- * past the export's end offset, because keys could otherwise be missing.
+ * The maximum number of read passes over one partition in an export. If compaction passes the export's end offset, a
+ * key's only remaining record may lie beyond that offset, so another pass must read the newer records.
  */
 export const exportReadsMax = 8;
-/** The partitions that an export reads concurrently. */
+/** The maximum number of partitions that an export reads concurrently. */
 export const exportConcurrentPartitionsMax = 32;
 /**
  * How much output an export may buffer for the partitions that it reads ahead, in memory and in a temporary file. The

@@ -3,7 +3,7 @@ import * as baseLimits from "../base/limits.ts";
 
 const NEWLINE = 0x0a;
 const RETURN = 0x0d;
-/** The longest JSON line of a record: each byte can become an escape of six characters. */
+/** The maximum size of a record as a JSON line. In the worst case, each byte is escaped as `\u00XX`. */
 export const JSON_LINE_BYTES_MAX: number = 6 * baseLimits.recordBytesMax + 64 * 1024;
 /** Initial size of the buffer for an incomplete line. */
 const BEGINNING_BYTES_MIN = 1024;

@@ -19,6 +19,7 @@
 import { takeProcess } from "./process-host.ts";
 
 const host = takeProcess();
-// Loaded after the signal handlers are set: until then, SIGHUP would end a server that was started with `nohup`.
+// Load the program only after `takeProcess` has installed the signal handlers. Otherwise, a SIGHUP during loading would
+// kill the server, even under `nohup`.
 const { main } = await import("./program.ts");
 process.exitCode = await main(process.argv.slice(2), host);

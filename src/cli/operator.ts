@@ -26,7 +26,7 @@ export interface OperatorContext extends Context {
   readonly ask: Ask;
 }
 
-/** Adds a subcommand that contacts a server. `words` are its arguments. */
+/** Adds a subcommand that contacts a server. `work` receives the subcommand's positional arguments as `words`. */
 export type AddCommand<Options> = (
   usage: string,
   description: string,

@@ -1,4 +1,4 @@
-/** The subcommands of `topic` for delayed records and schedules, and what other commands say about them. */
+/** The `topic` subcommands for delayed records and schedules, and helpers that let other commands report on them. */
 import { isUtf8 } from "node:buffer";
 import { type Command, Option } from "commander";
 import {
@@ -171,7 +171,7 @@ async function reschedule(
   else context.print({ topic: name, rescheduled: id }, `${printable(id)} was rescheduled`);
 }
 
-/** Succeeds even if the id is not pending, because scripts retry the command. */
+/** Cancels a delayed record or schedule. It succeeds even if none has this id, so that scripts can safely retry. */
 async function cancel(
   context: Context,
   options: PendingOptions,

@@ -27,7 +27,10 @@ export interface Context {
   readonly pid: number;
   /** Opens standard input at the first call. */
   readonly stdin: () => Readable;
-  /** From now on, `signal` is aborted as soon as standard output has no reader, even while nothing is written. */
+  /**
+   * Starts watching stdout, and aborts `signal` as soon as the reading process closes the pipe. Without this call, a
+   * closed pipe is detected only at the next write.
+   */
   readonly endWithReader: () => void;
   /** Prints an error on standard error; returns its exit code. */
   readonly report: (caught: unknown) => number;
@@ -103,8 +106,8 @@ async function outcomeOf(
 }
 
 /**
- * Node exits only after its output is flushed. If nothing reads stderr, a server would never exit, so the remaining
- * lines are dropped after `limits.lastLinesTimeoutMs`.
+ * Waits up to `limits.lastLinesTimeoutMs` for stderr to drain, and forces the process to exit if it does not. Node
+ * waits for pending output, so the process would otherwise hang forever if nothing reads stderr.
  */
 async function finishStandardError(host: Host, exitCode: number): Promise<void> {
   const { stderr } = host;

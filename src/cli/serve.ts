@@ -75,7 +75,7 @@ export function sayVariables(
   if (consoleUrl !== undefined) terminal.say(`to connect as root from a browser: ${browser}`);
 }
 
-/** The address for a client on this machine. Certificates have the name localhost, but not 0.0.0.0 or ::. */
+/** Replaces a wildcard bind address with `localhost`, because certificates are not valid for `0.0.0.0` or `::`. */
 function local(address: string): string {
   return address.replace(/^(?:0\.0\.0\.0|\[::\]):/, "localhost:");
 }

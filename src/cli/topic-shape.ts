@@ -137,8 +137,9 @@ export function noticeOfDefault(
 }
 
 /**
- * The shape with which to create a copy of a topic. It is compacted only if the original is. Invalid settings stored by
- * release 0.2.0 are dropped, because a new topic would reject them.
+ * Returns the name, partition count and settings for creating a copy of a topic. Compaction is enabled on the copy only
+ * if it is enabled on the original. Invalid settings stored by release 0.2.0 are dropped, because they would make the
+ * creation fail.
  */
 export function creatable(context: Context, original: TopicShape): TopicShape {
   const { name, partitions } = original;

@@ -53,7 +53,7 @@ export function usageError(
   return lines.map((line) => `${printable(line)}\n`).join("");
 }
 
-/** Names the first extra argument, which Commander's message only counts. */
+/** Returns a hint that quotes the first unexpected argument. Commander's error gives only the number of arguments. */
 function extraArgumentHint(sentence: string, program: Command): string | undefined {
   const [name = ""] = program.args;
   if (!sentence.startsWith("proglog: too many arguments")) return undefined;
@@ -75,14 +75,17 @@ function invokedCommand(command: Command): Command {
   return subcommand === undefined ? command : invokedCommand(subcommand);
 }
 
-/** In kcat, a negative offset counts from the end. */
+/** Suggests `--last` if `--from` is negative, which is how kcat users ask for the last records. */
 function negativeOffsetHint(sentence: string, program: Command): string | undefined {
   const count = /^proglog: option '--from <position>' argument '-(\d+)'/.exec(sentence)?.[1];
   if (count === undefined || program.args[0] !== "consume") return undefined;
   return `(To count back from the end, use --last ${count})`;
 }
 
-/** Commander stops at the first mistake, but a line copied from a Kafka tool has several, so each gets its hint. */
+/**
+ * Returns a hint for each argument that belongs to a Kafka tool. Commander reports only the first invalid argument, but
+ * a command line copied from such a tool usually has several.
+ */
 function kafkaHints(program: Command, args: readonly string[]): Map<string, string> {
   const hints = new Map<string, string>();
   const path: string[] = [];

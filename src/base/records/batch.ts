@@ -273,7 +273,7 @@ export function isEmptiedBatch(batch: Uint8Array): boolean {
   return batch.length === BATCH_OVERHEAD_BYTES && !hasErasedRecords(batch);
 }
 
-/** Whether a batch was emptied because a compacted copy has taken its place. */
+/** Whether compaction stripped this batch to its header, after moving any surviving records to the compacted copy. */
 export function isCompactedAway(batch: Uint8Array): boolean {
   const isMarked = ((batch[BATCH_CRC_START] as number) & (BATCH_ATTRIBUTES.compacted >>> 8)) !== 0;
   return isMarked && isEmptiedBatch(batch);

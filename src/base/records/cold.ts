@@ -6,26 +6,29 @@
 import { ProglogError } from "../errors.ts";
 import { fetchesPerReadMax } from "../limits.ts";
 
-/** No record from the offset `from` up to but not including `to` has a timestamp after `newestMs`. */
+/** A range of offsets, `[from, to)`. `newestMs` is an upper bound on the timestamps of its records. */
 export interface ColdSpan {
   readonly from: number;
   readonly to: number;
   readonly newestMs: number;
 }
 
-/** A read needs a cold segment. If no caller handles it, the client gets `UNAVAILABLE`. */
+/**
+ * Thrown when a read needs a segment that is only in the archive. The caller should await `fetch` and retry. If the
+ * error reaches a client instead, its code is `UNAVAILABLE`.
+ */
 export class ColdRead extends ProglogError {
   /**
-   * Resolves when the read can be retried. Rejects with `UNAVAILABLE` if the object store fails or is too slow. If the
-   * store has lost the records, the retried read throws `DATA_LOSS`. The signal cancels only the wait. Read-ahead stops
-   * at the offset `limit`.
+   * Downloads the missing data, and resolves when the read can be retried. Rejects with `UNAVAILABLE` if the object
+   * store fails or is too slow. If the store has lost the records, the retried read throws `DATA_LOSS`. Aborting
+   * `signal` stops the waiting but not the download. Read-ahead stops at the offset `limit`.
    */
   readonly fetch: (subject: string, signal?: AbortSignal, limit?: number) => Promise<void>;
   /**
    * The partition's offset and timestamp ranges in the cold segment, in offset order. The segment is not downloaded.
    */
   readonly spans: () => Promise<readonly ColdSpan[]>;
-  /** The records were appended no later than this, in ms since 1970. */
+  /** An upper bound on the append time of the archived records, in milliseconds since 1970. */
   readonly appendedByMs: number;
 
   constructor(

@@ -21,10 +21,10 @@ import { crc32c } from "../checksums/crc32c.ts";
 
 /** The maximum number of offsets that one gap batch can cover, because `lastOffsetDelta` is a signed 32-bit field. */
 const GAP_OFFSETS_MAX = 2 ** 31;
-/** Kafka's value for a time or a part of a producer stamp that does not exist. */
+/** Kafka's placeholder for an absent header field, such as a timestamp, producer id, epoch or sequence. */
 const NONE = -1;
 
-/** A gap batch for the offsets from `from` to before `to`. `leaderEpoch` is the term of its entry. */
+/** Builds a gap batch for the offsets `[from, to)`. `leaderEpoch` is the Raft term of the batch's log entry. */
 export function gapBatch(from: number, to: number, leaderEpoch: number = NONE): Uint8Array {
   assert(to > from && to - from <= GAP_OFFSETS_MAX, "the offsets of a gap fit into a header");
   const bytes = new Uint8Array(BATCH_OVERHEAD_BYTES);

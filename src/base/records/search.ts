@@ -65,9 +65,9 @@ export interface SearchQuery {
   readonly recordBytesMax: number;
 }
 
-/** One request of a search. */
+/** The request for one page of search results. */
 export interface SearchRequest extends SearchQuery {
-  /** The topic's name; empty: `default`. */
+  /** The topic's name. An empty string selects the `default` topic. */
   readonly log: string;
   readonly partition: number | "all";
   readonly topicEpoch: number | undefined;
@@ -122,7 +122,7 @@ export interface SearchOptions extends Optional<SearchQuery>, IncompleteOptions 
    */
   readonly follow?: boolean | undefined;
   /**
-   * `stale` searches one server's copy, without contacting the leader.
+   * With `stale`, the server searches its local records without contacting the leader, and may miss recent ones.
    * @defaultValue `"linearizable"`
    */
   readonly consistency?: "stale" | "linearizable" | undefined;

@@ -5,7 +5,10 @@ import type { ProducerRecord } from "./append.ts";
 import { isBytes } from "./batch-write.ts";
 import type { RecordHeader } from "./batch.ts";
 
-/** Callers pass Node's `Buffer.from`, which is faster than `TextEncoder` but missing in browsers. */
+/**
+ * A UTF-8 encoder. It is a parameter so that callers on Node can use `Buffer.from`, which is faster than `TextEncoder`
+ * but does not exist in browsers.
+ */
 type Utf8 = (text: string) => Uint8Array;
 
 /**

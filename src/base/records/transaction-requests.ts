@@ -40,7 +40,10 @@ export type TransactionRejection =
   /** The producer has since used a newer connection. Close this connection without a response. */
   | "old-connection";
 
-/** Undefined for other errors, such as `NOT_LEADER`, `UNKNOWN_LOG` and `SEQUENCE_GAP`. */
+/**
+ * Returns the reason why a transactional request was rejected. Returns undefined for errors that are not specific to
+ * transactions, such as `NOT_LEADER`, `UNKNOWN_LOG` and `SEQUENCE_GAP`.
+ */
 export function transactionRejectionOf(error: ProglogError): TransactionRejection | undefined {
   return error.details["reason"] as TransactionRejection | undefined;
 }
@@ -123,11 +126,14 @@ export interface TransactionInfo {
 }
 
 export interface OpenTransactionInfo {
-  /** The index of the entry that opened it. */
+  /** The index of the log entry that opened the transaction. */
   readonly firstIndex: number;
-  /** Milliseconds since 1970, by the clock of the leader at that time. */
+  /** When the transaction began, in milliseconds since 1970. The time comes from the server that was leader then. */
   readonly startedAtMs: number;
-  /** Excludes partitions of deleted topics. `firstOffset` is undefined until a partition has a batch. */
+  /**
+   * The transaction's partitions, except those of deleted topics. `firstOffset` is undefined until the transaction has
+   * appended a batch to the partition.
+   */
   readonly partitions: readonly (TopicPartition & { readonly firstOffset: number | undefined })[];
   readonly hasOffsets: boolean;
 }

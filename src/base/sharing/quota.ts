@@ -28,7 +28,7 @@ export function usedRatio(
   return subject === "" ? total / max : shareRatio(used, max - (total - used), part);
 }
 
-/** A limited amount that all subjects share by the rule of `shareRatio`. */
+/** Tracks the usage of a limited resource, and limits each client (subject) to a fair share (see `shareRatio`). */
 export class Quota extends UsageBySubject {
   readonly max: number;
   readonly #part: number;

@@ -104,7 +104,10 @@ export function noticeRetry(context: Context, error: ProglogError): void {
 /** Updates the progress bar. `fraction` is the completed part of the work, from 0 to 1. */
 type ShowProgress = (fraction: number, doneBytes: number) => void;
 
-/** Runs long work with a progress bar. `whenInterrupted` is printed after a signal: the state, and what to do. */
+/**
+ * Runs `work` with a progress bar. If a signal interrupts it, prints `whenInterrupted`, which should tell the user what
+ * state the work was left in and what to do next.
+ */
 export async function withProgress<T>(
   context: Context,
   whenInterrupted: string,

@@ -65,7 +65,7 @@ export async function issueFromFiles(
   return write(filesOf(folder, fileName), await issueCertificate({ ...certified, authority }));
 }
 
-/** A client's certificate and key as a browser imports them. */
+/** The path and password of a PKCS #12 file, from which a browser can import a client's certificate and key. */
 export interface BrowserFile {
   readonly file: string;
   readonly password: string;
@@ -139,7 +139,7 @@ async function readFiles(
   }
 }
 
-/** Never replaces a file. Only the owner can read the key. */
+/** Writes a certificate and its key, and fails if either file exists. The key file is readable only by its owner. */
 async function write(files: CertificateFiles, pair: KeyPairPem): Promise<CertificateFiles> {
   try {
     await writeFile(files.key, pair.key, { flag: "wx", mode: 0o600 });

@@ -35,7 +35,7 @@ import { jsonOf } from "../output/output.ts";
 import { counted, sizeInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 
-/** The memory that a backup may need if it cannot spool its packs to temporary files. */
+/** How much memory a backup may need if it cannot buffer its archive objects (packs) in temporary files. */
 const UNSPOOLED_MIB = 512;
 
 type BackupOptions = ClientOptions & StoreChoice & RetentionOptions;
@@ -147,7 +147,8 @@ function spoolDirectoriesFor({ env }: Context, location: string): string[] {
 
 async function reachSource(client: ClusterClient, first: AbortSignal): Promise<BackupSource> {
   const reader = client.backupReader();
-  // A wrong address fails immediately. `NOT_LEADER` is left to the backup's retries, so that an election can finish.
+  // Send a first request now, so that a wrong address fails immediately. Ignore `NOT_LEADER`: an election may be in
+  // progress, and the backup retries that error.
   await reader.barrier(first).catch((error: unknown) => {
     if (ProglogError.from(error).code !== "NOT_LEADER") throw withAdvice(error);
   });

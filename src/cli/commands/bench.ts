@@ -25,7 +25,7 @@ interface Measurement {
   readonly what: string;
   readonly records: number;
   readonly seconds: number;
-  /** From `send` to the acknowledgement. Empty for reads. */
+  /** The measured times from sending a record to its acknowledgement. Empty for the read benchmark. */
   readonly latenciesMs: number[];
 }
 

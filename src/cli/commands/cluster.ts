@@ -217,7 +217,7 @@ function archiveLine(archive: NonNullable<ClusterStatus["archive"]>): string {
   return `archive ${location} has index ${archivedIndex}${behind}, ${state}${why}`;
 }
 
-/** `from` is undefined if the previous lowest offset is not known. */
+/** Describes the deleted offsets. `from` is the lowest offset before the deletion, or undefined if that is unknown. */
 function deletedInWords(from: number | undefined, to: number): string {
   if (from === to) return `there were no records below ${to}`;
   return `deleted ${from === undefined ? `the records below ${to}` : rangeInWords(from, to)}`;

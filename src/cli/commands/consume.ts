@@ -203,7 +203,7 @@ async function consume(
 ): Promise<void> {
   const { signal, out } = context;
   const { topic = DEFAULT_TOPIC, partition, follow = false, limit = Infinity } = options;
-  // The output may be a backup, so it must be complete even if the server is behind the leader.
+  // Read linearizably by default. Users may keep the output as a backup, and a lagging server would omit records.
   const consistency = follow || options.stale === true ? "stale" : "linearizable";
   const reading: Reading = {
     follow,
@@ -343,8 +343,8 @@ async function warnOfWait(context: Context, log: Topic, from: number): Promise<v
 }
 
 /**
- * Adds the reason to an error that a missing leader has caused. Without a leader, no server knows the end of the log,
- * and the call times out without a reason.
+ * If a read failed because the cluster has no leader, returns an error that says so and suggests `--stale`. The read
+ * needs the leader to find the end of the log, and the user might otherwise see only a timeout.
  */
 async function explained(client: Client, caught: unknown, signal: AbortSignal): Promise<unknown> {
   const error = ProglogError.from(caught);

@@ -84,7 +84,10 @@ export function define(command: Command, run: Run): void {
     );
 }
 
-/** A single server uses the data directory itself, but the servers of a cluster each use a subdirectory. */
+/**
+ * Warns if the directory has data that this run will ignore. That happens after switching between a single server,
+ * which uses the directory itself, and a cluster, whose servers each use a subdirectory.
+ */
 function warnOfUnusedData(context: Context, dataDir: string, count: number): void {
   const unused = count === 1 ? path.join(dataDir, devName(0)) : dataDir;
   if (!existsSync(path.join(unused, "meta.json"))) return;

@@ -149,7 +149,7 @@ export function define(command: Command, run: Run): void {
   );
 }
 
-/** The options that name an unfinished record. */
+/** Adds the options that select one of a group's unfinished records by topic, partition and offset. */
 function withRecord(command: Command, { isRequired }: { isRequired: boolean }): Command {
   return command
     .addOption(topicOption(ONLY_TOPIC))

@@ -139,10 +139,10 @@ async function mirrorPartition(
   const partition = typeof options.partition === "number" ? options.partition : 0;
   const choice = partition === 0 && topic === DEFAULT_TOPIC ? {} : { ...options, partition };
   const source = topicOf(original, choice);
-  // An append creates a topic with partition 0 only. Any other partition must exist already.
+  // Allow automatic topic creation only for partition 0, because an auto-created topic has no other partitions.
   const target = topicOf(mirrored, choice, partition === 0);
   if (topic !== DEFAULT_TOPIC) {
-    // Ignore errors here. If they affect the copy too, the copy reports them.
+    // Ignore a failed lookup. If the same problem prevents mirroring, it is reported when mirroring starts.
     const [before, found] = await Promise.all(
       [original, mirrored].map((each) => findTopic(each, topic, signal).catch(() => undefined)),
     );
@@ -198,7 +198,8 @@ function summarize(
   mirrors: readonly PartitionMirror[],
 ): void {
   const partitions = mirrors.map(({ from, next }, partition) => ({ partition, from, next }));
-  // `from` and `next` are those of the first partition, because scripts for earlier releases read them.
+  // Also report the first partition's `from` and `next` as top-level JSON fields, because scripts written for earlier
+  // releases expect them there.
   const { from, next } = partitions[0] ?? {};
   const copied = mirrors.reduce((sum, each) => sum + each.copied, 0);
   const records = counted(copied, "record");

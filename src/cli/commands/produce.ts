@@ -252,7 +252,7 @@ function warnOfEncoding({ terminal, json }: Context, lineNumber: number): void {
   );
 }
 
-/** Returns undefined for a line without a record. `where` names the line in errors. */
+/** Parses an input line, or returns undefined if it contains no record. `where` identifies the line in errors. */
 type LineReader = (line: Uint8Array, where: string) => RecordInput | undefined;
 
 function readerOf(context: Context, format: Format, keySeparator: string | undefined): LineReader {
@@ -309,7 +309,10 @@ class Acks {
     this.#onFailure = onFailure;
   }
 
-  /** Tracks an acknowledgement. If the append fails, the producer's `close` reports the reason. */
+  /**
+   * Counts a sent record, and handles its acknowledgement when `ack` resolves. An append error is not reported here,
+   * because `producer.close()` throws it.
+   */
   expect(ack: Promise<Ack & { readonly partition?: number }>): void {
     this.#sent += 1;
     ack.then(

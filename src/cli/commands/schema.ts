@@ -48,7 +48,7 @@ interface SchemaOptions extends ClientOptions {
   readonly allContexts?: boolean;
 }
 
-/** The body of a registration. */
+/** The body of a request that registers a schema. */
 interface GivenSchema {
   readonly schemaType: string;
   readonly schema: string;

@@ -84,7 +84,7 @@ function missingOf(
 ): string | undefined {
   if (!servers.some(({ isLeader }) => isLeader)) return "but no leader";
   if (wanted !== undefined && servers.length !== wanted) return `but ${wanted} are expected`;
-  // A server that has just started knows all voters, but not yet their addresses, which gossip brings.
+  // A newly started server lists all voters, but their addresses are empty until it learns them through gossip.
   const lost = servers.find(({ rpcAddress }) => rpcAddress === "");
   return lost === undefined ? undefined : `but the address of ${lost.id} is not known yet`;
 }

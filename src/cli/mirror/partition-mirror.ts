@@ -31,7 +31,7 @@ import { SendWindow } from "./send-window.ts";
 export interface CopyOptions {
   /** Wait for new records until the signal is aborted. */
   readonly follow: boolean;
-  /** Copy all records that are acknowledged now, even if that means waiting for an open transaction. */
+  /** If true, copies every record acknowledged before the call, even if that means waiting for an open transaction. */
   readonly isComplete: boolean;
   readonly signal: AbortSignal;
   readonly onStart?: ((from: number) => void) | undefined;
@@ -62,8 +62,8 @@ export class PartitionMirror {
   }
 
   /**
-   * Resumes at the end of the mirror, and closes its producer when done. Once copying has started, an abort stops it
-   * without an error.
+   * Copies source records to the target, starting after the last one already mirrored. Each call creates a producer and
+   * closes it when done. Once copying has started, aborting `signal` ends the call without an error.
    */
   async copy({ follow, isComplete, signal, onStart }: CopyOptions): Promise<void> {
     const producer = this.pair.target.producer({ name: this.#producerName });
@@ -98,7 +98,7 @@ export class PartitionMirror {
     const placeholders = new Placeholders(this.pair, () => producer.flush());
     await placeholders.recover(this.next, isErased, stop.signal);
     const allowsGaps = target.name !== DEFAULT_TOPIC;
-    // The offset after everything that was handed to the producer or to `rawBatches`.
+    // The next source offset to copy. All earlier records have been passed to the producer or to `rawBatches`.
     let taken = this.next;
     const flushRawBatches = async (): Promise<void> => {
       if (rawBatches.isEmpty) return;
@@ -204,7 +204,10 @@ export function producerNameOf({ topic, partition }: TopicPartition): string {
   return `mirror/${partition}/${createHash("sha256").update(topic).digest("hex")}`;
 }
 
-/** The producer sends the expected offset with each append, so a mismatch means that another client appended. */
+/**
+ * Rethrows an error, and adds the likely causes to an `OFFSET_MISMATCH`. The mirror sends the expected offset with each
+ * append, so a mismatch means that another client has appended to the target.
+ */
 function explained(caught: unknown): never {
   const error = ProglogError.from(caught);
   if (error.code !== "OFFSET_MISMATCH") throw error;

@@ -28,7 +28,7 @@ export class RawBatches {
     return hasCapacity && this.#batches.length < limits.mirrorRawBatchesMax;
   }
 
-  /** Returns the number of offsets that the batch covers. */
+  /** Queues a batch for the next append, and returns the number of offsets that the batch covers. */
   add(batch: Uint8Array): number {
     this.#batches.push(batch);
     this.#bytes += batch.length;

@@ -53,8 +53,9 @@ export function compactedIn(
 }
 
 /**
- * Warns if compaction has processed source records that are not mirrored yet, because it may have removed tombstones
- * that the target needs. `resumesAt` returns a partition's next source offset, or `Infinity` if its target is empty.
+ * Warns if the source was compacted beyond the offset at which mirroring resumes. Compaction may have removed
+ * tombstones that were never mirrored, which would leave deleted keys in the target. `resumesAt` returns a partition's
+ * next source offset, or `Infinity` if its target is empty.
  */
 export function noticeOfRounds(
   context: Context,

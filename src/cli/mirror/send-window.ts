@@ -23,7 +23,7 @@ export class SendWindow {
     );
   }
 
-  /** `bytes` is negative for a record that is acknowledged or has failed. */
+  /** Counts a sent record's bytes toward the window. Pass a negative value once its append has succeeded or failed. */
   add(bytes: number): void {
     this.#bytes += bytes;
     this.#total.bytes += bytes;

@@ -53,7 +53,7 @@ export class TopicMirror {
    * it.
    */
   #createsByAppend = false;
-  /** The target as it was at the start. */
+  /** The target topic's metadata from before this run began to copy records. */
   #before: TopicInfo | undefined;
   readonly partitions: PartitionMirror[] = [];
 
@@ -118,7 +118,10 @@ export class TopicMirror {
     );
   }
 
-  /** Checks `--shift` before anything is created. A single error names the required shifts of all partitions. */
+  /**
+   * Checks that `--shift` skips any records already deleted from the source. This runs before the target is created.
+   * The error suggests a `--shift` value that covers all partitions.
+   */
   #checkShifts({ partitions }: TopicInfo): void {
     const { shifts, topic } = this.#options;
     if (shifts.length > partitions.length) {
@@ -162,8 +165,8 @@ export class TopicMirror {
   }
 
   /**
-   * Throws unless the target's records show that it is a mirror of the source. This runs before partitions are added to
-   * the target, because adding partitions to the wrong topic cannot be undone.
+   * Verifies that the target is a mirror of the source by comparing records. Throws if they differ, or if the target is
+   * empty. Call this before adding partitions to the target, because adding them to the wrong topic cannot be undone.
    */
   async #checkIsMirror({ name, partitions }: TopicInfo, count: number): Promise<void> {
     if (partitions.every(({ next }) => next === 0)) {
@@ -223,8 +226,9 @@ export class TopicMirror {
         await this.#visitAll(source, this.#due(source));
         failures = 0;
       } catch (error) {
-        // Retry, so that polled partitions survive a server restart as streamed ones do. This is safe because each
-        // visit reads its resume offset from the target again.
+        // Retry, so that a server restart does not end the mirroring of polled partitions. (Continuously streamed
+        // partitions already retry.) No records are copied twice, because each attempt rereads the target's end offset
+        // and resumes there.
         failures += 1;
         if (!ProglogError.from(error).retryable || failures > baseLimits.followRetryAttemptsMax) {
           throw error;
@@ -276,8 +280,8 @@ export class TopicMirror {
   }
 
   /**
-   * Copies partitions to their present ends, a few at a time. After a failure, rejects only once all running copies
-   * have stopped.
+   * Copies each listed partition up to its current end offset, several partitions at a time. If one fails, waits for
+   * the others in progress to stop before rejecting.
    */
   async #visitAll(source: TopicInfo, partitions: readonly number[]): Promise<void> {
     const waiting = partitions.toReversed();

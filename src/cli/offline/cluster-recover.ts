@@ -96,7 +96,7 @@ function isDirectory(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false;
 }
 
-/** Adds the solution to the error for a directory that a server has open. */
+/** If the data directory is locked by a running server, extends the error with the advice to stop that server. */
 function explained(directory: string, error: unknown): unknown {
   const { code, message, details } = ProglogError.from(error);
   if (code !== "LOCKED") return error;

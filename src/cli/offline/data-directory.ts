@@ -57,8 +57,9 @@ export async function openOffline(
 }
 
 /**
- * Yields all readable entries in groups. Reports each damaged range to `onDamage`, and continues after it. Skips cold
- * segments, and passes the topic state that follows them to `onCold`.
+ * Yields all readable entries, several at a time. Each damaged range is reported to `onDamage` and skipped. Segments
+ * that exist only in the archive are skipped too, and `onCold` receives the topic table's state at the point where
+ * reading resumes.
  */
 export async function* readableEntries(
   log: Log,
@@ -112,7 +113,7 @@ export interface TopicGap {
   readonly isRemovedByLeader?: true;
 }
 
-/** Says what happened to a gap's offsets, to complete the sentence in `gapInWords`. */
+/** Describes why the records of a gap are missing. `gapInWords` uses the result as the end of its message. */
 function fateOf({ isGivenUp, isRemovedByLeader }: TopicGap): string {
   if (isGivenUp) return "were given up";
   return isRemovedByLeader

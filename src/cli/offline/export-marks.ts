@@ -33,7 +33,7 @@ export interface TopicMark extends TopicShape {
 
 export interface PartitionMark extends TopicPartition {
   readonly export: "partition";
-  /** The offset that the first record had. */
+  /** The offset in the source partition at which the export starts. */
   readonly firstOffset: number;
 }
 

@@ -67,7 +67,7 @@ export function shapeInLog({ name, partitionCount, settings }: StoredTopic): Top
   return { name, partitions: partitionCount, settings };
 }
 
-/** Reports damage and unreadable batches, and continues after them. */
+/** Exports from a stopped server's data directory. Damaged ranges and unreadable batches are reported and skipped. */
 export class DirectorySource implements ExportSource {
   readonly #context: Context;
   readonly #data: OfflineLog;
@@ -300,8 +300,8 @@ export class ClusterSource implements ExportSource {
   }
 
   /**
-   * Reads past the original end offset if compaction has superseded records during the export, because their keys would
-   * otherwise be missing.
+   * Exports a partition's records. Compaction may meanwhile remove a record in favour of a newer one beyond the range's
+   * end. The export then continues past that end, because the record's key would otherwise be missing.
    */
   async write(first: PartitionRange, to: Writing): Promise<number> {
     let range = first;

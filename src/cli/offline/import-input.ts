@@ -90,7 +90,7 @@ export async function* batchItems(chunks: AsyncIterable<Buffer>): AsyncGenerator
   const later: Buffer[] = [];
   let missingBytes = 0;
   for await (const chunk of chunks) {
-    // The chunks of a large batch are joined only once.
+    // Collect chunks until the batch is complete. Concatenating after each chunk would copy a large batch many times.
     later.push(chunk);
     missingBytes -= chunk.length;
     if (missingBytes > 0) continue;

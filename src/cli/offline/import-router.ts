@@ -54,7 +54,7 @@ export class ImportRouter {
   /** Settings that are applied only after the import, because they would overwrite the imported timestamps. */
   readonly #deferred = new Map<string, TopicSettings>();
   #target: ImportTarget | undefined;
-  /** The offset that the next record of the input has, unless there is a gap. */
+  /** The offset expected for the next input record. It is used to detect gaps in the input. */
   #nextOffset: number | undefined;
   #hasGaps = false;
 
@@ -64,7 +64,7 @@ export class ImportRouter {
     this.#choice = choice;
   }
 
-  /** Where the next record goes; undefined if its topic was not chosen. */
+  /** Returns the target partition for the next record, or undefined if the record's topic is not being imported. */
   async target(): Promise<ImportTarget | undefined> {
     if (this.#state === "nothing") await this.#beginPlain();
     if (this.#state === "plain" || this.#state === "partition") return this.#target;
@@ -200,7 +200,8 @@ export class ImportRouter {
 
   #useExisting(original: TopicShape, found: TopicShape): void {
     const { name, partitions, settings } = found;
-    // Detect a topic that an earlier run created before it was interrupted, and that still lacks its deferred settings.
+    // An import applies the `LogAppendTime` setting only at its end. If this run resumes an interrupted import, the
+    // topic that the earlier run created still lacks that setting, so this run must apply it.
     const created = settingsOfCopy(original.settings);
     const isUnfinished =
       this.#choice.skip !== undefined &&

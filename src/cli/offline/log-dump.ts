@@ -37,7 +37,7 @@ const TYPE_NAMES = new Map(
   Object.entries(ENTRY_TYPE).map(([name, type]) => [type, inSnakeCase(name)]),
 );
 
-/** Prints all readable entries. Reports damage and unreadable batches on standard error, and continues after them. */
+/** Prints all readable entries. Damaged ranges and unreadable batches are reported on stderr and skipped. */
 export async function dump(
   context: Context,
   directory: string,
@@ -190,7 +190,10 @@ class EntryLines {
     });
   }
 
-  /** A batch of a compacted copy is shown under its original partition. */
+  /**
+   * Returns the JSON fields that identify a batch's topic and partition. If the batch is in a compacted copy, they name
+   * the partition that was compacted, and `copyId` identifies the copy.
+   */
   #positionOf(part: TopicPart): object {
     const origin = part.origin ?? this.#topics.copyWithId(part.topicId)?.origin;
     if (origin === undefined) return this.#nameOf(part);

@@ -70,7 +70,10 @@ async function openSource(
   return new ClusterSource(context, connectTo(context, options));
 }
 
-/** The topics to export whole. For an export of one partition, returns undefined and warns about what is left out. */
+/**
+ * Returns the topics to export with all their partitions, or undefined if only a single partition is exported. Also
+ * warns about data that the export will omit.
+ */
 async function wholeTopics(
   context: Context,
   source: ExportSource,
@@ -144,7 +147,10 @@ async function writeTopics(
   await write(source.isDamaged ? { export: "end", damaged: true } : { export: "end" });
 }
 
-/** Reads partitions concurrently, and writes them in their order. Yields each one with the number of its records. */
+/**
+ * Reads the partitions concurrently, but writes them to the export one after another. Yields each partition with its
+ * record count.
+ */
 async function* writePartitions<Of extends TopicPartition>(
   context: Context,
   source: ExportSource,

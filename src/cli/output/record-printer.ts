@@ -11,7 +11,10 @@ export type RecordPrinter = (record: LogRecord, partition: number) => void;
 
 const EMPTY = new Uint8Array(0);
 
-/** Prints the records of `consume`. With `wholeTopic`, JSON lines say where each record is from. */
+/**
+ * Returns the function with which `consume` prints a record. `wholeTopic` is the topic's name if all partitions are
+ * being read. JSON output then includes each record's topic and partition.
+ */
 export function printerOf(
   out: Output,
   format: RecordFormat,

@@ -96,7 +96,7 @@ export class ProgressLine {
     this.isShown = stderr.isTTY === true;
   }
 
-  /** Shows at most ten texts a second. `text` is called only if its result is shown. */
+  /** Updates the progress line, at most ten times per second. `text` is not called for an update that is skipped. */
   show(text: () => string): void {
     if (!this.isShown || performance.now() - this.#shownAt < 100) return;
     // Skip this update if earlier output is still queued, so that stale updates do not pile up while the terminal is

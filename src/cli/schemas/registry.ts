@@ -34,7 +34,7 @@ export function otherRegistry(context: Context, url: string, timeoutMs: number):
       return registryJson({ status, body: bytes.toString() }) as never;
     } catch (caught) {
       context.signal.throwIfAborted();
-      // `fetch` has the reason in `cause`.
+      // `fetch` throws a generic error, so report the underlying network error from its `cause`.
       throw about(address, (caught as Error).cause ?? caught);
     }
   };

@@ -48,7 +48,10 @@ export type AnyBrowserOptions = BrowserOptions & Partial<WholeTopicsDefault>;
 
 /** The log changes all the time, so responses must not be cached. */
 const NOT_CACHED = { cache: "no-store" } as const;
-/** The topic's partition count. Sent if the request named no partition, and the server used partition 0 of several. */
+/**
+ * The response header with the topic's partition count. The server sends it if the topic has several partitions, and
+ * the request defaulted to partition 0 because it did not specify one.
+ */
 const PARTITIONS_HEADER = "proglog-partitions";
 
 export function warn(text: string): void {
@@ -105,7 +108,7 @@ export class Endpoint {
     this.#ownEnds.set(of.topic, ends.set(of.partition, laterEnd(this.ownEnd(of) ?? end, end)));
   }
 
-  /** Retries only if the request has certainly changed nothing. */
+  /** Sends a POST request. A failed request is retried only if it certainly had no effect on the server. */
   post(path: string, body: string, signal: AbortSignal | undefined): Promise<Json> {
     return this.retrying(() => this.postOnce(path, body, signal), { signal, changes: true }).catch(
       throwToCaller,

@@ -8,9 +8,12 @@ export interface ServerSentEvent {
 }
 
 /**
- * Parses the events of a response in WHATWG's format. `EventSource` is not used because it cannot be aborted by a
- * signal, cannot send custom requests, and reconnects without limit. An event that is larger than any record throws
- * `INTERNAL`. `onId` gets the ids that come without data, and returns true to end the response.
+ * Parses a response body as server-sent events. `EventSource` is not used because it cannot be aborted by a signal,
+ * cannot send custom requests, and reconnects without limit. Throws `INTERNAL` if an event exceeds the maximum size of
+ * a record's JSON.
+ *
+ * An event that has an id but no data is not yielded. Its id is passed to `onId`, which can return true to stop
+ * reading.
  */
 export async function* readEvents(
   body: ReadableStream<Uint8Array>,

@@ -57,13 +57,13 @@ export function errorOfFetch(
   if (caught instanceof ProglogError) return caught;
   if (signal?.aborted === true) return abortError(signal);
   const { location } = globalThis as { readonly location?: { readonly origin: string } };
-  // A browser does not report whether the origin was rejected or the server is not running.
+  // Browsers report a CORS rejection and an unreachable server in the same way, so the advice covers both.
   const page = location === undefined ? "" : ` with --http-allow-origin ${location.origin}`;
   const message = `the server at ${url} cannot be reached: ${reasonOf(caught)}. Check that it is running at that address${page}`;
   return new ProglogError("UNAVAILABLE", message, { cause: caught });
 }
 
-/** Some implementations of `fetch` have the reason only in `cause`. */
+/** Describes why `fetch` failed. Some implementations throw a generic error, and put the details in its `cause`. */
 function reasonOf(caught: unknown): string {
   if (!isError(caught)) return String(caught);
   const { message, cause } = caught;

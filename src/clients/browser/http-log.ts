@@ -117,9 +117,7 @@ export interface ServerListings {
   readonly servers: readonly ServerListing[];
 }
 
-/**
- * The offset range of a read, and the topic epoch that the offsets belong to. With `follow`, the end does not apply.
- */
+/** The offsets to read, and the epoch of the topic that they refer to. A read with `follow` ignores the end offset. */
 interface Range extends ReadPlan {
   readonly topicEpoch: number;
 }
@@ -343,7 +341,7 @@ export class HttpLog extends Admin {
       const text = await response.text();
       if (text === "") throw offsetOutOfRange(offset);
       const json = asObject(parseJson(text));
-      // An error can occur after the headers were sent.
+      // If the read failed after the server had sent a success status, the error is in the response body.
       if ("error" in json) throw errorOfBody(json);
       return recordFromJson(json, this.#partition);
     });
@@ -443,7 +441,7 @@ export class HttpLog extends Admin {
     return openConsumer(this.#endpoint, this.#partition.topic, group, options);
   }
 
-  /** Like `table()`, with the values that `decode` returns. */
+  /** Like `table()`, but converts each record's value with the `decode` function before storing it. */
   table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
   /**
    * Loads the latest value of each key into an in-memory table, and keeps the table up to date. A record with
@@ -523,8 +521,8 @@ export class HttpLog extends Admin {
   }
 
   /**
-   * The query parameter with the topic epoch of this client's last append. If the topic was deleted and recreated, this
-   * keeps a lagging server from serving the old topic.
+   * The query parameter that requires at least the topic epoch of this client's last append. If the topic was recreated
+   * before that append, a lagging server could otherwise return records of the deleted topic.
    */
   get #epochMin(): string {
     const { topicEpoch = 0 } = this.#ownEnd ?? {};
@@ -556,7 +554,7 @@ export class HttpLog extends Admin {
   }
 }
 
-/** `parameters` begin with "&", or are empty. */
+/** Appends a query string to `path`. `parameters` must be empty or have the form `&a=1&b=2`. */
 function withQuery(path: string, parameters: string): string {
   return parameters === "" ? path : `${path}?${parameters.slice(1)}`;
 }

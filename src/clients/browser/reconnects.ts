@@ -23,7 +23,10 @@ export class Reconnects {
     this.#retries.reset();
   }
 
-  /** Waits for the next attempt, or throws if there is none. `path` is the request that resumes the stream. */
+  /**
+   * Waits for the backoff delay after the stream has failed, or throws if no retry is allowed. `path` is the URL path
+   * and query with which the stream will resume.
+   */
   async failed(caught: unknown, path: string): Promise<void> {
     const error = this.#endpoint.errorOf(caught, this.#signal);
     if (this.#follow && (await this.#wasQuiet(error, path))) this.#retries.reset();
@@ -50,7 +53,7 @@ export class Reconnects {
       );
       return (await response.text()) === "";
     } catch (caught) {
-      // `OFFSET_OUT_OF_RANGE` counts as idle, because the reader is waiting for an offset beyond the end.
+      // `OFFSET_OUT_OF_RANGE` also shows that the stream was idle: it was waiting for an offset beyond the log's end.
       return this.#endpoint.errorOf(caught, this.#signal).code === "OFFSET_OUT_OF_RANGE";
     }
   }

@@ -59,7 +59,8 @@ function headersToJson(headers: NonNullable<HttpRecordInput["headers"]>): Json[]
     ...bytesToJson("value", value),
   });
   if (isList(headers)) return headers.map(({ key, value }) => toJson(key, value));
-  // The entries of a `Map` or of `Headers` are not properties, and would be lost.
+  // Accept only plain objects. A `Map` or `Headers` object does not store its entries as properties, so the record's
+  // headers would be silently lost.
   if (Object.prototype.toString.call(headers) !== "[object Object]") {
     throw rejected("a record's headers must be a plain object, or a list of { key, value }");
   }

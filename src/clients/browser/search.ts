@@ -44,7 +44,7 @@ function requestToJson(request: SearchRequest): string {
 }
 
 function pageFromJson(json: Json, topic: string): SearchPage<FoundRecord> {
-  // Decode the records separately, because this client's record type has methods and no term.
+  // `fromJson` cannot decode the records, because the browser client's records have methods and lack a `term` field.
   const records = asObjects(json["records"]).map((found) => foundFromJson(found, topic));
   return { ...fromJson("SearchResponse", { ...json, records: [] }), records };
 }

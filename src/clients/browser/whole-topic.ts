@@ -193,7 +193,7 @@ export class HttpWholeTopic {
     return openConsumer(this.#endpoint, this.#name, group, options);
   }
 
-  /** Like `table()`, with the values that `decode` returns. */
+  /** Like `table()`, but converts each record's value with the `decode` function before storing it. */
   table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
   /** The same as {@link HttpLog.table}. */
   table(options?: TableOptions): Promise<Table>;
@@ -253,7 +253,8 @@ export class HttpWholeTopic {
     const { follow = false, signal, limit = Infinity } = options;
     const { epoch, ends } = await this.#resolve(options, position, demands);
     const reconnects = new Reconnects(this.#endpoint, options);
-    // A read without `follow` must not end early because it reaches a lagging server.
+    // Without `follow`, a lagging server would end the stream too early. So read linearizably if this client has
+    // appended to the topic, and after every reconnect.
     let mustBeFresh =
       demands.isLinearizable === true || (!follow && this.#endpoint.hasAppendedTo(this.#name));
     for (let left = limit; left > 0; mustBeFresh = !follow) {
@@ -270,7 +271,7 @@ export class HttpWholeTopic {
         for await (const json of this.#endpoint.events(path(), signal, onId)) {
           const record = this.#recordOf(json);
           const { partition, offset } = record;
-          // Partitions that were added begin at 0.
+          // The topic may have gained partitions since the stream began. Track each new partition from offset 0.
           while (position.length <= partition) position.push(0);
           if (offset < (position[partition] as number)) {
             const message = `the server sent offset ${offset} of partition ${partition} again`;
@@ -315,7 +316,7 @@ export class HttpWholeTopic {
     if (isList) position.push(...(from as readonly number[]));
     const start = isList ? "start" : (from as Position);
     for (const each of partitions.slice(position.length)) {
-      // Use only the plan's start offset, because the server decides where a whole-topic stream ends.
+      // `planRead` also computes an end offset. Ignore it, because the server decides where this stream ends.
       const known = { partition: position.length, offsets: offsetsFromJson(each), needed: 0 };
       position.push(planRead(known, start, {}).start);
     }
