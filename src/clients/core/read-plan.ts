@@ -31,8 +31,9 @@ export interface ReadPlan {
 }
 
 /**
- * Returns the time of a position that is a `Date`. Throws `INVALID_ARGUMENT` for an invalid `Date`, and for any other
- * object, which `planRead` would treat as a time after the last record.
+ * Returns the timestamp of `from` if it is a `Date`, or undefined if it is not an object. Throws `INVALID_ARGUMENT` for
+ * an invalid `Date` or any other object. Without this check, `planRead` would treat such a value as a time after the
+ * last record.
  */
 export function startTimeMs(from: unknown): number | undefined {
   if (typeof from !== "object" || from === null) return undefined;
@@ -46,7 +47,7 @@ export function invalidPosition(from: unknown): ProglogError {
   return invalid(`"from" must be "start", "end", an offset or a Date, not ${describeValue(from)}`);
 }
 
-/** Does not check that the start offset is in range. See `checkStart`. */
+/** Computes a read's start and end offsets. Use `checkStart` to verify that the start offset is in range. */
 export function planRead(
   known: KnownOffsets,
   from: Position,
@@ -67,7 +68,7 @@ export function planRead(
   else if (typeof from === "object") start = atTimestamp ?? next;
   else start = from;
   const end = follow === true ? Infinity : readEnd;
-  // A read from the end requests no existing records, so none is held back.
+  // With `from: "end"`, the caller wants no existing records, so report none as blocked by an open transaction.
   const position = from === "end" ? Infinity : Math.max(start, end);
   return { start, end, heldBack: heldRange(partition, latest, position) };
 }
@@ -80,7 +81,9 @@ export function isBeyondEnd(offset: number, known: KnownOffsets): boolean {
   return offset > logEndOf(known);
 }
 
-/** Throws `OFFSET_OUT_OF_RANGE` unless the partition has this offset, or it is the next one. */
+/**
+ * Throws `OFFSET_OUT_OF_RANGE` unless `start` is between the partition's lowest offset and its end offset, inclusive.
+ */
 export function checkStart(start: number, known: KnownOffsets): void {
   const bounds = { lowestOffset: known.offsets.lowest, highWatermark: logEndOf(known) };
   if (start < bounds.lowestOffset || start > bounds.highWatermark) {

@@ -28,7 +28,7 @@ export interface WholeTopicOptions extends Omit<TopicOptions, "partition"> {
   readonly partition: typeof ALL_PARTITIONS;
 }
 
-/** An option of `connect`. */
+/** The `connect` option that selects all partitions of a topic by default. */
 export interface WholeTopicsDefault {
   /** Calls that name a topic but no partition use all partitions, instead of partition 0. */
   readonly partition: typeof ALL_PARTITIONS;
@@ -99,7 +99,7 @@ export function streamOf<T>(
   return closable(records(), closed);
 }
 
-/** How far a client has written to a partition. */
+/** The end offset of this client's own appends to a partition. Used for read-your-writes consistency. */
 export interface OwnEnd {
   /** One past the highest acknowledged offset, or 0 if there is none. */
   readonly next: number;
@@ -109,7 +109,10 @@ export interface OwnEnd {
   readonly topicEpoch?: number | undefined;
 }
 
-/** Returns the later of two ends, because responses can arrive out of offset order. */
+/**
+ * Returns the end with the newer topic epoch, or with the higher offset if the epochs are equal. The latest response
+ * cannot simply be used, because append responses can arrive out of order.
+ */
 export function laterEnd(a: OwnEnd, b: OwnEnd): OwnEnd {
   const { topicEpoch: epochOfA = 0 } = a;
   const { topicEpoch: epochOfB = 0 } = b;

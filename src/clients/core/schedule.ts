@@ -140,8 +140,9 @@ export function changeOf(
   options: ScheduleOptions,
   warnings: Warnings,
 ): ScheduleChange {
-  // With only an `id`, unknown options cause just a warning, because existing programs may pass them. But
-  // `expectedOffset` must never be ignored.
+  // Unknown options are normally rejected. If `id` is the only scheduling option, just warn about them, to avoid
+  // breaking existing applications. Always reject `expectedOffset`, because ignoring it would make a conditional append
+  // unconditional.
   if (hasSchedulingOptions(options) || "expectedOffset" in options) {
     checkNames("produce() with a delay, an id or a dedupeId", options, OPTIONS);
   } else {
@@ -153,12 +154,12 @@ export function changeOf(
   return { record, partition, id, delayMs, atMs, cron, timeZone, overlap, dedupeId, dedupeMs };
 }
 
-/** These abbreviations are also time zone names, so they are unambiguous. */
+/** Abbreviations that need no warning, because each is also the unambiguous name of an IANA time zone. */
 const PLAIN_ZONES = /^(UTC|UCT|GMT|CET|EET|MET|WET)$/i;
 
 /**
- * `Intl` accepts some abbreviations, but picks just one meaning for each: `BST` is Bangladesh, and `EST` has no
- * daylight saving time.
+ * Warns if the time zone is an ambiguous abbreviation. `Intl` may not interpret it as the user expects: it treats `BST`
+ * as Bangladesh time, and `EST` as a zone without daylight saving time.
  */
 function warnOfAbbreviation(timeZone: unknown, warnings: Warnings): void {
   if (typeof timeZone !== "string" || !/^[a-z]{3}$/i.test(timeZone)) return;
@@ -169,7 +170,7 @@ function warnOfAbbreviation(timeZone: unknown, warnings: Warnings): void {
       `timeZone "${timeZone}" is ambiguous, and is interpreted as ${meant}: use a name such as Europe/London`,
     );
   } catch {
-    // The server rejects an unknown zone.
+    // The time zone is unknown. No warning is needed, because the server will reject the request.
   }
 }
 

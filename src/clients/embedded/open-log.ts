@@ -150,8 +150,9 @@ export async function openLog(
 }
 
 /**
- * Whether this replica is the only member. Otherwise an entry written here could have the index and
- * term of a different entry on another server, and Raft would treat both as equal.
+ * Whether this replica is the only member of the Raft configuration. Writing without Raft is safe only in that case. In
+ * a cluster, a locally written entry could get the same index and term as a different entry on another server, and Raft
+ * would assume that the two are identical.
  */
 function isOwn({ hardState }: Log, replicaId: number): boolean {
   const [first, ...others] = membersOf(hardState.configuration);

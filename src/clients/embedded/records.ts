@@ -47,8 +47,8 @@ const BATCHES_OPTIONS: Readonly<Record<keyof BatchesOptions, true>> = {
 };
 
 /**
- * A loop yields this many plain objects, which pass strict comparisons in tests, before it switches to the faster
- * `sharedRecord`.
+ * `records()` yields this many records as object literals, so that strict deep comparisons in applications' tests pass.
+ * It creates later records with the faster `sharedRecord`.
  */
 const PLAIN_RECORDS = 10_000;
 
@@ -56,9 +56,9 @@ const PLAIN_RECORDS = 10_000;
 export interface DurableRecords extends PartitionReads {
   /** The offset after the last durable record. */
   readonly highWatermark: number;
-  /** Reads end here. It is below `highWatermark` if a server has left a transaction open. */
+  /** The last stable offset, at which reads stop. It is below `highWatermark` if a server left a transaction open. */
   readonly stableOffset: number;
-  /** As in `PartitionEnds`. */
+  /** The offset after the last record that is neither aborted nor in an open transaction. */
   readonly visibleEnd?: number;
 }
 
@@ -159,7 +159,8 @@ export abstract class EmbeddedRecords {
     const found = this.#find();
     const ends = partitionEnds(found);
     const { stableOffset } = found;
-    // Truncated offsets are reused, so the loop must stop at the truncation point.
+    // If the log is truncated during this read, stop at the truncation point. Offsets beyond it are reused for new
+    // records.
     const truncatedAt = this.#writer.watchTruncations(this.#of);
     const readPage = async (offset: number): Promise<Uint8Array[] | undefined> => {
       const limitOffset = Math.min(stableOffset, truncatedAt());

@@ -72,7 +72,7 @@ export class EmbeddedRetention {
 
   get #isNeeded(): boolean {
     const { log, isClosed } = this.#writer;
-    // During a truncation, the topic table can be briefly empty, so the loop must keep running.
+    // Keep retention scheduled during a truncation, because the topic table can then be empty even though topics exist.
     return !isClosed && (this.#hasRule || log.topics.size > 0 || log.truncation.isRunning);
   }
 

@@ -67,14 +67,20 @@ export class EmbeddedTopics {
     return Array.from(this.#writer.log.committedTopics.table.all, ({ name }) => name);
   }
 
-  /** A topic that does not exist has an empty partition 0. Throws `UNKNOWN_LOG` for any other missing partition. */
+  /**
+   * Returns a partition's durable records. Partition 0 of a nonexistent topic is treated as empty. Any other missing
+   * partition throws `UNKNOWN_LOG`.
+   */
   durable(of: TopicPartition): DurableRecords {
     const { table } = this.#writer.log.committedTopics;
     const isMissing = of.partition === 0 && table.named(of.topic) === undefined;
     return isMissing ? NO_RECORDS : this.#partitions.find(of);
   }
 
-  /** Defaults to partition 0, and then warns on use if the topic has more partitions. */
+  /**
+   * Returns a handle for one partition of a topic. If `partition` is omitted, selects partition 0, and using the handle
+   * emits a warning if the topic has other partitions.
+   */
   records(topic: string, partition: number | undefined): EmbeddedRecords {
     checkTopicName(topic);
     const used = (): void => {
@@ -106,7 +112,7 @@ export class EmbeddedTopics {
     for (const notice of topicSettingNotices(options.settings ?? {}, name)) warnings.once(notice);
   }
 
-  /** Deletes also work on a full disk, because they free space. */
+  /** Deletes a topic. This is allowed even if the disk is full, because it frees space. */
   async delete(name: string): Promise<void> {
     await this.#writer.exclusively(async () => {
       this.#put(planChange({ kind: "delete", name }, this.#table));

@@ -36,7 +36,7 @@ export class EmbeddedTruncation {
     this.#retention = retention;
   }
 
-  /** Call this within `whileAppendsWait`. */
+  /** Removes the entries at and after `fromIndex`. Call this only inside a `whileAppendsWait` callback. */
   async removeFrom(fromIndex: number): Promise<void> {
     const { log } = this.#writer;
     await checkTruncation(log, fromIndex);
@@ -148,7 +148,7 @@ const FINAL_ENTRIES: ReadonlyMap<number, string> = new Map([
 
 async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
   if (log.control.featureLevel < TRANSACTIONS_LEVEL) return;
-  // Checking up to `syncedIndex` is enough. Later entries were appended by this process, and only servers write the
+  // The scan can stop at `syncedIndex`. Any later entry was appended by this embedded log, which never writes the entry
   // types in `FINAL_ENTRIES`.
   for (let index = fromIndex; index <= log.entries.syncedIndex;) {
     const entries = await log.entries.read(index, { maxBytes: baseLimits.readChunkBytes });
@@ -158,8 +158,8 @@ async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
       const message = `a server has ${what} since these records were appended, so they cannot be truncated`;
       throw new ProglogError("CONFIGURATION", message);
     }
-    // Adding 1 would be wrong after a skip entry, which spans several indexes. None can occur here: skip entries are
-    // always committed, and the caller refuses to truncate committed entries.
+    // This assumes that each entry occupies one index. Skip entries span several, but cannot occur in this range: they
+    // are always committed, and the caller refuses to truncate committed entries.
     index = (entries.at(-1)?.index ?? log.entries.syncedIndex) + 1;
   }
 }

@@ -23,13 +23,13 @@ const utf8 = (text: string): Uint8Array => Buffer.from(text);
  */
 interface Epoch {
   next?: Epoch;
-  /** The end offsets of each topic's partitions after the truncation that has ended this epoch. */
+  /** Set by the truncation that ends this epoch. Maps each topic to the new end offsets of its partitions. */
   endOffsets?: ReadonlyMap<string, readonly number[]>;
 }
 
 /**
- * Orders the changes of an embedded log. Appends run concurrently and share an fsync. Changes of the
- * log's start or end run one after another, and appends and reads wait while the end is truncated.
+ * Coordinates writes to an embedded log. Appends run concurrently and share an fsync. Operations that remove entries
+ * from either end of the log run one at a time. While the end is being truncated, appends and reads must wait.
  */
 export class EmbeddedWriter {
   readonly log: Log;
@@ -40,7 +40,7 @@ export class EmbeddedWriter {
   #cutting: Promise<unknown> | undefined;
   #epoch: Epoch = {};
   #isClosed = false;
-  /** See `abandon`. */
+  /** The error with which `abandon` closed the log after a failed truncation. */
   #failure: ProglogError | undefined;
 
   constructor(log: Log, clock: Clock) {
@@ -123,8 +123,8 @@ export class EmbeddedWriter {
     payload: Uint8Array,
     options: { readonly recordCount?: number; readonly appendedAt?: number } = {},
   ): void {
-    // Repeats the check in `write`, because a program can also truncate or repair through `engine`, which takes no lock
-    // here.
+    // `write` checks this too, but a truncation may have started since. The application can truncate or repair the log
+    // directly through `EmbeddedLog.engine`, which bypasses this class's locking.
     if (this.log.truncation.isRunning) throw diskFull("appended");
     const { recordCount = 0, appendedAt = this.#nextTime() } = options;
     this.log.append({
@@ -236,7 +236,7 @@ export class EmbeddedWriter {
     this.#epoch = this.#epoch.next = {};
   }
 
-  /** Resolves when the running changes are complete. Later ones are rejected with `CLOSED`. */
+  /** Waits for the writes in progress, and closes the log. New writes are rejected with `CLOSED`. */
   async close(): Promise<void> {
     // Reject new appends first. `log.close` waits until no writes are pending, so continued appends could delay it
     // forever.

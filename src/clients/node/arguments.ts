@@ -46,7 +46,7 @@ export function checkOffset(offset: number, name = "an offset"): void {
   throw invalid(`${name} must be a non-negative integer, not ${shown}`);
 }
 
-/** Returns a valid target. Throws `INVALID_ARGUMENT`. */
+/** Validates the topic name and partition number, and returns `target` unchanged. Throws `INVALID_ARGUMENT`. */
 export function checkTarget<T extends RequestedTarget>(target: T): T {
   const { log, partition } = target;
   checkName(log);

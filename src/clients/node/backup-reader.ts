@@ -56,7 +56,10 @@ export class BackupReader {
     });
   }
 
-  /** The content of the pack from `fromIndex` to the end of its segment, or to `lastIndex`. */
+  /**
+   * Streams the bytes of one pack. It holds the entries from `fromIndex` to `lastIndex`, but ends early at a segment
+   * boundary.
+   */
   async *stream(
     fromIndex: number,
     lastIndex: number,
@@ -98,8 +101,8 @@ export class BackupReader {
 
   async #send(request: BackupRequest, signal: AbortSignal | undefined): Promise<void> {
     throwIfAborted(signal);
-    // A new session may reach a lagging server that lacks entries which the previous server reported. Send a barrier
-    // request first, which waits until the server has caught up.
+    // Begin every new session with a barrier request, which waits until the server has caught up. The session may reach
+    // a different server, which could otherwise lack entries that the previous session reported.
     if (this.#session === undefined && request.kind !== "barrier") await this.#barrier(signal);
     if (this.#session === undefined) {
       const { call, release } = this.#connection.duplex("Backup");

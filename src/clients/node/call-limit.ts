@@ -17,7 +17,7 @@ export function withinLimit<T>(
   return slot.then(() => releasing(semaphore, call));
 }
 
-/** Like `Semaphore.acquire`. If the signal is aborted first, it rejects, and there is no slot to release. */
+/** An abortable `Semaphore.acquire`. If it rejects because of the signal, the caller must not release the semaphore. */
 export function slotOf(
   semaphore: Semaphore,
   signal: AbortSignal | undefined,

@@ -39,8 +39,8 @@ import { UnnamedPartitions } from "./topics/unnamed-partitions.ts";
 export class Calls {
   readonly connection: Connection;
   /**
-   * Applies to calls that name a topic but no partition. If undefined, they use partition 0, and the client warns if
-   * the topic has more partitions.
+   * The partition setting for calls that specify only a topic. If this field is undefined, such calls use partition 0,
+   * and the client warns if the topic has other partitions.
    */
   readonly defaultPartition: typeof ALL_PARTITIONS | undefined;
   readonly timeoutMs: number;
@@ -159,7 +159,8 @@ export class Calls {
     this.#ownEnds.delete(key);
     this.#ownEnds.set(key, known);
     this.#newest = { log, partition, key };
-    // Evict in bulk, because finding the first key of a `Map` scans past all the entries deleted before it.
+    // Let the map exceed its limit by 10%, and then evict in bulk. Evicting one key at a time would be slow, because
+    // each new iteration of a `Map` has to skip the slots of previously deleted entries.
     if (this.#ownEnds.size > 1.1 * limits.clientPartitionsMax) {
       for (const oldest of this.#ownEnds.keys()) {
         if (this.#ownEnds.size <= limits.clientPartitionsMax) break;

@@ -126,12 +126,12 @@ export const serversTimeoutMs = 2_000;
 export const healthIntervalMs = 1_000;
 export const healthTimeoutMs = 1_000;
 /**
- * Determines when a read stream resets its backoff for switching servers.
+ * How long a server must stay healthy for a read stream to reset its switching delay.
  *
- * A stream waits for `followSilenceMsMin` before it leaves a server that fails its health check. The wait doubles with
- * each switch that yields no record, because the checks may be failing only due to a slow connection. The wait is reset
- * once a server has stayed healthy for the current wait plus `readyLongMs`. Otherwise, occasional server restarts would
- * keep doubling the wait of a stream that is idle for months.
+ * The *switching delay* is how long a stream must wait for a record before a failed health check can move it to another
+ * server. It starts at `followSilenceMsMin`, and doubles after each switch that yields no record, because a slow
+ * connection may be causing the failures. It is reset if the server stays healthy for `readyLongMs` after the delay has
+ * elapsed. Otherwise, occasional server restarts would keep doubling the delay of a stream that is idle for months.
  */
 export const readyLongMs = 10_000;
 /** If the last health check of a server is older than this, a read waits for a new one. */

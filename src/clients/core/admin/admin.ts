@@ -163,7 +163,8 @@ export class Admin {
   async deleteTopic(name: string, options: DeleteTopicOptions = {}): Promise<void> {
     this.#ports.warnings.ofOptions("deleteTopic()", options, { ...CALL_OPTIONS, force: true });
     checkName(name);
-    // Sent only for internal topics, because the routes of release 0.4.0 reject an unknown field.
+    // `spareInternal` guards internal topics against deletion. Omit it for other topics, because the HTTP API of
+    // release 0.4.0 rejects unknown fields.
     const guard = isInternalName(name) && options.force !== true && { spareInternal: true };
     await this.#ports.call("DeleteTopic", { name, ...guard }, options.signal);
   }
@@ -477,7 +478,7 @@ export class Admin {
   }
 }
 
-/** `pageAfter` gets the last name of the previous page. */
+/** Yields the items of all pages. Fetches each page by calling `pageAfter` with the name of the preceding item. */
 async function* allPages<Item extends { readonly name: string }>(
   pageAfter: (name: string | undefined) => Promise<{ items: readonly Item[]; more: boolean }>,
 ): AsyncGenerator<Item, void, undefined> {

@@ -115,7 +115,7 @@ export interface ResetGroupOptions extends GroupTopicOptions {
   readonly order?: ConsumerOrder | undefined;
 }
 
-/** Identifies a record by the fields of its `GroupLane`. */
+/** Identifies the record to skip. Take the values from the stuck key's `GroupLane`, which `describeGroup` returns. */
 export interface SkipRecordOptions extends GroupTopicOptions {
   /** Optional if the topic has only one partition. */
   readonly partition?: number | undefined;
@@ -173,7 +173,7 @@ export function checkOptions(
   if (problem !== undefined) throw rejected(problem);
 }
 
-/** Also rejects a missing name, which the server could interpret as the topic `default`. */
+/** Validates a topic name. An undefined name is rejected, because the server could take it for the `default` topic. */
 export function checkName(topic: string): void {
   if (typeof topic !== "string") {
     throw rejected(`the topic name must be a string, not ${describeValue(topic)}`);

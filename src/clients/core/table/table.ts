@@ -124,11 +124,11 @@ class LiveTable<Value> implements Table<Value> {
   #mustLoad = true;
   #failure: ProglogError | undefined;
   /**
-   * The next check (see the top of this file), while it is queued and has not started. Concurrent `sync` calls share
-   * it.
+   * A check of the table against the topic's end offsets (see the top of this file) that is queued but has not started.
+   * Concurrent `sync` calls all wait for this one check.
    */
   #nextCheck: Promise<void> | undefined;
-  /** Settles after all checks so far, and never rejects. */
+  /** Resolves once all queued and running checks have finished, even if they fail. */
   #checks: Promise<void> = Promise.resolve();
   #follower: { readonly stop: AbortController; readonly done: Promise<void> } | undefined;
   #cancelTimer: (() => void) | undefined;
@@ -181,7 +181,7 @@ class LiveTable<Value> implements Table<Value> {
     for (const [key, value] of this.entries()) visit(value, key);
   }
 
-  /** Node's `console.log` cannot see private fields, and would print every table as empty. */
+  /** Makes Node's `console.log` show the table's contents. By default it omits private fields, and shows nothing. */
   [Symbol.for("nodejs.util.inspect.custom")](): unknown {
     return this.#failure ?? new Map(this.entries());
   }
@@ -516,7 +516,10 @@ function unusable(
   return new ProglogError("INVALID_ARGUMENT", message, { cause, details });
 }
 
-/** `offsets` must be linearizable. `description` is undefined for the topic `default`. */
+/**
+ * Builds `TopicEnds` from server responses. `offsets` must come from a linearizable read. `description` is undefined
+ * for the `default` topic.
+ */
 export function topicEndsOf(
   offsets: readonly {
     readonly lowest: number;

@@ -3,14 +3,17 @@ import type { Clock, LinkedServer, DecodedRecord, ProglogError, ValueReader } fr
 
 export interface TableOptions {
   /**
-   * The memory limit, which counts the records plus 700 bytes per key. Above it, the table stops, and its
-   * methods throw `RESOURCE_EXHAUSTED`. During a reload, it also holds its previous rows.
+   * The table's memory limit. Usage is counted as the size of the records plus 700 bytes per key. If the limit is
+   * exceeded, the table stops, and its methods throw `RESOURCE_EXHAUSTED`. A reload needs additional memory, because
+   * the table keeps its old rows until the new ones are loaded.
+   *
    * @defaultValue 256 MiB
    */
   readonly bytesMax?: number | undefined;
   /**
-   * Receives errors for lost connections, records without a key, invalid values, and the error that stops the table. A
-   * key with an invalid value is absent.
+   * Called when the connection is lost, a record has no key, a value is invalid, or a fatal error stops the table. If a
+   * key's latest value is invalid, the table omits that key.
+   *
    * @defaultValue logs a warning
    */
   readonly onError?: ((error: ProglogError) => void) | undefined;

@@ -63,7 +63,7 @@ export interface ConsumerOptions
    * @defaultValue `true`
    */
   readonly follow?: boolean | undefined;
-  /** Closes the consumer like `close()`. */
+  /** Aborting this signal has the same effect as calling `close()`. */
   readonly closeSignal?: AbortSignal | undefined;
   /**
    * Receives non-fatal errors, after which the consumer continues.
@@ -121,7 +121,7 @@ export interface ConsumerCloseOptions {
 }
 
 export interface DelayOptions {
-  /** The record is appended after this time, at most 366 days. */
+  /** The delay before the record is appended. The maximum is 366 days. */
   readonly delayMs?: number | undefined;
   /** The record is appended at this time, by the leader's clock. A number is in milliseconds since 1970. */
   readonly at?: Date | number | undefined;

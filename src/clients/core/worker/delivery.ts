@@ -46,7 +46,7 @@ export class Handling {
   /** An upper bound for the size of the outputs in a `Work` call. */
   outputsBytes = 0;
   hasReturned = false;
-  /** The worker has decided the outcome. After a timeout, this happens before the handler returns. */
+  /** True once the record's outcome is final. A timeout sets this flag while the handler is still running. */
   isDecided = false;
   cancelTimeLimit: (() => void) | undefined;
   isReportedAsSlow = false;

@@ -18,8 +18,8 @@ const CAUSE_FIELDS = ["name", "code", "status", "statusCode", "message"];
 export function describeError(thrown: unknown): string {
   const brief = textsOf(thrown, "without quoted");
   const fits = brief.reduce((sum, text) => sum + utf8Length(text), 0) <= MESSAGES_BYTES_MAX;
-  // `brief` omits causes that another message already quotes. Truncation could cut off such a quote, so list every
-  // cause if the messages must be truncated.
+  // `brief` omits a cause if another error's message already includes its text. Truncating that message could lose the
+  // cause entirely, so if truncation is needed, list every cause separately.
   return (fits ? brief : shortened(textsOf(thrown, "all"))).join("; cause: ");
 }
 

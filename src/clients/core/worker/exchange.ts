@@ -81,7 +81,7 @@ export class WorkExchange {
   #queuedBytes = 0;
   #report: RepeatedCall | undefined;
   #poll: RepeatedCall | undefined;
-  /** The number of slots for which in-flight calls have requested leases. */
+  /** The number of handler slots that are reserved for the leases that in-flight `Work` calls may return. */
   #reserved = 0;
   #requests = 0;
   #isScheduled = false;
@@ -157,7 +157,7 @@ export class WorkExchange {
     else callback();
   }
 
-  /** Makes the calls that are due, in the next event loop turn. */
+  /** In the next event loop turn, sends any queued results and polls for leases, unless such calls are in flight. */
   schedule(): void {
     if (this.#isScheduled || this.#state === "stopped") return;
     this.#isScheduled = true;
@@ -182,7 +182,10 @@ export class WorkExchange {
     this.#poll.send(limits.workLastPollTimeoutMs);
   }
 
-  /** Removes a drained, idle worker from its group's member list, without retries. Returns whether a call was sent. */
+  /**
+   * Asks the server to remove this worker from the group's member list. Call this after `drain`, once the worker is
+   * idle. The request is not retried. Returns whether a request was sent.
+   */
   leave(): boolean {
     if (!this.#isListed || this.#state !== "draining") return false;
     this.#isListed = false;
@@ -216,7 +219,10 @@ export class WorkExchange {
     this.#dropCalls();
   }
 
-  /** Restarts like a new worker, which waits for its topic and accepts any topic epoch. */
+  /**
+   * Restarts after `suspend`. Like a new worker, this worker waits for its topic to exist, and accepts a recreated
+   * topic with a different epoch.
+   */
   resume(): void {
     this.#isSuspended = this.#hasResponse = this.#isListed = this.#isTopicMissing = false;
     this.#topicEpoch = undefined;
@@ -269,7 +275,7 @@ export class WorkExchange {
     const { clock } = this.#ports;
     const poll = this.#call(NO_RESULTS, this.#pollWaitMs(), ({ leases }) => {
       this.#poll = undefined;
-      // A server that responds to polls immediately must not cause a busy loop.
+      // Enforce a minimum interval between empty polls, to avoid a busy loop if the server responds immediately.
       const pauseMs = poll.sentMs + limits.workPollIntervalMsMin - clock.monotonic();
       if (leases.length > 0 || pauseMs <= 0 || this.#state !== "leasing") return;
       this.#cancelPause = clock.after(pauseMs, () => {
@@ -283,8 +289,9 @@ export class WorkExchange {
 
   #pollWaitMs(): number {
     if (!this.#identity.follow) return this.#hasResponse ? limits.workPollIntervalMsMin : 0;
-    // Limit the long poll to one lease extension interval. The worker cannot know when the server granted a lease, so
-    // it measures the lease from when it sent the poll. A longer poll could use up most of the lease.
+    // The worker cannot tell when during a long poll the server granted a lease, so it assumes that the lease began
+    // when the poll was sent. Limit the poll to one lease extension interval. After a longer wait, a new lease could
+    // seem almost expired on arrival.
     const extensionMs = this.#settings.leaseMs / limits.extensionsPerLease;
     return Math.min(limits.workPollMs, Math.floor(extensionMs));
   }
@@ -357,7 +364,8 @@ export class WorkExchange {
   /** Returns whether to retry the call. */
   #failed(call: RepeatedCall, error: ProglogError): boolean {
     if (call === this.#poll && this.#state === "draining") {
-      // Any leases that the poll has taken will expire. Releasing them is not worth delaying the process's exit.
+      // The worker is shutting down, so do not retry the poll. If the server granted leases to it, let them expire
+      // instead of delaying the process's exit to release them.
       this.#poll = undefined;
       this.#listener.pollEnded();
       return false;

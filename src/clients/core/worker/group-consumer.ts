@@ -143,7 +143,10 @@ export class GroupConsumer implements Consumer {
     await this.close();
   }
 
-  /** Returns undefined if the consumer is already closed, because a shutdown signal can arrive before the start. */
+  /**
+   * Starts the worker. Returns undefined if the consumer is already closed. That is not an error, because a shutdown
+   * signal can arrive before the application starts the consumer.
+   */
   #start(kind: "run" | "loop", handler: Handler, options: RunOptions): Started | undefined {
     const { closeSignal, follow = true } = this.#options;
     if (this.#isClosed || closeSignal?.aborted === true) return undefined;

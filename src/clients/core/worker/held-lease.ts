@@ -9,7 +9,7 @@ export class HeldLease {
   readonly lease: Lease;
   /** The index of the first unfinished record. */
   next = 0;
-  /** The records before this index have a result. */
+  /** The worker has queued or sent a result for all of the lease's records before this index. */
   reported = 0;
   /**
    * The state of the record that a handler is currently processing. If a batch handler is processing several records of
@@ -20,7 +20,7 @@ export class HeldLease {
   deadlineMs = 0;
   /** After this time, the worker starts no handler for this lease until the server confirms a lease extension. */
   startUntilMs = 0;
-  /** The next record is waiting for the server to confirm an extension. */
+  /** True while the worker cannot start the next record, because the server must first confirm a lease extension. */
   isStalled = false;
   isExtending = false;
   /**

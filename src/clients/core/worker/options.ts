@@ -102,7 +102,7 @@ export function checkConsumer(group: string, options: ConsumerOptions): void {
   if (options.onIncomplete !== undefined) checkFunction("onIncomplete", options.onIncomplete);
 }
 
-/** `partition` is the number that the program has passed to `topic()`, if any. */
+/** Throws if the application passed a partition number to `topic()`, because a consumer always reads all partitions. */
 export function checkWholeTopic(partition: number | undefined): void {
   if (partition === undefined) return;
   throw rejected(

@@ -28,7 +28,7 @@ export interface WorkerPorts {
    * and the server's response did not include these ranges.
    */
   readonly heldBack?: ((topic: string) => Promise<readonly HeldRange[]>) | undefined;
-  /** Encodes the strings of an output. Throws `INVALID_ARGUMENT`. */
+  /** Converts the strings in a record that a handler has produced to bytes. Throws `INVALID_ARGUMENT`. */
   inBytes(record: ProducerRecord): RecordInput;
   /** The bytes that the protocol adds to each output and each of its headers, beyond their size in a batch. */
   readonly framingBytes?: number | undefined;
@@ -52,7 +52,7 @@ export interface LeaseKeeper {
    * monotonic time `fromMs`.
    */
   keep(request: WorkRequest, fromMs: number): void;
-  /** The leases that the keeper's latest call has extended. Undefined if there is no new response. */
+  /** Returns the leases that the keeper last extended, or undefined if it got no response since the last `takeKept`. */
   takeKept(): KeptLeases | undefined;
   close(): void;
 }
@@ -63,7 +63,9 @@ export interface KeptLeases {
   readonly sentMs: number;
 }
 
-/** A consumer that has started. Its `close` can resolve before the consumer has ended. */
+/**
+ * A handle for closing a running consumer. `close` can resolve before the shutdown is complete; see `Consumer.close`.
+ */
 export type RunningConsumer = Pick<Consumer, "close">;
 
 export interface HandlerSpan {

@@ -4,7 +4,7 @@ import type { ConsumerErrorListener, Delivery } from "./consumer-types.ts";
 import { describeError } from "./error-text.ts";
 import type { WorkerPorts } from "./ports.ts";
 
-/** Calls the program's `onError`. Without one, it emits a limited number of warnings. */
+/** Reports a worker's errors to the application's `onError`. If that is not set, logs rate-limited warnings instead. */
 export class Problems {
   readonly #ports: WorkerPorts;
   readonly #subject: string;

@@ -57,7 +57,7 @@ export class RepeatedCall {
     );
   }
 
-  /** The listener is not called after this. */
+  /** Aborts the current attempt and any scheduled retry, without notifying the listener. */
   cancel(): void {
     const attempt = this.#attempt;
     this.#attempt = undefined;

@@ -51,7 +51,9 @@ export const LOOP_LEFT: unique symbol = Symbol("the loop was left");
  * - No record is reported as done before its handler has returned.
  */
 export class Worker {
-  /** Resolves when no handler, call or timer is left, with the error that ended the worker. */
+  /**
+   * Resolves once the worker has stopped and has no handlers, calls or timers. The value is its fatal error, if any.
+   */
   readonly ended: Promise<ProglogError | undefined>;
   /**
    * The offset ranges that open transactions were blocking when a worker without `follow` reached the end of the topic
@@ -157,7 +159,7 @@ export class Worker {
     };
   }
 
-  /** Whether the running code was called by one of this worker's handlers. */
+  /** Whether one of this worker's handlers is on the current async call stack. */
   get isInHandler(): boolean {
     return this.#held.size > 0 && isCalledWithin(this.#handle.name);
   }
@@ -216,7 +218,8 @@ export class Worker {
       this.#batches.add(batch);
       for (const held of taken) this.#batchOf.set(held, batch);
     }
-    // Register the leases first: handling a rejection runs application code, which can close the worker.
+    // Register the new leases before handling rejected results. A rejection runs application code, which may close the
+    // worker, and the shutdown must include these leases.
     for (const held of taken) {
       held.confirm(sentMs, nowMs, leaseMs);
       this.#held.set(held.lease.lease, held);
@@ -268,7 +271,7 @@ export class Worker {
     }
   }
 
-  /** Starts the records that can start, or ends a closing worker that has nothing left to do. */
+  /** Starts handlers for the records that are ready. If the worker is closing and idle, completes the shutdown. */
   #advance(): void {
     while (this.#state === "running" && !this.#isYielding && !this.#exchange.isFull) {
       const next = this.#options.size === undefined ? this.#ready.peek() : this.#nextBatch();

@@ -11,13 +11,10 @@ export interface HostPort {
 /** The URI scheme of cluster addresses. */
 export const SCHEME = "proglog";
 const DEFAULT_PORT = 8400;
-/** The system resolver reads a bare number as an IPv4 address: 8400 is 0.0.32.208. */
+/** Matches a port without a host. It must be rejected, or the system resolver would read 8400 as IP 0.0.32.208. */
 const PORT_ALONE = /^\d{1,5}$/;
 
-/**
- * gRPC's own schemes. The client does not look for other servers of the cluster behind such an
- * address.
- */
+/** Matches gRPC's built-in URI schemes. The client does not use cluster discovery for such addresses. */
 const GRPC_SCHEMES = /^(dns|unix|unix-abstract|ipv4|ipv6|xds):/;
 
 /**

@@ -5,15 +5,15 @@ import type { ServerConnection } from "./server-connection.ts";
 export interface WatchHost {
   /** Connected servers, in no order. */
   readonly ready: () => readonly ServerConnection[];
-  /** Whether a server responds to a health check in time, with any result. */
+  /** Runs a health check, and resolves with false only if it times out. A "not serving" response counts as true. */
   readonly responds: (server: ServerConnection) => Promise<boolean>;
-  /** Called after each check that a silent server has missed. */
+  /** Called each time a server with pending calls fails to respond to a health check. */
   readonly silent: (server: ServerConnection) => void;
 }
 
 /** The callbacks through which a call reports to `AppendWatch`. */
 export interface WatchedCall {
-  /** The server has sent a response. */
+  /** Call this for each response, to show that the server is alive. */
   readonly heard: () => void;
   readonly ended: () => void;
 }
@@ -56,7 +56,7 @@ export class AppendWatch {
     return { heard: () => hear(watch), ended: () => void watch.calls.delete(call) };
   }
 
-  /** Abandons the calls of all silent servers except the leader. */
+  /** Cancels the pending calls to unresponsive (silent) servers. Calls to `leader` are never cancelled. */
   abandonAllBut(leader: ServerConnection): void {
     for (const [server, { isSilent, calls }] of this.#watches) {
       if (isSilent && server !== leader) for (const { abandon } of [...calls]) abandon?.();

@@ -15,7 +15,9 @@ type LoadBalancer = experimental.LoadBalancer;
 
 export const BALANCER_NAME = "proglog_cluster";
 const TLS_NAME = "grpc.ssl_target_name_override";
-/** A channel option: the credentials expect server names as `tlsNameOf` writes them. */
+/**
+ * The channel option that tells the balancer to encode TLS server names with `tlsNameOf`, as the credentials expect.
+ */
 export const TLS_NAMES_OPTION = "proglog.tls_names";
 /** A channel option: the interval of `GetServers` requests. Default: `limits.serversIntervalMs`. */
 export const SERVERS_INTERVAL_OPTION = "proglog.servers_interval_ms";
@@ -106,7 +108,7 @@ export class ClusterBalancer implements LoadBalancer {
 
   /** Opens and closes connections according to the directory, then publishes a new picker. */
   #update(): void {
-    // Creating a connection may call back synchronously.
+    // Guard against re-entry: creating a connection can synchronously trigger another call to this method.
     if (this.#isClosed || this.#isUpdating) return;
     this.#isUpdating = true;
     const { servers } = this.#directory;
@@ -147,8 +149,8 @@ export class ClusterBalancer implements LoadBalancer {
   }
 
   /**
-   * Runs after each discovery round. The picker is replaced first, so that the retries of abandoned calls reach the new
-   * leader.
+   * Runs after each attempt to refresh the server list. If the leader is responsive, cancels the calls that are stuck
+   * on unresponsive servers. The picker is updated first, so that the retries of those calls go to the new leader.
    */
   #asked(): void {
     this.#update();

@@ -73,14 +73,20 @@ const CAUSES: readonly (readonly [pattern: RegExp, text: string, tls?: TlsProble
     "it does not use gRPC: perhaps this is the gossip port, or it belongs to another program",
   ],
 ];
-/** grpc-js appends the time only to errors after the TCP connection and TLS are set up. */
+/**
+ * Matches the timestamp that grpc-js appends to an error message. It is present only if the error occurred after the
+ * TCP and TLS handshakes.
+ */
 const TIME = / \(\d{4}-[\dT:.-]+Z\)$/;
 /** The server closed the connection before it sent any HTTP/2 frame. */
 const HUNG_UP = /^(?:Failed to connect|(?:read|write) E(?:CONNRESET|PIPE)|socket hang up)$/;
 /** Selects the readable part of an OpenSSL error. */
 const OPENSSL = /^.*?error:[0-9A-F]+:[^:]*:[^:]*:([^:]+).*$/;
 
-/** A Node server that rejects a client certificate closes the connection without an alert. */
+/**
+ * The diagnosis for repeated disconnects right after the TLS handshake. The cause has to be inferred, because a Node
+ * server sends no TLS alert when it rejects a client certificate.
+ */
 export const CERTIFICATE_REJECTED: ConnectProblem = {
   text:
     "it closes each connection after the TLS handshake: it does not accept the client certificate. Perhaps " +

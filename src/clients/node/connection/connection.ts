@@ -48,7 +48,7 @@ const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.max_reconnect_backoff_ms": limits.reconnectDelayMsMax,
   "grpc.keepalive_time_ms": limits.clientKeepaliveIntervalMs,
   "grpc.keepalive_timeout_ms": limits.clientKeepaliveTimeoutMs,
-  // This client decides what may be retried, and has its own buffers.
+  // Disable gRPC's built-in retries. This client buffers requests itself, and decides which ones are safe to retry.
   "grpc.enable_retries": 0,
   "grpc.enable_channelz": 0,
   // Clients do not share connections, so closing a client closes its connections.
@@ -320,9 +320,8 @@ export class Connection {
 }
 
 /**
- * Whether the server stopped in the middle of the call. The gRPC status alone does not tell: a
- * server that shuts down returns `CLOSED`, and after a lost connection grpc-js reports a reset
- * stream.
+ * Whether a server shutdown or a lost connection interrupted the call. No single gRPC status covers both cases. A
+ * server that shuts down returns `CLOSED`, whereas grpc-js reports a lost connection as a cancelled or reset stream.
  */
 function isBrokenOff(error: ProglogError): boolean {
   if (error.code === "CLOSED") return true;
@@ -342,7 +341,10 @@ export function wasRejected(error: ProglogError): boolean {
   return isShutdownError(error) || NEVER_BEGAN.test(error.message);
 }
 
-/** The outcome is unknown: the server may have replicated an append before it froze. */
+/**
+ * Builds the error for a call that was cancelled because its server stopped responding. The error does not set
+ * `notAppended`, because the server may already have replicated the append.
+ */
 function abandonedError(call: { getPeer(): string }): ProglogError {
   const message = `${serverOf(call)} has stopped responding, and another server is the leader`;
   return new ProglogError("UNAVAILABLE", message);
@@ -397,16 +399,13 @@ function directAccessOf(
   return { addresses: parseSeeds(address).map(formatHostPort), tls, authorization };
 }
 
-/** The address that a call goes to, for messages; before there is a connection, "the server". */
+/** Returns the address of a call's server, for use in error messages. Returns "the server" if it is not known yet. */
 export function serverOf(call: { getPeer(): string } | undefined): string {
   const peer = call?.getPeer() ?? "unknown";
   return peer === "unknown" ? "the server" : peer;
 }
 
-/**
- * A response that cannot be decoded is the server's fault: the error is `INTERNAL`, whatever the
- * decoder throws.
- */
+/** Decodes a response. Reports any decoding error as `INTERNAL`, because a malformed response is the server's fault. */
 export function decodeServerResponse<T>(decode: (bytes: Uint8Array) => T, bytes: Uint8Array): T {
   try {
     return decode(bytes);

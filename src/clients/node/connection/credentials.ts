@@ -120,8 +120,8 @@ export function tlsNameOf(host: string): string {
 }
 
 /**
- * Node's check of a server's certificate, for a name that `tlsNameOf` made. The error lists all
- * names of the certificate; Node's own error does not for an IP address.
+ * Verifies that a server's certificate matches its host. `name` is the host as encoded by `tlsNameOf`. On a mismatch,
+ * the error lists the certificate's names, because Node's message omits some of them if the host is an IP address.
  */
 function checkIdentity(name: string, certificate: PeerCertificate): Error | undefined {
   const host = hostOf(name);

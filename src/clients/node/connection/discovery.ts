@@ -16,20 +16,19 @@ export interface DiscoveryHost {
   readonly intervalMs: () => number;
   /** Called with each `GetServers` response. */
   readonly responded: (listings: ServerListings) => void;
-  /** A round of requests has ended, with or without a response. */
+  /** Called after each attempt to refresh the server list, even if no server responded. */
   readonly asked: () => void;
 }
 
 /**
- * Keeps the list of servers up to date with `GetServers`. It tries one server after the other until one responds. It
- * repeats that at an interval, soon after a sign that the list is wrong, and often while no leader is connected. It
- * waits for one request at a time, and asks silent servers last.
+ * Keeps the server list up to date. A refresh sends `GetServers` to one server at a time until one responds, and tries
+ * servers that are known to be unresponsive last.
+ *
+ * Refreshes run periodically. They run sooner if the list appears to be outdated, or if no leader is connected.
  */
 export class Discovery {
   readonly #host: DiscoveryHost;
-  /**
-   * Addresses in the order of their last request, so that the next request goes to another server.
-   */
+  /** The addresses that were sent `GetServers`, ordered by their latest request. Used to rotate among the servers. */
   readonly #askedLast: string[] = [];
   /** The in-flight `GetServers` request. `skip` stops waiting for its response, so that the next server is tried. */
   #awaited: { readonly server: ServerConnection; readonly skip: () => void } | undefined;
@@ -84,7 +83,8 @@ export class Discovery {
     await this.#askOneOf(candidates);
     this.#awaited = undefined;
     this.#isAsking = false;
-    // After `close`, the host and `#schedule` ignore these calls.
+    // `close` may have been called during the `await`. That is harmless, because `asked` and `#schedule` then do
+    // nothing.
     this.#isInformed = true;
     this.#host.asked();
     this.#schedule(this.#pauseMs());

@@ -1,8 +1,8 @@
 import * as limits from "../limits.ts";
 
 /**
- * Notices that the process did not run for a while, like a serverless function between invocations.
- * The servers have dropped its connections by then, but the sockets look open until the next write.
+ * Detects that the process was suspended, as a serverless function is between invocations. After a long suspension, the
+ * servers have closed the client's connections, although the sockets appear open until the next write.
  */
 export class FreezeWatch {
   readonly #onThawed: () => void;

@@ -14,7 +14,7 @@ const QUEUED: PickResult = { pickResultType: QUEUE, status: null, ...NO_CALL };
 
 /** The state of all connections at one moment. */
 export interface Servers {
-  /** No list of servers has arrived yet, and a request for it is possible. */
+  /** True while the client is waiting for its first server list, and a `GetServers` request is possible. */
   readonly isAsking: boolean;
   readonly leader: ServerConnection | undefined;
   /** The voters other than the leader. */
@@ -25,8 +25,7 @@ export interface Servers {
 }
 
 /**
- * The number of calls so far. All pickers of a channel share it, so that a new picker continues the
- * rotation.
+ * The round-robin counter. All pickers of a channel share it, so replacing the picker does not restart the rotation.
  */
 export interface Rotation {
   next: number;
@@ -90,8 +89,8 @@ export class ClusterPicker implements experimental.Picker {
   #choose(route: Route): ServerConnection | "wait" | "none" {
     const { isAsking, leader, followers, all } = this.#servers;
     if (route !== "any" && isAsking) return all.some(isReadyOrPending) ? "wait" : this.#any();
-    // Skipping a leader that is shutting down is safe: if it keeps its leadership, the other servers forward the
-    // appends to it.
+    // Avoid a leader that appears to be shutting down. This is safe even if it remains the leader, because the other
+    // servers will forward the append to it.
     if (route === "leader" && leader?.isLeaving === false) {
       if (leader.isReady) return leader;
       if (leader.isPending) return "wait";
@@ -113,7 +112,8 @@ export class ClusterPicker implements experimental.Picker {
     if (ready.length === 0) return all.some(({ isPending }) => isPending) ? "wait" : "none";
     const preferred = ready.filter((server) => this.#isPreferred(server));
     if (preferred.length > 0) return this.#next(preferred);
-    // Without a leader, all servers fail the health check, but those that have records still serve reads.
+    // Fall back to unhealthy servers. Without a leader, every server fails its health check, but can still serve the
+    // records that it has.
     const staying = ready.filter(({ isLeaving }) => !isLeaving);
     return this.#next(staying.length > 0 ? staying : ready);
   }
@@ -157,8 +157,8 @@ function suspicionOf(
 }
 
 /**
- * The result if no server is reachable. It says that nothing was sent, in the same form as a server's error. If every
- * connection fails because of a TLS problem, a retry cannot help.
+ * Builds the pick result that fails a call because no server is reachable. The error is encoded like a server's error,
+ * with `notAppended` set. It is marked as not retryable if every connection has failed because of a TLS problem.
  */
 function unavailable(servers: readonly ServerConnection[]): PickResult {
   const problems = servers.map(({ address, problem }) => `${address}: ${problem}`);

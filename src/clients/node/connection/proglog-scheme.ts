@@ -8,7 +8,7 @@ type Target = ConstructorParameters<ResolverConstructor>[0];
 type ResolverConstructor = Parameters<typeof experimental.registerResolver>[1];
 type ConfigSelector = experimental.ConfigSelector;
 
-/** Passes the route of a method to the picker, which does not get the method itself. */
+/** Looks up each call's route by method name, and passes it to the picker. grpc-js does not tell pickers the method. */
 const SELECTOR: ConfigSelector = {
   invoke: (method) => ({
     methodConfig: { name: [] },

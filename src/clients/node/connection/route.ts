@@ -40,8 +40,8 @@ export interface Routing {
 }
 
 /**
- * Stores the routing in the metadata's options, which are not sent. Pickers get a copy of the metadata, and only its
- * options are shared with the original.
+ * Attaches routing state to a call, for the picker to read and update. The state goes in the metadata's options, which
+ * are never sent to the server. The picker receives a copy of the metadata, but that copy shares the options.
  */
 export function setRouting(metadata: Metadata, routing: Routing | undefined): Metadata {
   if (routing !== undefined) metadata.setOptions({ routing } as object);

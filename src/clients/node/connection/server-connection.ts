@@ -11,10 +11,7 @@ import {
   type TlsProblem,
 } from "./connect-problem.ts";
 
-/**
- * A channel option: the time limit of the first connection attempt. Default:
- * `limits.clientConnectTimeoutMs`.
- */
+/** The channel option that overrides `limits.clientConnectTimeoutMs`, the timeout of the first connection attempt. */
 export const CONNECT_TIMEOUT_OPTION = "proglog.connect_timeout_ms";
 /** A channel option: 1 if the connection is known to be plaintext. */
 export const PLAINTEXT_OPTION = "proglog.plaintext";
@@ -68,7 +65,7 @@ export class ServerConnection {
    * errors are then retried, because they may be temporary.
    */
   #isProven: boolean;
-  /** Consecutive connections that the server closed after the handshake without a reason. */
+  /** How many times in a row the server has closed the connection after the handshake, without giving a reason. */
   #hangUps = 0;
   #overdue: NodeJS.Timeout | undefined;
   #isClosed = false;
@@ -85,7 +82,8 @@ export class ServerConnection {
     this.#create = () => {
       this.#abort = new AbortController();
       const signal = (): AbortSignal => this.#abort.signal;
-      // grpc-js passes this object to `net.connect`, which reads `signal` at that time.
+      // grpc-js passes this object to `net.connect`. `signal` is a getter, so each attempt gets the current abort
+      // signal.
       const address = {
         host: where.host,
         port: where.port,
@@ -109,7 +107,7 @@ export class ServerConnection {
     this.#begin();
   }
 
-  /** Replaced when an attempt to connect takes too long. */
+  /** The current grpc-js subchannel. It can be replaced, for example after a connection attempt times out. */
   get subchannel(): Subchannel {
     return this.#subchannel;
   }
@@ -118,17 +116,19 @@ export class ServerConnection {
     return !this.#isClosed && this.subchannel.getConnectivityState() === connectivityState.READY;
   }
 
-  /** The first attempt, or the first one after a lost connection, is running and has not failed. */
+  /** Whether the client is connecting or reconnecting to the server, and no attempt has failed yet. */
   get isPending(): boolean {
     return !this.#isClosed && !this.isReady && this.#problem === undefined;
   }
 
-  /** The server has recently rejected a call, for example because it is shutting down. */
+  /**
+   * Whether new calls should avoid this server, for example because it has just rejected a call while shutting down.
+   */
   get isLeaving(): boolean {
     return this.#leavesUntilMs > 0 && performance.now() < this.#leavesUntilMs;
   }
 
-  /** Marks the server as one to avoid for a limited time. A new connection, as after a restart, clears the mark. */
+  /** Makes new calls avoid this server for `leavingPassedOverMs`, or until the client reconnects to it. */
   markLeaving(): void {
     this.#leavesUntilMs = performance.now() + limits.leavingPassedOverMs;
   }
@@ -138,7 +138,7 @@ export class ServerConnection {
     return this.#problem?.text ?? "not connected yet";
   }
 
-  /** What must be changed before the connection can work; undefined if a retry may help. */
+  /** The TLS misconfiguration that prevents this connection. Undefined if there is none, or if a retry may succeed. */
   get tlsProblem(): TlsProblem | undefined {
     return this.#isProven ? undefined : this.#problem?.tls;
   }
@@ -184,7 +184,7 @@ export class ServerConnection {
   #limit(): void {
     this.#overdue = setTimeout(() => {
       this.#problem ??= { text: `not connected after ${this.#timeoutMs} ms` };
-      // A slow or distant server gets more time at each attempt.
+      // Double the timeout after each attempt, so that connecting to a slow or distant server can eventually succeed.
       this.#timeoutMs = Math.min(2 * this.#timeoutMs, limits.clientConnectTimeoutMsMax);
       this.#end();
       this.#subchannel = this.#create();

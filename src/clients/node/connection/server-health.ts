@@ -6,7 +6,7 @@ import { checkHealth, type CheckResult } from "./server-query.ts";
 export interface HealthHost {
   /** Connected servers, in no order. */
   readonly ready: () => readonly ServerConnection[];
-  /** The result of `stateOf` has changed for a server. */
+  /** Called when a server's health, as returned by `stateOf`, has changed. */
   readonly changed: () => void;
 }
 
@@ -16,9 +16,9 @@ export type HealthState = "serving" | "not-serving" | "unknown";
 interface Health {
   isServing: boolean;
   checkedMs: number;
-  /** The running check. */
+  /** The health check in progress, if any. */
   check: Promise<CheckResult> | undefined;
-  /** A call has used the server since the last tick. */
+  /** True if a call has used the server since the health check timer last fired. */
   isUsed: boolean;
   /** The running calls. `leave` asks a call to switch to another server. */
   readonly calls: Set<{ readonly leave: (() => void) | undefined }>;
@@ -64,7 +64,7 @@ export class ServerHealth {
     return () => void health.calls.delete(call);
   }
 
-  /** Whether a server responds to a check in time, with any result. */
+  /** Runs a health check, and resolves with false only if it times out. A "not serving" response counts as true. */
   async responds(server: ServerConnection): Promise<boolean> {
     const health = this.#healthOf(server);
     return (await (health.check ??= this.#run(server, health))) !== "silent";

@@ -13,8 +13,8 @@ import * as limits from "../limits.ts";
 import type { ServerConnection } from "./server-connection.ts";
 
 /**
- * A gRPC frame begins with a byte for compression, which this client never requests, and a length
- * of four bytes.
+ * The size of a gRPC frame header: a one-byte compression flag and a four-byte length. This client never requests
+ * compression.
  */
 const FRAME_HEAD_BYTES = 5;
 
@@ -27,7 +27,7 @@ export async function queryServers(server: ServerConnection): Promise<ServerList
 /** `silent` means that the check timed out. */
 export type CheckResult = "serving" | "not-serving" | "silent";
 
-/** The result of gRPC's health check. A server or proxy that does not offer it counts as serving. */
+/** Runs a gRPC health check. A server or proxy that does not implement health checks is treated as healthy. */
 export async function checkHealth(server: ServerConnection): Promise<CheckResult> {
   try {
     const { path } = HEALTH_METHODS.Check;

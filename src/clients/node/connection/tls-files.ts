@@ -5,9 +5,9 @@ import * as limits from "../limits.ts";
 import type { ClientTls, TlsMaterial } from "./credentials.ts";
 
 /**
- * Watches the files of a client's TLS material. A change is used after two checks with the same
- * result, so that files that are replaced one after the other are read together. If the new files
- * are invalid, the old material stays in use.
+ * Polls a client's TLS certificate and key files for changes. Reloads them only once they have stayed the same for two
+ * consecutive polls, to avoid reading a mix of old and new files. If the new files are invalid, the client keeps using
+ * the previous certificates and key.
  */
 export class TlsFiles implements Disposable {
   readonly #tls: ClientTls;
@@ -56,12 +56,12 @@ export class TlsFiles implements Disposable {
 
   async #look(): Promise<void> {
     const signature = (await Promise.all(this.#paths.map(signatureOf))).join(" ");
-    // Reload only if two consecutive checks see the same signature. The first check is not compared with the initial
-    // read, because the files may have been partly updated during that read.
+    // Reload only if the files have not changed since the previous poll. The read at startup is not used as a baseline,
+    // because the files may have been only partly replaced at that time.
     const isSettled = signature === this.#changed;
     this.#changed = signature;
     if (!isSettled || signature === this.#seen) return;
-    // A read error can go away without a change to the files, so the next check reads them again.
+    // After a read error, leave `#seen` unchanged so that the next poll retries. The error may be temporary.
     const material = await this.#readAll().catch(() => undefined);
     if (material === undefined || this.#loop.signal.aborted) return;
     try {

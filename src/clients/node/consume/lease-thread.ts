@@ -121,7 +121,7 @@ export class LeaseThread {
   }
 }
 
-/** The call that the thread repeats for one worker. */
+/** Holds one worker's lease extension request in shared memory, for the lease thread to send repeatedly. */
 export class Plan {
   readonly #words = sharedWords(Object.keys(WORDS).length);
   readonly #bytes = new Uint8Array(new SharedArrayBuffer(limits.leasePlanBytesMax));

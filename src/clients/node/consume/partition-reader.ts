@@ -37,7 +37,7 @@ import { warn } from "../warnings.ts";
 import { type BatchSource, countRecords, readBatches, type ReadRange } from "./read-batches.ts";
 import type { ReadRecord } from "./read-record.ts";
 
-/** A range, and the committed records that it leaves out. */
+/** The offsets to read. `heldBack` lists the committed records that are excluded because of an open transaction. */
 export interface ResolvedRange extends ReadRange, IncompleteOptions {
   readonly heldBack: readonly HeldRange[];
 }
@@ -150,7 +150,7 @@ export class PartitionReader implements TopicPartition {
     return withFields(range, { heldBack, onIncomplete });
   }
 
-  /** `next` is one past the last record that was acknowledged to any client before this call. */
+  /** Fetches the partition's end offsets. They cover every record acknowledged to any client before this call. */
   async #linearizableEnd({ signal }: CallOptions): Promise<PartitionEnds> {
     const request = encodeGetOffsetsRequest(
       withFields(this.#target, {
@@ -161,7 +161,7 @@ export class PartitionReader implements TopicPartition {
     const offsets = await reading(() =>
       this.#calls.read("GetOffsets", request, decodeLinearizableOffsets, { signal }),
     );
-    // A server of version 0.1.0 has no linearizable `GetOffsets`.
+    // A 0.1.0 server has no linearizable `GetOffsets`, so get the end offset from the error of an out-of-range read.
     return offsets ?? { next: await endByError((offset) => this.read(offset, { signal })) };
   }
 

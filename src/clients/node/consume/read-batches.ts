@@ -19,7 +19,7 @@ import { leaderHas } from "./silence.ts";
 /** The offsets to read: from `from` up to but not including `end`. */
 export interface ReadRange extends RequestedTopic {
   readonly from: number;
-  /** Infinity: wait for new records at the end of the log. */
+  /** The exclusive end offset. With `Infinity`, the read waits for new records at the end of the log. */
   readonly end: number;
   /** Stop after the batch in which this record count is reached. */
   readonly limit?: number;
@@ -33,7 +33,7 @@ export interface ReadRange extends RequestedTopic {
   readonly bytesMax?: number | undefined;
 }
 
-/** Batches of a range, one array for each message. */
+/** Yields the batches of an offset range, as one array per gRPC response message. */
 export type BatchSource = AsyncGenerator<readonly Uint8Array[], void, undefined>;
 
 /**
@@ -62,7 +62,10 @@ export class BatchCursor {
     return this.last !== undefined;
   }
 
-  /** Returns the batches that were not received before. Throws unless they continue at `next`. */
+  /**
+   * Splits a response into batches, advances the cursor, and returns the batches that are new. Throws if their offsets
+   * do not continue from `next`.
+   */
   take(bytes: Uint8Array, isDecoded: boolean): Uint8Array[] {
     const batches = decodeServerResponse(splitBatches, bytes);
     const first = batches[0];
@@ -87,8 +90,9 @@ export class BatchCursor {
   }
 
   /**
-   * Returns true if a resumed stream may have failed only because the batch that it had to repeat is deleted or
-   * damaged. In that case it clears `last`, so that the retry requests only the later batches, which may be intact.
+   * A resumed stream first rereads the last received batch, which may since have been deleted or damaged. If that could
+   * explain the error, this method clears `last` and returns true. The retry then requests only the later batches,
+   * which may be intact.
    */
   forgetsLast({ code }: ProglogError): boolean {
     if (this.#awaited === undefined || !GONE.includes(code)) return false;

@@ -18,13 +18,14 @@ export interface LogRecord extends DecodedRecord {
 }
 
 /**
- * A record that was read. `record.text()` returns its value as text, `record.json<Order>()` as
- * JSON. The byte arrays are views of the received message: copy them if you keep them for long.
- * `topic` and `partition` are enumerable only in the records of a whole topic.
+ * A record returned by a read. `record.text()` returns its value as text, and `record.json<Order>()` parses it as JSON.
+ *
+ * The byte arrays are views into the server's response, so copy them if you keep them for long. `topic` and `partition`
+ * are enumerable only if you read with `partition: "all"`.
  */
 export interface ReadRecord extends LogRecord, TopicPartition, ValueReader {}
 
-/** Makes the record at a cursor. */
+/** Creates a record object from the cursor's current record. */
 export type RecordAt = (cursor: RecordCursor, term: number, of: TopicPartition) => ReadRecord;
 
 /**
@@ -36,7 +37,10 @@ export interface RecordMakers {
   readonly shared: RecordAt;
 }
 
-/** Existing applications compare and print these records, so their enumerable fields must stay the same. */
+/**
+ * Creates the records for single-partition reads. `topic` and `partition` must stay non-enumerable, because existing
+ * applications compare and print these records.
+ */
 export const PARTITION_RECORDS: RecordMakers = {
   plain: (cursor, term, of) => located(readable(dataAt(cursor, term)), of),
   shared: (cursor, term, of) => new SharedRecord(cursor, term, of),
@@ -142,6 +146,6 @@ class SharedTopicRecord implements ReadRecord {
 
 for (const { prototype } of [SharedRecord, SharedTopicRecord]) {
   readable(prototype);
-  // With this constructor, most test frameworks print and compare a record like an object literal.
+  // Report `Object` as the constructor, so that most test frameworks print and compare a record as an object literal.
   Object.defineProperty(prototype, "constructor", { value: Object });
 }

@@ -41,8 +41,8 @@ const PLAIN_RECORDS = 10_000;
 const DONE: IteratorReturnResult<undefined> = { done: true, value: undefined };
 
 /**
- * The records of a range. It is not a generator because a record that has already arrived should
- * cost only one promise.
+ * An async iterator over a range of records. It is a class instead of an async generator for performance: returning a
+ * buffered record allocates only one promise.
  */
 export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDisposable {
   readonly #open: (signal: AbortSignal) => MessageSource;
@@ -55,7 +55,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
   /** Removes the listeners from the caller's signals, which may live as long as the program. */
   #forget: () => void = () => undefined;
   readonly #cursor = new RecordCursor({ inflate: () => this.#inflated as Uint8Array });
-  /** The records of the next batch if it is compressed. They are decompressed before it is opened. */
+  /** The decompressed records of the next batch, prepared in advance for `#cursor`. Only set for a compressed batch. */
   #inflated: Uint8Array | undefined;
   #messages: MessageSource | undefined;
   #parts: readonly Part[] = [];
@@ -66,7 +66,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
   #term = 0;
   #returnedCount = 0;
   #isOpen = false;
-  /** Calls of `next` that wait for a message, in order. */
+  /** The number of `next()` calls that are waiting for data. They are served in call order. */
   #queued = 0;
   #tail: Promise<unknown> = Promise.resolve();
 

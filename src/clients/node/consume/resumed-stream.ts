@@ -85,7 +85,8 @@ export async function* resumedStream<T>(
       const isOverdue = !read.follow && performance.now() - progressedMs > patienceMs;
       const isLeaderless = error.code === "NOT_LEADER" && isOverdue;
       if (read.follow && (hasEnded || isEndedByProxy(caught, error))) {
-        // Proxies close idle streams. That does not count as a failure if there was no record to send.
+        // A proxy may have closed the stream just because it was idle. If the leader confirms that there are no new
+        // records, do not count this against the retry limit.
         const isQuiet = read.leaderHasMore().then((has) => {
           if (has === false) backoff.reset();
           return has === false;
@@ -109,7 +110,10 @@ const SERVER_NOT_READY = new Error("the server is not ready");
 /** The error codes that a proxy's timeout causes, through HTTP 502 to 504, a reset stream or a closed connection. */
 const PROXY_ERRORS: readonly ErrorCode[] = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "INTERNAL"];
 
-/** Whether a stream that had begun ended with a status that did not come from a proglog server. */
+/**
+ * Whether a proxy may have closed an established stream. That is assumed if the error code is typical of a proxy
+ * timeout, and the status lacks the error details that a proglog server would attach.
+ */
 function isEndedByProxy(caught: unknown, { code, notAppended }: ProglogError): boolean {
   if (caught instanceof ProglogError || notAppended) return false;
   return PROXY_ERRORS.includes(code) && !hasErrorInfo(caught);

@@ -53,21 +53,24 @@ export class Silence {
     this.#unreadyMs = limits.followSilenceMsMin * 2 ** moves;
   }
 
-  /** Starts the timer, when the reader begins to wait for a record. */
+  /** Starts the stall timer. Call this when the reader begins to wait for a record. */
   begin(): void {
     this.#beganMs = performance.now();
     this.#wait();
   }
 
-  /** Whether the read has waited long enough for a record that it may switch servers after a failed health check. */
+  /**
+   * Whether a failed health check may move the read to another server. That is allowed only once the read has been
+   * waiting for a record for at least `#unreadyMs`.
+   */
   get mayLeave(): boolean {
     return this.#timer !== undefined && performance.now() - this.#beganMs >= this.#unreadyMs;
   }
 
   /**
-   * Whether the server has stayed healthy for `limits.readyLongMs` since `mayLeave` became true. Elapsed time is enough
-   * to show this, because a failed health check would have ended the stream. After so many successful checks, a failed
-   * check is not attributed to a slow connection.
+   * Whether `mayLeave` has been true for at least `limits.readyLongMs`. If so, the server kept passing its health
+   * checks for that long, because a failure would have ended the stream. A failure after that points to a problem with
+   * the server rather than to a slow connection.
    */
   get wasLongReady(): boolean {
     return performance.now() - this.#beganMs >= this.#unreadyMs + limits.readyLongMs;

@@ -37,8 +37,8 @@ export function topicOffsets(
     const { topicEpoch: epoch } =
       all[0] ??
       (await new PartitionReader(calls, target).offsetsOfOneServer(options, linearizable));
-    // The topic could be recreated before its partition count is fetched. The requests below would then fail, because
-    // they include the topic epoch.
+    // If the topic has just been recreated, this count may belong to the new topic. That is safe, because the requests
+    // below carry the old topic's epoch, and would fail.
     const length = all.length || (await calls.counts.forRead(log, options));
     const each = Array.from({ length }, async (_, partition) => {
       const reader = new PartitionReader(calls, { log, partition, topicEpoch: epoch });

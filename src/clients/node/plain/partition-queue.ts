@@ -69,7 +69,7 @@ export class PartitionQueue {
   #pause: NodeJS.Timeout | undefined;
   /** When the most recent backoff pause ends or ended. */
   #resumeAtMs = 0;
-  /** How many times the servers have rejected the producer's identity or sequence since a batch was last stored. */
+  /** Counts rejections of the producer id, epoch or sequence (see `produceRenewalsMax`). A stored batch resets it. */
   #renewals = 0;
 
   constructor(host: PartitionQueueHost, key: string) {
@@ -165,7 +165,7 @@ export class PartitionQueue {
     }
   }
 
-  /** Returns false if the next batch must wait for earlier ones, or for a producer. */
+  /** Sends the next batch. Returns false if it must wait for earlier batches, or for a producer to be registered. */
   #sendNext(first: PlainCall, nowMs: number): boolean {
     const { registration } = this.#host;
     const capacity = baseLimits.producerBatchesMax - this.#batches.length;
@@ -304,8 +304,9 @@ export class PartitionQueue {
     if (wasAborted || (wasPipelined && PRODUCER_ERRORS.has(error.code))) return;
     if (unstoredFrom === 0) this.#recoverUnstored(oldest, rejection ?? error, nowMs);
     else if (maySucceedLater(error)) this.#retryLater(error, nowMs);
-    // The leader validates records before it checks for a duplicate, so an earlier attempt may be stored despite this
-    // error. Setting `rejection` makes the next attempt send `StampedBatch.probe` to find out.
+    // A validation error does not prove that earlier attempts failed too, because the leader validates records before
+    // it checks for duplicates. Set `rejection`, so that the next attempt sends `StampedBatch.probe` to test whether
+    // the batch is already stored.
     else if (rejection === undefined && mayBeCausedByOneRecord(error)) oldest.rejection = error;
     else this.#giveUp(rejection ?? error);
   }
@@ -383,7 +384,8 @@ export class PartitionQueue {
     const pausesMs: number[] = [];
     let resumeAtMs = Infinity;
     for (const call of this.#openCalls()) {
-      // Keep `STORAGE_FAILED`: if no other leader takes over, later errors only say that the server has stopped.
+      // Never overwrite `STORAGE_FAILED`, because it is the root cause. Unless a new leader takes over, later errors
+      // would only tell the caller that the server has stopped.
       if (call.lastError?.code !== "STORAGE_FAILED") call.lastError = error;
       if (call.retryAtMs <= Math.max(nowMs, this.#resumeAtMs)) {
         const backoff = (call.backoff ??= new Backoff(retry));

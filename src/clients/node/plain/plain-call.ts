@@ -62,7 +62,10 @@ export class PlainCall {
     this.given.resolve({ offset, term, timestampMs, duplicate });
   }
 
-  /** Rejects the call. Its `notAppended` reflects all attempts, regardless of what `error` says about the last one. */
+  /**
+   * Rejects the call with `error`. Overrides `error.notAppended`, which describes only the last attempt, so that it is
+   * true only if no attempt can have appended the record.
+   */
   fail(error: ProglogError): void {
     if (!this.leave()) return;
     this.#slots.release();

@@ -171,10 +171,7 @@ export class ProduceGroups {
     attempt.call.settle(outcome);
   }
 
-  /**
-   * The stream for new calls. It is replaced regularly, because another server may have become the
-   * leader.
-   */
+  /** Returns the stream to use for new calls. Reopens it periodically, so that calls follow a leader change. */
   #current(nowMs: number): OpenStream {
     const stream = this.#stream;
     if (stream !== undefined && nowMs - stream.openedAtMs < limits.produceGroupsMs) return stream;
