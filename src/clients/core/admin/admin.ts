@@ -170,8 +170,8 @@ export class Admin {
   }
 
   /**
-   * Deletes all records of a topic, and returns each partition's new `lowest` offset. Settings and groups
-   * remain, and offsets continue.
+   * Deletes all records of a topic, and returns each partition's new `lowest` offset. The topic keeps its settings and
+   * consumer groups. New records continue from the previous end offset instead of restarting at 0.
    *
    * @throws `UNKNOWN_LOG` if the topic does not exist.
    * @example
