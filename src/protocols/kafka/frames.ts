@@ -1,8 +1,8 @@
 import { invalid } from "#base";
 
 /**
- * Splits a stream into messages, each of which follows its length (int32). Memory is used only for
- * bytes that have arrived, whatever length a client declares, unless `gather` is called.
+ * Splits a byte stream into messages, each prefixed with an int32 length. Unless `gather` is called, memory is used
+ * only for the bytes received so far, so a client cannot force a large allocation just by declaring a large length.
  */
 export class Frames {
   static readonly LENGTH_BYTES = 4;
@@ -19,7 +19,9 @@ export class Frames {
     return this.#received > 0;
   }
 
-  /** Whether `next` would return a message, or throw. */
+  /**
+   * Whether the first message has fully arrived. Also true if it declares a negative length, for which `next` throws.
+   */
   get hasMessage(): boolean {
     if (this.#received < Frames.LENGTH_BYTES) return false;
     return this.#received >= Frames.LENGTH_BYTES + this.#declaredLength();
@@ -76,8 +78,8 @@ export class Frames {
   }
 
   /**
-   * The length that the first message declares; undefined if it has not arrived. Throws `INVALID_ARGUMENT` if it is
-   * negative or above `bytesMax`.
+   * Returns the first message's length prefix, or undefined if the prefix has not fully arrived. Throws
+   * `INVALID_ARGUMENT` if the length is negative or above `bytesMax`.
    */
   nextLength(bytesMax: number): number | undefined {
     if (this.#received < Frames.LENGTH_BYTES) return undefined;

@@ -15,7 +15,7 @@ export const kafkaConvertedBytesMax: number = 32 * MiB;
  * total size of the in-flight requests exceeds `kafkaRequestBytesMax`.
  */
 export const kafkaRequestsAheadMax = 64;
-/** The idle timeout of a connection. Java clients close idle connections themselves after 9 minutes. */
+/** How long a connection may be idle. This exceeds the 9 minutes after which Java clients disconnect on their own. */
 export const kafkaIdleMs = 660_000;
 /** A connection is closed if no data arrives for this long in the middle of a request. */
 export const kafkaRequestSilentMs = 30_000;
@@ -25,8 +25,8 @@ export const kafkaRequestSilentMs = 30_000;
  */
 export const kafkaFetchBytesMax: number = 8 * MiB;
 /**
- * A fetch that already has records starts no further disk read after this time. kafkajs sends no heartbeats during a
- * fetch, and the shortest session timeout is 6 s.
+ * After this time, a fetch that already has records to return starts no more disk reads. kafkajs sends no heartbeats
+ * during a fetch, so a slow fetch could outlast the consumer's session timeout, which can be as short as 6 s.
  */
 export const kafkaFetchReadsMs = 500;
 /**
@@ -151,7 +151,7 @@ export const kafkaLeaderCheckMs = 50;
 export const kafkaChangeWaitMsMax = 10_000;
 /** The longest time that a fetch waits for new records. Also the timeout of a Produce request that states none. */
 export const kafkaWaitMsMax = 60_000;
-/** The most distinct reasons for closing a connection that are logged. Each is logged once. */
+/** The server logs each distinct reason for closing a connection once. This limits how many reasons are logged. */
 export const kafkaRejectionsLoggedMax = 100;
 /** The most reserved topic names that are logged when clients try to auto-create them. Each is logged once. */
 export const kafkaReservedNamesLoggedMax = 100;

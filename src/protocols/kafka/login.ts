@@ -93,7 +93,7 @@ export class KafkaLogin {
     return this.#isBare && this.#state === "begun";
   }
 
-  /** Kafka's name for the security of this port. */
+  /** The connection's `security.protocol` in Kafka's terms, such as `PLAINTEXT` or `SASL_SSL`. */
   get securityProtocol(): string {
     const transport = "encrypted" in this.#socket ? "SSL" : "PLAINTEXT";
     return this.#options.authentication === undefined ? transport : `SASL_${transport}`;

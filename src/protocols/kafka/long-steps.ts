@@ -26,7 +26,10 @@ function next(): void {
   if (waiting.length > 0) setImmediate(next);
 }
 
-/** Splits a loop over the elements of a request into long steps: `if (pacer.isDue()) await pacer.pause()`. */
+/**
+ * Makes a loop over a request's elements yield to the event loop periodically. In each iteration, call `if
+ * (pacer.isDue()) await pacer.pause()`.
+ */
 export class Pacer {
   readonly #subject: string;
   #count = 0;

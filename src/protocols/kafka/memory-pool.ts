@@ -26,7 +26,7 @@ interface Part {
  * - The main part serves waiting allocations round robin across size classes, and within a class across clients
  *   (subjects). No allocation overtakes the one that is next in line, so a large allocation cannot starve.
  * - An allocation that would have to wait uses the reserve instead, if it needs at most a quarter of the reserve's free
- *   bytes. So many allocations of one size cannot exhaust the reserve, and smaller ones still succeed immediately.
+ *   bytes. This keeps allocations of one size from exhausting the reserve, so smaller ones still succeed immediately.
  * - An allocation larger than half of the main part is granted once half is free, even if that overcommits the pool.
  */
 export class Pool {
@@ -176,7 +176,8 @@ export class Pool {
 
   /**
    * Whether the main part can grant `bytes` now. Normally the process-wide request memory (`Meter`) must have room too.
-   * An empty main part skips that check, so that other protocols cannot starve Kafka requests by using all of it.
+   * That check is skipped if nothing is allocated from the main part. Otherwise gRPC and HTTP could block all Kafka
+   * requests by keeping the meter full.
    */
   #fitsMain(bytes: number): boolean {
     const { bytes: taken, bytesMax } = this.#main;

@@ -14,8 +14,10 @@ interface QueuedResponse {
 }
 
 /**
- * Holds a connection's responses until they are sent. Writes at most `limits.kafkaProgressBytes` at a time, because the
- * socket reports only completed writes: a client that reads a large response slowly would appear stalled.
+ * Queues a connection's responses until they are sent.
+ *
+ * Each socket write is limited to `limits.kafkaProgressBytes`, because the socket reports progress only when a whole
+ * write completes. If a large response were a single write, a client that reads it slowly would appear stalled.
  */
 export class ResponseOutbox {
   readonly #socket: Writable;
@@ -86,7 +88,7 @@ export class ResponseOutbox {
   #sent(bytes: number, ended: QueuedResponse | undefined, error?: Error | null): void {
     this.sentBytes += bytes;
     if (ended !== undefined) this.#unsent.shift()?.end();
-    // After an error, the operating system may still be using the buffers.
+    // Free the buffers only after a successful write. After an error, the operating system may still be using them.
     if (!error && !this.#socket.destroyed) ended?.buffers.forEach(freeBuffer);
     this.flush();
     if (!this.#wasBehind || this.isBehind) return;

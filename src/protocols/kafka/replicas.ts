@@ -15,7 +15,8 @@ import type { Brokers } from "./brokers.ts";
 const FACTORS = `${KAFKA_NOTE}replicas`;
 
 /**
- * Limits factors to two digits: other protocols can store any text in this setting, and responses grow with the factor.
+ * Validates the stored replication factors, because non-Kafka clients can put any text into that setting. A factor may
+ * have at most two digits, because responses list that many replicas for each partition.
  */
 const FACTORS_PATTERN = /^[1-9]\d?(?:,[1-9]\d?)*$/;
 
@@ -49,8 +50,9 @@ export interface Replicas {
 }
 
 /**
- * The leader is the first replica, which Kafka calls the preferred one. If the cluster has fewer voters than the
- * replication factor, the missing replicas are reported as offline, as after the loss of a broker in Kafka.
+ * Builds a partition's replica lists. The leader comes first, which makes it the preferred replica in Kafka's terms. If
+ * the cluster has fewer voters than the replication factor, the missing replicas are reported as offline, just as Kafka
+ * does after losing a broker.
  */
 export function replicasOf(factor: number, brokers: Brokers): Replicas {
   const { leaderId, voters, unavailable } = brokers;

@@ -3,7 +3,7 @@
  * pools, and waits if a pool is full:
  *
  * 1. `requests`: the bytes of a large request, before the server reads them from the socket.
- * 2. `work`: the decoded request, and all that grows with it: the state of a waiting fetch, and an element of the
+ * 2. `work`: the decoded request, and data proportional to it: the state of a waiting fetch, and one element of the
  *    response for each element of the request.
  * 3. `responses`: response data that the request's size does not predict, such as records, or the partitions of a topic.
  * 4. `reads`: the buffers of one read from the disk.
@@ -12,10 +12,10 @@
  * deadlock. A client could still tie up memory with a long poll or a stalled connection. So while requests wait for
  * memory, fetches that wait for records return early, and connections that neither read nor send are closed.
  *
- * The batches of a Produce request also wait for capacity in the log (`append-queue.ts`). Only appends hold that
- * capacity, and they wait for none of these pools.
+ * The batches of a Produce request also wait for capacity in the log (`append-queue.ts`). That cannot deadlock
+ * either, because only appends hold that capacity, and they never wait for these pools.
  *
- * Fetch sessions and batches that are read ahead (`fetch/`) belong to no request, and use memory that is spare.
+ * Fetch sessions and prefetched batches (`fetch/`) are outside these pools, and may use only spare memory.
  */
 import { ProglogError, Quota, usedRatio } from "#base";
 import { processMeter, readQueueOf } from "#server/service";
@@ -127,7 +127,10 @@ export class KafkaMemory {
     return requests.isCrowded || work.isCrowded || responses.isCrowded || reads.isCrowded;
   }
 
-  /** Calls back every `limits.kafkaCrowdedCheckMs` while requests wait. Returns a function that unsubscribes. */
+  /**
+   * Calls `listener` every `limits.kafkaCrowdedCheckMs` for as long as any request is waiting for memory. Returns a
+   * function that unsubscribes.
+   */
   whileCrowded(listener: () => void): () => void {
     this.#watchers.add(listener);
     return () => this.#watchers.delete(listener);
@@ -191,7 +194,7 @@ export class RequestMemory {
     );
   }
 
-  /** Whether the bytes of the request may be read from the socket. */
+  /** Whether memory has been allocated for receiving this request, so that the server may read it from the socket. */
   get mayArrive(): boolean {
     return this.#request.bytes > 0;
   }

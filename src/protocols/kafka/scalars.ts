@@ -80,8 +80,8 @@ function codec<Value>(
 }
 
 /**
- * Writes null as an empty value if the version has no null, so that callers need not know the
- * version.
+ * Returns the codec for a scalar type. If the field is not nullable in this message version, the codec writes null as
+ * an empty value. Handlers can therefore use null without checking the version.
  */
 export function scalarCodec(type: Scalar, compact: boolean, nullable: boolean): Codec {
   if (type === "string") return stringCodec(compact, nullable);

@@ -5,7 +5,7 @@ import * as limits from "./limits.ts";
 /** How late a request may time out, as a fraction of its timeout. */
 const LATE_FRACTION = 1 / 16;
 
-/** The signal of the requests that time out together. */
+/** A timer and an `AbortSignal`, shared by requests whose deadlines are close together. */
 export class Timeout {
   readonly #controller = new AbortController();
   readonly signal: AbortSignal = this.#controller.signal;

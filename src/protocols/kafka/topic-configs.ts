@@ -56,7 +56,10 @@ function missing(reason: string): TopicConfig {
 
 const CODECS = ["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 
-/** The settings that are stored but have no effect. Their defaults describe this server's behaviour. */
+/**
+ * Kafka topic settings that are accepted and stored, but have no effect. The default shown for each one is chosen to
+ * match what this server actually does.
+ */
 const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
   "compression.gzip.level": config("int", -1),
   "compression.lz4.level": config("int", 9),
@@ -87,7 +90,7 @@ const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
   "remote.copy.lag.ms": config("long", 0),
   "remote.log.copy.disable": config("boolean", false),
   "remote.log.delete.on.disable": config("boolean", false),
-  // Tiered storage is a server setting here, and covers all topics.
+  // This setting has no effect, because proglog configures tiered storage per server, for all topics at once.
   "remote.storage.enable": config("boolean", false),
   "segment.index.bytes": config("int", 10_485_760),
   "segment.jitter.ms": config("long", 0),
@@ -125,7 +128,10 @@ function isStored(name: string): name is StoredSettingName {
   return Object.hasOwn(STORED, name);
 }
 
-/** The settings that are shown for every topic. For settings that have an effect, only the type is checked here. */
+/**
+ * The settings that Kafka clients see on every topic. For a setting that proglog implements, this table validates only
+ * the value's type, and leaves further validation to the log.
+ */
 export const TOPIC_CONFIGS: ReadonlyMap<string, TopicConfig> = new Map(
   topicSettingNames()
     .filter((name) => !UNLISTED.has(name))

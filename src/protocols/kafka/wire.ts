@@ -73,7 +73,7 @@ export class WireReader {
     return int32At(this.#bytes, this.#skip(4));
   }
 
-  /** Returns the nearest safe integer for values beyond ±(2^53−1). */
+  /** Reads a signed 64-bit integer, and clamps it to the safe integer range, ±(2^53−1). */
   int64(): number {
     const at = this.#skip(8);
     const high = int32At(this.#bytes, at);
@@ -126,7 +126,7 @@ export class WireReader {
     return this.nullableBytes(compact) ?? unexpectedNull("byte array");
   }
 
-  /** Record batches have the same format as other bytes. */
+  /** Reads a length-prefixed byte field, or null. Fields that contain record batches are read the same way. */
   nullableBytes(compact: boolean): Uint8Array | null {
     const length = compact ? this.varint() - 1 : this.int32();
     if (length < 0) return null;
@@ -136,8 +136,8 @@ export class WireReader {
   }
 
   /**
-   * Reads the number of elements. `elementBytesMin` is the smallest size of an element: an array
-   * that cannot fit into the rest of the message fails before memory is allocated.
+   * Reads an array's length. Throws if that many elements, each at least `elementBytesMin` bytes long, cannot fit into
+   * the rest of the message. This rejects a bogus length before any memory is allocated for the array.
    */
   arrayLength(compact: boolean, elementBytesMin: number): number {
     const length = this.nullableArrayLength(compact, elementBytesMin);
@@ -204,7 +204,7 @@ export class WireReader {
     }
   }
 
-  /** Returns the position before the skipped bytes. */
+  /** Advances by `count` bytes, and returns the position at which those bytes start. */
   #skip(count: number): number {
     if (count > this.remaining) {
       throw invalid(`a value of ${count} bytes exceeds the ${this.remaining} bytes left`);
@@ -240,7 +240,7 @@ function unexpectedNull(type: string): never {
 export class WireWriter {
   readonly #chunks: Buffer[] = [];
   #chunk: Buffer = Buffer.allocUnsafe(FIRST_CHUNK_BYTES);
-  /** The part of the current chunk from `#start` to `#at` is not in the list yet. */
+  /** The bytes of `#chunk` from `#start` to `#at` have been written, but not yet added to `#chunks`. */
   #start = 0;
   #at = 0;
   #listedBytes = 0;
@@ -328,7 +328,7 @@ export class WireWriter {
     else this.int32(length);
   }
 
-  /** Writes one tagged field. The number of fields precedes them, and tags must ascend. */
+  /** Writes one tagged field. The caller must write the field count first, then the fields in ascending tag order. */
   taggedField(tag: number, write: (writer: WireWriter) => void): void {
     const field = new WireWriter();
     write(field);

@@ -22,7 +22,7 @@ export function readZigzag(input: Payload): number {
   return isNegative ? -(value + 1) / 2 : value / 2;
 }
 
-/** Returns the start position of the skipped bytes. */
+/** Advances by `length` bytes, and returns the position at which those bytes start. */
 export function skip(input: Payload, length: number): number {
   if (length < 0) reject("a length is negative");
   if (length > input.end - input.at) reject("the data ends unexpectedly");

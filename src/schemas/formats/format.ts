@@ -15,13 +15,16 @@ export interface Payload {
   readonly bytes: Buffer;
   at: number;
   readonly end: number;
-  /** Protobuf's message indexes, which follow the GUID if a record header identifies the schema. */
+  /**
+   * The encoded indexes that select the Protobuf message type within the schema. Set only if a record header identifies
+   * the schema, in which case the indexes follow the GUID in that header.
+   */
   readonly indexes?: Uint8Array | undefined;
 }
 
 /**
  * The differences that a JSON Schema comparison ignores. "spelling" ignores differences in how versions of a schema
- * library express the same type. "all" also ignores a property that is added to an open object.
+ * library express the same type. "all" also ignores a new property on an object that allows additional properties.
  */
 export type Leniency = "none" | "spelling" | "all";
 
@@ -60,7 +63,10 @@ export function reject(reason: string): never {
   throw new Rejection(reason);
 }
 
-/** Builds an error's path while the stack unwinds, so that valid records pay nothing for path tracking. */
+/**
+ * Prepends a field name or array index to the path of a caught `Rejection`. Paths are built only while an error
+ * propagates, so validating a correct record spends no time on them.
+ */
 export function within(step: string | number, caught: unknown): unknown {
   if (caught instanceof Rejection) caught.path.unshift(step);
   return caught;

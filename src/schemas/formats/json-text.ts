@@ -33,7 +33,7 @@ export function checkJsonSize(text: string, depthMax: number): void {
 }
 
 export function parseJson(text: string): unknown {
-  // One level of a schema takes up to three levels of JSON.
+  // Allow deeper JSON nesting than `schemaDepthMax`, because each nested type can add up to three levels of JSON.
   checkJsonSize(text, 4 * limits.schemaDepthMax);
   try {
     return JSON.parse(text);

@@ -1,16 +1,18 @@
 const MiB = 1024 * 1024;
 
-/** The total size of a schema's text and of all schemas that it references. */
+/** The maximum combined size of a schema's text and the texts of all schemas that it references. */
 export const schemaBytesMax: number = 1 * MiB;
-/** The nesting depth of types in a schema, and the length of a chain of references. */
+/** The maximum nesting depth of types in a schema. It also limits how long a chain of schema references can be. */
 export const schemaDepthMax = 64;
-/** The nesting depth of a record. Protobuf's own libraries have the same limit. */
+/** The maximum nesting depth of a value in a record. Protobuf's own libraries have the same limit. */
 export const valueDepthMax = 100;
-/** The number of values in a record. The record's size does not bound it, because an Avro value can take zero bytes. */
+/** The maximum number of values in a record. A size limit is not enough, because an Avro value can take zero bytes. */
 export const valuesMax = 1_000_000;
-/** The length of one key or value after decoding to JSON. It equals the maximum record size. */
+/** The maximum length of one key or value after decoding to JSON. This equals the maximum record size. */
 export const decodedCharsMax: number = 16 * MiB;
-/** The number of reasons that a comparison returns, and the length of one reason or field path. */
+/**
+ * The maximum number of incompatibilities that a comparison reports, and the maximum length of a reason or field path.
+ */
 export const reasonsMax = 20;
 export const reasonCharsMax = 400;
 
@@ -19,14 +21,14 @@ export const threadIdleMs = 60_000;
 export const waitingJobsMax = 4_096;
 /** The number of decompressed batches that may wait for a thread. */
 export const inflatedBatchesMax = 4;
-/** The CPU time for one schema, comparison or record. */
+/** The CPU time limit for parsing one schema, comparing two schemas, or processing one record. */
 export const deadlineMs = 2_000;
 /**
  * The CPU time limit for loading a stored schema into a thread. It is higher than `deadlineMs`, because the schema may
  * have met that limit only narrowly, or on a faster machine, when it was registered.
  */
 export const loadDeadlineMs = 10_000;
-/** The CPU time for all records of a batch. */
+/** The CPU time limit for all records of one batch together. */
 export const batchDeadlineMs = 10_000;
 /**
  * The length of a time slice on a schema thread. When it expires, the thread finishes the current record and serves

@@ -19,7 +19,7 @@ export const SCHEMA_HEADERS: Readonly<Record<RecordPart, string>> = {
 const ID_BYTES = 5;
 const GUID_BYTES = 17;
 
-/** A quick test whether one of the cursor's records may name a schema. */
+/** A cheap test for whether any record in the cursor carries a schema id or header. It can give false positives. */
 export function namesSchema(cursor: RecordCursor): boolean {
   const { bytes } = cursor;
   const hasPrefix = (start: number, end: number): boolean =>
@@ -34,14 +34,14 @@ export function namesSchema(cursor: RecordCursor): boolean {
   return isNamed;
 }
 
-/** The keys and values of consecutive records, up to the amount that a thread receives in one job. */
+/** The keys and values ("payloads") of consecutive records, collected to be sent to a schema thread as one job. */
 export class Payloads {
   readonly names: SchemaName[] = [];
-  /** See `ReadJob`. */
+  /** Three numbers per payload: its start position, its end position and the index of its schema. See `ReadJob`. */
   readonly spans: number[] = [];
   /** For each payload, the position of its record. */
   readonly positions: number[] = [];
-  /** The position of the first record after these. */
+  /** The position in the batch of the first record that was not collected. */
   readonly end: number;
   readonly #batch: Buffer;
   readonly #start: number;

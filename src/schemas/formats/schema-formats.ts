@@ -49,7 +49,7 @@ export interface Outcome extends SchemaName {
   readonly result: string | Problem;
 }
 
-/** Null means that the payload has no schema, and is skipped without an error. */
+/** The result of looking up a payload's schema. Null means that there is none, so the payload is silently skipped. */
 type Found = Schema | Problem | null;
 
 const UNCHECKED = wholeProblem(

@@ -178,7 +178,8 @@ async function findReordered(
   { content, normalizedText }: Candidate,
   versions: readonly Version[],
 ): Promise<Version | undefined> {
-  // Normalization preserves the text's length, so filtering by length leaves few versions to parse.
+  // Normalization does not change the length of a schema's canonical text. So only versions of the same length can
+  // match, and the others need not be parsed.
   const isAlike = ({ type, text, references, metadata }: SchemaRow): boolean =>
     type === content.type &&
     text.length === normalizedText.length &&

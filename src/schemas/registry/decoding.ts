@@ -158,7 +158,9 @@ async function holding<T>(bytes: number, work: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Only the first batch of a read may exceed the read's byte limit. */
+/**
+ * Adds batches to the read's result until one does not fit its byte limit. The result's first batch may be of any size.
+ */
 function push(read: Read, batches: readonly Uint8Array[]): void {
   for (const batch of batches) {
     if (read.batches.length > 0 && batch.length > read.leftBytes) return;

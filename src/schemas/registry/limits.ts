@@ -15,9 +15,12 @@ export const versionsMax = 5_000;
 export const equivalentVersionsMax = 100;
 export const referencesMax = 1_000;
 export const subjectCharsMax = 1_000;
-/** Clients use signed 32-bit integers for ids and versions. */
+/** The highest schema id or version number. Clients store both in signed 32-bit integers. */
 export const idMax: number = 2 ** 31 - 1;
-/** The size of one response that lists schemas. `rowsBytesMax` does not bound it, as subjects can share a schema. */
+/**
+ * The maximum size of a response that lists schemas. Such a response could otherwise exceed even `rowsBytesMax`,
+ * because a schema that is stored once is listed for every subject that uses it.
+ */
 export const listBytesMax: number = 8 * MiB;
 /** The number of reasons in one response about an incompatible schema. */
 export const responseReasonsMax = 20;

@@ -51,7 +51,10 @@ export class SubjectAccess {
     return allowed;
   }
 
-  /** Throws `PERMISSION_DENIED` and logs the denial. An administrator needs no permission to produce. */
+  /**
+   * Checks a permission. On failure, logs the denial and throws `PERMISSION_DENIED`. The `administer` permission also
+   * satisfies a check for `produce`.
+   */
   check(need: Need, subject?: string): void {
     if (need === "produce" && this.allows("administer", subject)) return;
     const topic = topicOf(subject);

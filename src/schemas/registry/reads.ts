@@ -70,7 +70,10 @@ function requireSchema(call: Call, table: RegistryTable, name: number | string):
   throw table.schemasNamed(name).length === 0 ? noSchema() : call.access.denialOf(name);
 }
 
-/** The schema of an id never changes, so a locally known schema is served without contacting the leader. */
+/**
+ * Returns a schema by id or GUID. An id always refers to the same schema, so if this server already has the schema, it
+ * responds without contacting the leader.
+ */
 export async function getSchema(call: Call, name: number | string): Promise<SchemaResponse> {
   const local = await call.store.local();
   const isKnown = readableSchemas(call.access, local, name).length > 0;
@@ -146,7 +149,7 @@ export async function getVersion(
   return versionResponse(call, table, subject, version);
 }
 
-/** The latest version whose metadata has each `key` with its `value`. */
+/** Returns the subject's latest version whose metadata contains all `key` and `value` pairs from the query string. */
 export async function getByMetadata(call: Call, subject: string): Promise<SchemaResponse> {
   const table = await tableFor(call, subject);
   const keys = call.query.getAll("key");

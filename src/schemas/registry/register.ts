@@ -29,8 +29,8 @@ interface Wanted {
 }
 
 /**
- * Parsing and comparing can take seconds, so they run before the write lock is taken. They are repeated if the state
- * that they relied on has changed in the meantime.
+ * Registers a schema under a subject. Parsing it and checking its compatibility can take seconds, so both happen before
+ * the write lock is taken. They are repeated if the registry state that they used has changed in the meantime.
  */
 export async function register(call: Call, subject: string): Promise<object> {
   checkSubjectName(subject);
@@ -120,7 +120,8 @@ function decide(
   if (isImport) call.access.check("administer");
   call.access.checkNewVersion(subject);
   table.checkWritable(subject);
-  // Imports are exempt, because existing records need the imported schema unchanged.
+  // Reject an ambiguous schema unless it is being imported. Existing records depend on an imported schema, so it has to
+  // be accepted unchanged.
   if (candidate.ambiguity !== undefined && !isImport) throw invalidSchema(candidate.ambiguity);
 
   const schema = isImport

@@ -5,7 +5,7 @@ export interface RejectedAppend {
   readonly topic: string;
   readonly topicId: number;
   readonly client: string;
-  /** Never contains record content. */
+  /** Why the record was rejected. The text never includes any of the record's content. */
   readonly reason: string;
 }
 

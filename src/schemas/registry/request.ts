@@ -155,7 +155,10 @@ function referencesOf(list: unknown): Reference[] {
   });
 }
 
-/** Sorts the metadata and drops its empty parts, because metadata is part of a schema's identity. */
+/**
+ * Validates a schema's metadata, sorts it, and drops its empty parts. Metadata is included in the schema's hash, so
+ * equivalent metadata must always have the same form.
+ */
 function metadataOf(given: unknown): object | undefined {
   const isText = (value: unknown): boolean => typeof value === "string";
   const isTexts = (value: unknown): value is string[] =>

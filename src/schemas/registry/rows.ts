@@ -17,7 +17,7 @@ export const POLICIES = ["STRICT", "LENIENT"] as const;
 export const MODES = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"] as const;
 export type Mode = (typeof MODES)[number];
 
-/** A field is absent unless it was set. */
+/** The configuration of a subject or of the whole registry. It contains only the fields that were explicitly set. */
 export interface Config {
   readonly compatibilityLevel?: (typeof LEVELS)[number];
   readonly compatibilityPolicy?: (typeof POLICIES)[number];
@@ -60,10 +60,12 @@ export interface SchemaRow extends SchemaContent, IdRow {
   readonly guid: string;
 }
 
-/** Replaces the row of a schema that no subject has any more. */
+/**
+ * A placeholder that keeps a schema id from being reused. It replaces a schema's row once no subject uses that schema.
+ */
 export interface StubRow extends IdRow {
   readonly kind: "stub";
-  /** Empty if the id is only reserved. */
+  /** The hash of the deleted schema. Empty if this row only reserves the id and never had a schema. */
   readonly hash: string;
 }
 
@@ -101,7 +103,10 @@ export function recordOf(row: OwnedRow): RecordInput {
   return { key: Buffer.from(keyOf(row)), value: Buffer.from(JSON.stringify(row)) };
 }
 
-/** Throws for an unrecognized row, because skipping it could cause its id to be assigned again. */
+/**
+ * Parses a stored row, and throws if it is unrecognized. Skipping the row would be unsafe: it may hold a schema id,
+ * which the registry could then assign to a different schema.
+ */
 export function decodeRow(value: Uint8Array | null, offset: number): OwnedRow {
   let cause: unknown;
   try {
@@ -114,7 +119,10 @@ export function decodeRow(value: Uint8Array | null, offset: number): OwnedRow {
   throw new ProglogError("UNSUPPORTED_FORMAT", message, { cause });
 }
 
-/** The hash covers no ids, so it is the same in every cluster. */
+/**
+ * Hashes a schema's content. Referenced schemas are represented by their hashes instead of their ids, so the same
+ * schema has the same hash in every cluster.
+ */
 export function hashOf(content: SchemaContent, hashOfId: (id: number) => string): string {
   const references = content.references.map(({ name, subject, version, id }) => [
     name,

@@ -85,7 +85,7 @@ export class RegistryStore {
     return this.#table;
   }
 
-  /** The table with all changes that any server has acknowledged. */
+  /** Waits for a read barrier, so that the returned table includes every change that any server has acknowledged. */
   async current(signal?: AbortSignal): Promise<RegistryTable> {
     await this.#deps.topics.readBarrier(signal);
     return this.local();
@@ -158,7 +158,8 @@ export class RegistryStore {
       await topics.appendBatch(batch, { to, expectedOffset: table.nextOffset });
     } catch (error) {
       if (hasCode(error, "OFFSET_MISMATCH") || hasCode(error, "UNKNOWN_LOG")) return false;
-      // A leader that steps down cannot confirm an offset mismatch, and reports this instead.
+      // Treat this error like `OFFSET_MISMATCH`. The leader returns it if it finds a mismatch, but loses leadership
+      // before it can confirm that result.
       if (hasCode(error, "UNAVAILABLE") && error.details["reason"] === "leader-changed") {
         return false;
       }

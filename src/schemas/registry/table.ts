@@ -65,7 +65,10 @@ export class RegistryTable {
     this.topicId = topicId;
   }
 
-  /** Compaction changes the order of rows, so a row may come before the rows that it references. */
+  /**
+   * Adds or replaces a row. This must not assume that the rows it references are already in the table, because
+   * compaction can change the order in which rows are read.
+   */
   apply(sized: SizedRow): void {
     const { row } = sized;
     const previous = this.rows.get(keyOf(row));

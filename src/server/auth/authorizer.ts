@@ -153,7 +153,10 @@ export class AuthorizedCaller {
     return accessError("PERMISSION_DENIED", sentence);
   }
 
-  /** Whether `question` is true for any of the actions; undefined if the policy cannot decide. */
+  /**
+   * Whether `question` is true for at least one of `actions`. Returns undefined if there is no policy, the caller is
+   * not an authenticated client, or evaluating the policy fails.
+   */
   #ask(
     actions: readonly Action[],
     question: (policy: Policy, subject: string, action: Action) => boolean,

@@ -13,7 +13,7 @@ export interface BasicLoginsOptions {
   readonly clock: Clock;
 }
 
-/** The check of one `Authorization` header value. */
+/** The pending or cached result of verifying one `Authorization` header value. */
 interface Attempt {
   readonly caller: AuthorizedCaller | Promise<AuthorizedCaller>;
   readonly isAccepted: boolean;
@@ -25,7 +25,8 @@ interface Connection {
   readonly socket: Duplex;
   readonly attempts: Map<string, Attempt>;
   /**
-   * Attributes the connection to the first user who logs in. Undefined once the connection is attributed to a client.
+   * Called with the first user who logs in on this connection, so that the connection counts as that user's. If it
+   * returns false, the connection is closed. Undefined once the connection belongs to a client.
    */
   admit: ((subject: string) => boolean) | undefined;
 }

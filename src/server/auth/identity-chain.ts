@@ -64,7 +64,7 @@ function hasSigned(authority: X509Certificate, certificate: X509Certificate): bo
   try {
     return certificate.verify(authority.publicKey);
   } catch {
-    // OpenSSL cannot read the key, so it cannot have verified a path through it either.
+    // OpenSSL cannot parse this CA's key, so the CA cannot be part of the chain that TLS verified.
     return false;
   }
 }

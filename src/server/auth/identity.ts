@@ -26,13 +26,14 @@ export const ANY_PEER = "*";
 /** The prefix of a server's ACL subject, as in `node:a`. Client names must not start with this prefix. */
 const PEER_PREFIX = "node:";
 /**
- * A client's name appears in policies, log lines and headers, so it must be unambiguous in each.
+ * The certificate common names that are accepted as client names. The characters are restricted so that a name is
+ * unambiguous wherever it appears: in policy files, log lines and headers.
  */
 const COMMON_NAME = /^[A-Za-z0-9][A-Za-z0-9 ._@:/-]{0,62}[A-Za-z0-9._@/-]$|^[A-Za-z0-9]$/;
 
 const LABEL = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 const PEER_URI = /^spiffe:\/\/([a-z0-9](?:[a-z0-9._-]{0,253}[a-z0-9])?)\/node\/([^/]+)$/;
-/** SPIFFE identities that a client's certificate may also have, for example that of a workload. */
+/** Matches a SPIFFE URI that does not name a server, such as a workload id. Client certificates may contain one. */
 const OTHER_URI = /^spiffe:\/\/[a-z0-9._-]+\/(?!node(?:\/|$))[\w.-]+(?:\/[\w.-]+)*$/;
 /** One entry of `subjectAltName`. Node quotes values that contain a separator. */
 const NAME = /([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^,"]*)(?:, |$)/y;
@@ -42,7 +43,7 @@ export function isClientName(name: string): boolean {
   return COMMON_NAME.test(name) && !name.startsWith(PEER_PREFIX);
 }
 
-/** Whether a certificate with this cluster name identifies a server of that cluster. */
+/** Whether `name` is valid as the cluster name in the SPIFFE URI of a server's certificate. */
 export function isClusterName(name: string): boolean {
   return PEER_URI.test(peerUri(name, "a"));
 }
@@ -119,9 +120,9 @@ function unidentified(reason: string): Identity {
 }
 
 /**
- * The common names of a subject. Node writes one attribute a line, `CN=…`, and escapes special and
- * control characters with a backslash. Nothing is unescaped, because `COMMON_NAME` rejects a
- * backslash.
+ * Extracts the common names from a certificate's subject. Node prints one attribute per line, such as `CN=…`, and
+ * escapes special and control characters with a backslash. There is no need to unescape them, because `COMMON_NAME`
+ * rejects any name that contains a backslash.
  */
 function commonNames(subject: string | undefined): string[] {
   // Attributes of a multi-valued RDN are on one line, joined by an unescaped plus.
@@ -150,7 +151,10 @@ function alternativeNames(text: string): AlternativeName[] | undefined {
   return names;
 }
 
-/** Quoted values are JSON strings. A value that is not valid JSON stays quoted, so no rule accepts it as a name. */
+/**
+ * Decodes a quoted `subjectAltName` value, which is a JSON string. If the JSON is invalid, the value keeps its quotes,
+ * and so fails the later name checks.
+ */
 function unquoted(value: string): string {
   try {
     return String(JSON.parse(value));

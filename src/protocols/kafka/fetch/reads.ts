@@ -42,7 +42,7 @@ export class FetchReads {
   #droppedBytes = 0;
   /** True once the response counts as full. This fetch then reads no more batches. */
   #isFull = false;
-  /** The request must not wait any longer. */
+  /** Set if the fetch must respond now, instead of waiting for more records. */
   #isDue = false;
   #wake: (() => void) | undefined;
   /**
@@ -85,7 +85,8 @@ export class FetchReads {
     const { connection, services, subject } = this.#call;
     const watched = this.#watched;
     connection.fetchSession.revalidate(this.#conditions);
-    // Resolve all partitions again, because the audit log needs a line for each topic of each request.
+    // If allowed calls are audited, mark all partitions as pending. Idle partitions skip the permission check, so their
+    // topics would otherwise be missing from the audit log for this request.
     if (services.gate?.auditsAll === true) watched.invalidate();
     const pacer = new Pacer(subject);
     // A full fetch is served in the order of the request (KIP-74).

@@ -33,8 +33,8 @@ const TOPIC_IDS_SINCE = 13;
 interface FetchCall {
   readonly version: number;
   /**
-   * The authenticated client's name. Not taken from the connection's memory `Account`, because right after a login that
-   * still has the previous name.
+   * The authenticated client's name. The connection's memory `Account` cannot supply it, because the account still has
+   * the old name immediately after a login.
    */
   readonly subject: string;
 }
@@ -47,12 +47,12 @@ export interface FetchContext {
   readonly listing: Listing | undefined;
 }
 
-/** Everything besides commits that can change the response for an idle partition. */
+/** The inputs, other than new commits, that determine the fetch response for an idle partition. */
 export interface FetchConditions {
   readonly term: number;
   readonly isLeading: boolean;
   readonly isolationLevel: number;
-  /** See `Gate.version`. */
+  /** The value of `Gate.version`, which increases whenever permissions may have changed. */
   readonly accessVersion: number | undefined;
 }
 
@@ -77,7 +77,7 @@ export class FetchSession {
   #subject = "";
   #reservedBytes = 0;
   #isFetching = false;
-  /** Whether the partitions outlive the running fetch. */
+  /** Whether to keep the watched partitions for the next fetch, instead of discarding them when this fetch ends. */
   #isRetained = false;
   #idleTimer: NodeJS.Timeout | undefined;
   readonly #ending: AbortSignal;
@@ -102,7 +102,10 @@ export class FetchSession {
     return this.#reservedBytes > 0 && this.#memory.isLow;
   }
 
-  /** Applies a request, or returns the error code of its response. Call `end` in either case. */
+  /**
+   * Updates the session with a Fetch request, and returns the partitions to fetch. If the request does not match the
+   * session, returns a Kafka error code instead. Call `end` in either case.
+   */
   async begin(request: Request, { version, subject }: FetchCall): Promise<FetchContext | number> {
     assert(!this.#isFetching, "a connection runs one fetch at a time");
     this.#isFetching = true;

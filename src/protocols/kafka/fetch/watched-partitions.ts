@@ -151,13 +151,16 @@ export class WatchedPartitions {
     }
   }
 
-  /** Subscribes to the log that the partition resolves to now. A recreated topic has a different log. */
+  /**
+   * Subscribes to the commits of `log`, replacing the partition's previous subscription. `log` differs from the
+   * previous one if the topic was deleted or recreated.
+   */
   attach(partition: WatchedPartition, log: PartitionReader | undefined): void {
     if (partition.log === log) return;
     partition.unsubscribe?.();
     partition.log = log;
     partition.unsubscribe = log?.onCommit(() => {
-      // A commit can still call a listener that has just unsubscribed.
+      // Ignore notifications from a previous `log`, which can still arrive just after unsubscribing.
       if (partition.log !== log) return;
       this.markPending(partition);
       this.onCommit?.(partition);
@@ -170,7 +173,8 @@ export class WatchedPartitions {
   }
 
   markIdle(partition: WatchedPartition): void {
-    // `default` always stays pending, because retention moves its log start without notifying subscribers.
+    // Never mark the `default` topic as idle. Retention advances that topic's log start offset without notifying commit
+    // listeners, so its cached response could become stale.
     if (partition.log?.topicId === DEFAULT_TOPIC_ID) return;
     partition.isPending = false;
     this.#pending.delete(partition);
@@ -289,7 +293,7 @@ export function byTopic(partitions: Iterable<WatchedPartition>): Listing {
   return [...entries.values()];
 }
 
-/** Compares the fields that the server uses. */
+/** Whether a partition's fetch parameters are unchanged. Parameters that the server ignores are not compared. */
 function isSameRequest(one: WatchedPartition, other: PartitionRequest): boolean {
   return (
     one.fetchOffset === other.fetchOffset &&

@@ -12,7 +12,7 @@ import * as topics from "./topics.ts";
 import * as transactions from "./transactions.ts";
 import * as versions from "./versions.ts";
 
-/** These files export only APIs. */
+/** The modules that define the APIs. They must export nothing else, because every export is added to `APIS`. */
 const FAMILIES: readonly Readonly<Record<string, Api>>[] = [
   fetch,
   groups,

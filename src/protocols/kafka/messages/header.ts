@@ -12,8 +12,8 @@ export interface RequestHeader {
 }
 
 /**
- * Reads the header of any request, even if its API or version is unknown. After the header of a known API, the reader
- * is at the start of the request. Throws `INVALID_ARGUMENT`.
+ * Reads a request header, even if the API or version is unknown. For a known API, this leaves `reader` at the start of
+ * the request body. Throws `INVALID_ARGUMENT` if the header is malformed.
  */
 export function decodeRequestHeader(reader: WireReader): RequestHeader {
   const apiKey = reader.int16();

@@ -12,7 +12,7 @@ const consumerGroupHeartbeat = {
     groupId: "string",
     memberId: "string",
     memberEpoch: "int32",
-    /** For this and the following fields, the default means that nothing has changed. */
+    /** For this and the following fields, the default value means "unchanged since the member's last heartbeat". */
     instanceId: { type: "string", nullableSince: 0, default: null },
     rackId: { type: "string", nullableSince: 0, default: null },
     rebalanceTimeoutMs: { type: "int32", default: -1 },

@@ -2,7 +2,7 @@
 import { api } from "../api.ts";
 import type { Api } from "../api.ts";
 
-/** Later versions are for requests between Kafka's brokers. */
+/** Newer versions of this API are omitted, because only Kafka brokers send them, to each other. */
 const addPartitionsToTxn = {
   key: 24,
   name: "AddPartitionsToTxn",

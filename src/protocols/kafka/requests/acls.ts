@@ -12,7 +12,7 @@ type Filter = RequestOf<typeof DESCRIBE_ACLS>;
 /** The filter value that matches any resource type, pattern type, operation or permission type. */
 const ANY = 1;
 const RESOURCE = { topic: 2, cluster: 4 } as const;
-/** `match` asks for all bindings that apply to a name. */
+/** Kafka's resource pattern types. A filter of type `match` selects every ACL binding that applies to a given name. */
 const PATTERN = { match: 2, literal: 3 } as const;
 const ALLOW = 3;
 const WILDCARD = "*";

@@ -1,6 +1,6 @@
 /**
- * The operations that a client may use, as Kafka's tools show them (KIP-430): a bit for each. An operation is allowed
- * if a representative request is allowed.
+ * Computes the authorized-operations bitmasks (KIP-430), from which Kafka tools display a client's permissions. Each
+ * Kafka ACL operation is mapped to a typical request, and its bit is set if the client may send that request.
  */
 import { DEFAULT_TOPIC } from "#base";
 import { permissionOfKafka } from "#server/service";
@@ -72,7 +72,8 @@ interface Check {
 }
 
 /**
- * Returns a function that computes a topic's operation bits. Logs no denials, because the client has attempted nothing.
+ * Returns a function that computes the authorized-operations bitmask for a topic. Denials are not logged, because the
+ * client is only asking about its permissions.
  */
 export function topicOperations(call: KafkaCall): (topic: string) => number {
   const checks = checksOf(TOPIC_REQUESTS, call);

@@ -44,8 +44,8 @@ export async function describeCluster(
 }
 
 /**
- * Reports the size of each partition. The size of the `default` topic is not tracked separately: its data is whatever
- * in the segments belongs to no other topic.
+ * Reports the size of each partition. The `default` topic is omitted, because its size is not tracked separately. Its
+ * data is simply everything in the segments that belongs to no other topic.
  */
 export async function describeLogDirs(
   { topics }: RequestOf<typeof DESCRIBE_LOG_DIRS>,

@@ -45,7 +45,7 @@ const OPERATION = { set: 0, delete: 1, append: 2, subtract: 3 } as const;
 type Result = ResponseOf<typeof DESCRIBE_CONFIGS>["results"][number];
 type Config = Result["configs"][number];
 
-/** The settings of topics and servers. Settings of a server cannot be changed here, and other resources have none. */
+/** Describes the settings of topics and brokers. Broker settings are read-only, and other resource types have none. */
 export async function describeConfigs(
   { resources, includeSynonyms }: RequestOf<typeof DESCRIBE_CONFIGS>,
   call: KafkaCall,
@@ -277,7 +277,7 @@ function changedBy(
   return settingsOf(Array.from(changed, ([name, value]) => ({ name, value })));
 }
 
-/** A topic that is listed twice gets a single error, and is not changed. */
+/** Changes the settings of each listed resource. A topic that is listed twice gets one error and is left unchanged. */
 async function alterEach<Asked extends Resource>(
   call: KafkaCall,
   resources: readonly Asked[],

@@ -17,7 +17,8 @@ export function needsDeadBrokers(
 ): boolean {
   const { version, connection, clientHost, clientId } = call;
   const asksForOperations = request.includeTopicAuthorizedOperations;
-  // Two libraries can share a host and a client id. Tell them apart by the version and flag of their Metadata request.
+  // Two different libraries can connect from one host with the same client id. To tell them apart, also key the cache
+  // by the Metadata version and by whether the request asks for authorized operations.
   const source = `${clientHost} ${version} ${asksForOperations}`;
   const client = {
     version,

@@ -29,7 +29,10 @@ const KNOWN_STATES: ReadonlySet<string> = new Set([
   ...["PrepareCommit", "PrepareAbort", "PrepareEpochFence", "Dead"],
 ]);
 
-/** A producer sees its own transactional ids, and an operator sees all ids. */
+/**
+ * Returns a predicate for the transactional ids that this client may see. A client with the `monitor` permission sees
+ * all of them. A producer sees only its own ids and those without an owner.
+ */
 function viewOf(call: KafkaCall): (info: TransactionInfo | undefined) => boolean {
   if (call.mayUseCluster("monitor")) return () => true;
   if (!call.isAllowedSomewhere) return () => false;

@@ -28,8 +28,8 @@ export function checkElementCount<List>(
 }
 
 /**
- * Maps the elements to their results, in order. A request can have 400,000 elements, so only
- * `limits.kafkaElementsPerTurn` start in one event loop turn, and the next group starts when they have finished.
+ * Maps the elements to their results, in order. A request can have 400,000 elements, so they are processed in chunks of
+ * `limits.kafkaElementsPerTurn`. Each chunk starts in a new event loop turn, after the previous chunk has finished.
  */
 export async function mapElements<Element, Result>(
   call: Pick<KafkaCall, "subject">,

@@ -379,8 +379,9 @@ async function fetched(
 }
 
 /**
- * Removes duplicates, because an offset's metadata can be a thousand times larger than the partition number that
- * requests it.
+ * Removes duplicate partitions from an OffsetFetch request. Otherwise a small request could produce a huge response,
+ * because each repetition would return the offset's metadata, which can be a thousand times larger than the partition
+ * number.
  */
 function withoutRepeatedPartitions(
   topics: NonNullable<AskedGroup["topics"]>,
@@ -403,7 +404,10 @@ function nothingAt(partitionIndex: number, errorCode: number): FetchedTopics[0][
   return { partitionIndex, ...nothing, errorCode };
 }
 
-/** The topics with a committed offset that the client may use. Deleted topics have no name, and are omitted. */
+/**
+ * Returns the topics in which the group has committed offsets. It omits topics that the client may not access, and
+ * deleted topics, whose names are no longer known.
+ */
 function storedTopics(
   call: KafkaCall,
   offsets: GroupOffsets | undefined,
@@ -501,7 +505,8 @@ export async function deleteGroups(
 export async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
   const { coordinator } = call;
   const rejection = await coordinator.readRejection(groupId, call.access());
-  // Leadership may have moved since the last turn, and without the group table all groups would seem unknown.
+  // This server may have lost leadership during the `await`. It then has no group table, and would wrongly report every
+  // group as unknown.
   if (coordinator.table === undefined) return KAFKA_ERROR.notCoordinator;
   if (!coordinator.knows(groupId)) return KAFKA_ERROR.coordinatorLoading;
   return rejection === undefined ? KAFKA_ERROR.none : KAFKA_ERROR.groupDenied;

@@ -97,8 +97,8 @@ function handler<Table extends ApiTable>(
           await call.memory.waitToRespond(await responseBytes(request, call));
           return respond(request, call);
         };
-  // This function awaits the response without having the request in scope. A request with `isHandedOver` can therefore
-  // be garbage collected during the wait.
+  // Await the response in a separate function, which holds no reference to the request. A request whose memory has
+  // already been returned to the pool (see `isHandedOver`) can then be garbage collected while its handler waits.
   const encoded = async (
     pending: ReturnType<Respond<Table>>,
     version: number,

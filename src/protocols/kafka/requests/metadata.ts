@@ -67,7 +67,10 @@ interface Asked {
   readonly rejected: readonly Topic[];
 }
 
-/** Resolves the requested topics. An id takes precedence, because the Java client sends an empty name with it. */
+/**
+ * Resolves the requested topics to names. If a topic has both an id and a name, the id is used, because the Java client
+ * sends an empty name instead of null when it asks by id.
+ */
 async function askedFor(
   topics: NonNullable<RequestOf<typeof METADATA>["topics"]>,
   call: KafkaCall,

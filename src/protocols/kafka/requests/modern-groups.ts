@@ -13,7 +13,7 @@ import { errorAbout, rejectionOf } from "./groups.ts";
 
 /** From this version on, clients choose their member id (KIP-1082). */
 const OWN_ID_SINCE = 1;
-/** The `memberType` of a KIP-848 member. In Kafka, such a group can also have classic members. */
+/** The `memberType` of a member that uses the KIP-848 protocol, as opposed to the classic group protocol. */
 const MODERN_MEMBER = 1;
 /** Errors that fence a member: on receiving one, the member gives up its partitions or stops. */
 const FENCING: ReadonlySet<number> = new Set([

@@ -1,4 +1,4 @@
-/** The topics in requests about the offsets of a group. */
+/** Resolves and authorizes the topics listed in group offset requests, such as OffsetCommit and OffsetFetch. */
 import type { CommittedPartition, NamedPartition } from "#groups/kafka/core";
 import type { RequestOf } from "../api.ts";
 import { isAllowed } from "../call.ts";

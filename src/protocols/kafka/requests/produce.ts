@@ -29,13 +29,13 @@ import { initTransactions } from "./transactions.ts";
 type Topics = ResponseOf<typeof PRODUCE>["responses"];
 type PartitionResponse = Topics[number]["partitionResponses"][number];
 
-/** Earlier versions have records in a format that no current client writes. */
+/** The oldest accepted Produce version. Earlier versions use a record format that no current client writes. */
 const VERSION_MIN = 3;
-/** Consumers that use earlier versions cannot decompress zstd (KIP-110). */
+/** The first Produce version that allows zstd, because older clients cannot decompress it (KIP-110). */
 const ZSTD_SINCE = 7;
 /**
- * From this version on, a transactional batch outside of its transaction gets TRANSACTION_ABORTABLE, from which the
- * client can recover.
+ * From this version on, a transactional batch that does not belong to an open transaction is rejected with
+ * TRANSACTION_ABORTABLE. The client can recover from that error by aborting.
  */
 const ABORTABLE_SINCE = 11;
 /** From this version on, a batch adds its partition to the transaction (KIP-890). */
@@ -49,8 +49,8 @@ const IS_MISSING: ReadonlySet<string> = new Set(["UNKNOWN_PRODUCER", "SEQUENCE_G
 const ACKS: readonly number[] = [-1, 1, NO_RESPONSE];
 
 /**
- * Appends one batch to each partition. With acks=0 there is no response, and the result is undefined. A failure is then
- * thrown and closes the connection, because the client would not notice it otherwise.
+ * Appends one batch to each partition. With acks=0, no response is sent and the result is undefined. If an acks=0
+ * append fails, this throws to close the connection, because the client would not notice the failure otherwise.
  */
 export async function produce(
   request: RequestOf<typeof PRODUCE>,
@@ -320,7 +320,7 @@ export async function initProducerId(
     const { id, epoch } = await call.topics.createProducer("", call.ending, call.origin);
     return { errorCode: KAFKA_ERROR.none, producerId: id, producerEpoch: epoch };
   } catch {
-    // Clients retry after this error.
+    // Report every failure as `coordinatorLoading`, because that code makes clients retry.
     return reject(KAFKA_ERROR.coordinatorLoading);
   }
 }

@@ -14,7 +14,10 @@ type Quorum = Response["topics"][number]["partitions"][number];
 /** Kafka's name for the log that its controllers replicate by Raft. */
 const RAFT_TOPIC = "__cluster_metadata";
 
-/** The Raft state as the leader sees it. Raft indexes begin at 1, so the last index equals Kafka's end offset. */
+/**
+ * Reports the leader's view of the Raft state. Raft indexes start at 1, whereas Kafka offsets start at 0. So the last
+ * Raft index can be reported unchanged as Kafka's exclusive end offset.
+ */
 export async function describeQuorum(
   { topics }: RequestOf<typeof DESCRIBE_QUORUM>,
   call: KafkaCall,

@@ -72,7 +72,7 @@ export function describeLogDirs(
   return sumEach(call, topics, ({ topic }) => partitionsOf(call, topic));
 }
 
-/** Assumes a full page, because a page can contain any of the topics. */
+/** Estimates the size of a full page of results, because which topics the page will contain is not known yet. */
 export function describeTopicPartitions(): number {
   return limits.kafkaPagePartitionsMax * (limits.kafkaElementBytes + ROW_BYTES);
 }
@@ -123,7 +123,7 @@ export function describeConfigs({ resources }: RequestOf<typeof DESCRIBE_CONFIGS
   return resources.length * TOPIC_SETTINGS_BYTES;
 }
 
-/** The response has the name of each topic, even if the request has only its id. */
+/** Allows for a maximum-length name per topic, because the response includes names even for topics deleted by id. */
 export function deleteTopics({ topics }: RequestOf<typeof DELETE_TOPICS>): number {
   return topics.length * 2 * baseLimits.topicNameCharsMax;
 }

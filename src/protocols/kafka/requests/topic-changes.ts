@@ -18,7 +18,8 @@ import { mapElements } from "./elements.ts";
 export function settingsOf(
   configs: readonly { readonly name: string; readonly value: string | null }[],
 ): GivenSettings {
-  // The log interprets an empty value as a removal, and a space as an empty list.
+  // In Kafka, an empty `cleanup.policy` means an empty list of policies. The log would interpret an empty string as
+  // removing the setting, so send a space, which the log interprets as an empty list.
   const valueOf = (name: string, value: string | null): string | null =>
     name === "cleanup.policy" && value === "" ? " " : value;
   return withNumericRetention(
@@ -77,7 +78,7 @@ export function checkAs(kafka: number, run: () => void): void {
   }
 }
 
-/** Throws unless the client may change the topic. Only the server changes internal ones. */
+/** Throws unless the client may change the topic. Clients may never change internal topics. */
 export function checkMayChange(call: KafkaCall, name: string): void {
   if (!isAllowed(call.access(), name)) {
     const message = `the client is not permitted to administer the topic "${name}"`;

@@ -42,7 +42,8 @@ export async function createTopics(
     const { name, configs } = topic;
     checkMayChange(call, name);
     checkAs(KAFKA_ERROR.invalidTopic, () => checkTopicName(name));
-    // Check this first, because a program that creates its topics at each start ignores only this error.
+    // Report an existing topic before validating the rest of the request. Applications that create their topics at
+    // every startup ignore the "already exists" error, but would fail on any other.
     if (call.topics.named(name) !== undefined) {
       throw new ProglogError("TOPIC_EXISTS", `the topic "${name}" already exists`);
     }
@@ -202,8 +203,8 @@ function lastOfEach(topics: Deletions): Deletions {
 }
 
 /**
- * Whether DeleteRecords is forbidden: for internal topics and, as in Kafka, for compact-only topics, in which tools
- * store their state.
+ * Whether DeleteRecords is forbidden for this topic. It is forbidden for internal topics. As in Kafka, it is also
+ * forbidden if `cleanup.policy` is only `compact`, because tools keep their state in such topics.
  */
 function isKept(call: KafkaCall, name: string): boolean {
   if (isInternalName(name, call.topics)) return true;

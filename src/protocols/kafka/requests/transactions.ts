@@ -18,8 +18,8 @@ import { byPermission, committedIn, withError, withErrors } from "./offset-topic
 const FENCED_SINCE = 2;
 const INIT_FENCED_SINCE = 4;
 /**
- * From this version on, a TxnOffsetCommit outside of a transaction gets TRANSACTION_ABORTABLE, from which the client
- * can recover.
+ * From this version on, a TxnOffsetCommit that does not belong to an open transaction is rejected with
+ * TRANSACTION_ABORTABLE. The client can recover from that error by aborting.
  */
 const ABORTABLE_SINCE = 4;
 /** From this version on, EndTxn and TxnOffsetCommit follow transaction version 2 (KIP-890). */
@@ -103,8 +103,8 @@ function partitionError(call: KafkaCall, topic: string, found: object | number):
 }
 
 /**
- * Only opens the transaction. Unlike in Kafka, there is no offsets partition to add to it, because all groups are
- * stored in the same log.
+ * Opens the transaction if needed, and does nothing else. Kafka would also add the group's `__consumer_offsets`
+ * partition to the transaction, but here all groups are stored in the same log.
  */
 export async function addOffsetsToTxn(
   request: RequestOf<typeof ADD_OFFSETS_TO_TXN>,
@@ -190,7 +190,10 @@ function senderOf(
   return { transactionalId, producer: { id, epoch }, connection, client: call.connection.client };
 }
 
-/** Maps an error to Kafka's code. If the client has abandoned this connection, throws instead, which closes it. */
+/**
+ * Maps an error to a Kafka error code. An `old-connection` error, which means that the producer has abandoned this
+ * connection, is rethrown instead, so that the server closes the connection.
+ */
 function errorCodeOf(caught: unknown, call: KafkaCall, fencedSince: number): number {
   const error = ProglogError.from(caught);
   if (transactionRejectionOf(error) === "old-connection") throw error;

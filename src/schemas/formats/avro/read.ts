@@ -1,4 +1,4 @@
-/** Avro's binary encoding. One walk validates and decodes, so that both accept the same records. */
+/** Reads Avro's binary encoding. Validation and decoding share the same code, so they accept the same records. */
 import { readZigzag, skip, skipText } from "../binary.ts";
 import { checkDecodedLength, checkDepth, checkValueCount, reject, within } from "../format.ts";
 import type { Payload } from "../format.ts";

@@ -20,7 +20,7 @@ export interface AvroType {
   /** The full name of a named type. For other types, this equals `kind`. */
   readonly name: string;
   readonly json: JsonObject;
-  /** The schema that defines a named type. */
+  /** For a named type (record, enum or fixed), the schema in which that type is defined. */
   readonly owner: Schema | undefined;
   /** The branches of a union, or the element type of an array or map. */
   members: readonly AvroType[];
@@ -45,7 +45,7 @@ interface Scope {
 }
 
 const PRIMITIVE = /^(null|boolean|int|long|float|double|bytes|string)$/;
-/** Avro's Java library accepts any Unicode letter in a name, and its schemas must be importable. */
+/** Allows any Unicode letter, like Avro's Java library, so that schemas written for that library can be imported. */
 const NAME = /^[\p{L}_][\p{L}\p{N}_]*$/u;
 /**
  * Matches a string or a comment in a schema, since Avro's Java parser accepts line and block comments. An unterminated
@@ -192,7 +192,9 @@ export function shortName(name: string): string {
   return name.slice(name.lastIndexOf(".") + 1);
 }
 
-/** Unlike Avro's "Parsing Canonical Form", this keeps defaults, documentation and logical types. */
+/**
+ * Prints a schema's canonical text. Unlike Avro's "Parsing Canonical Form", it keeps defaults, docs and logical types.
+ */
 export function printAvro({ source, root }: AvroSchema, isSorted: boolean): string {
   const printed = new Set<AvroType>();
   /** Merges two objects. The keys of `first` come first, and its values take precedence. */

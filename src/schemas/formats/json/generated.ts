@@ -68,7 +68,8 @@ const SAMPLES: ReadonlyMap<unknown, readonly string[]> = new Map(
 export function isRespelled(a: Pattern, b: Pattern): boolean {
   if (rewritten(a) === rewritten(b)) return true;
   const samples = (a.format === b.format && SAMPLES.get(a.format)) || [];
-  // A pattern that matches no sample is a custom one, so the samples say nothing about it.
+  // Require at least one sample to match. A pattern that rejects them all is a custom one, and two such patterns would
+  // agree on every sample even if they are different.
   return (
     samples.some((each) => a.test(each)) && samples.every((each) => a.test(each) === b.test(each))
   );
@@ -86,7 +87,7 @@ function rewritten({ source }: Pattern): string {
 /** Adds the constraints that the writer's library enforced, but left out of the generated JSON Schema. */
 export function withImpliedLimits(writer: Rules, reader: Rules): Rules {
   const length = writer.prefixItems?.length;
-  // zod before 4.5 states no length for a tuple, and does not say which items are optional.
+  // zod before 4.5 omits a tuple's length limits, and does not mark optional items. Assume that all items are required.
   if (length !== undefined && length === reader.prefixItems?.length) {
     if (writer.items === NOTHING || (writer.minItems ?? writer.maxItems) !== undefined) {
       return writer;

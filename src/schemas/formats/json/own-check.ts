@@ -3,9 +3,9 @@ import { parseJsonSchema } from "./schema.ts";
 import { checkOf, forgetResults } from "./validate.ts";
 
 /**
- * Returns the check that a validating topic applies, so that a client can validate values before sending them. It needs
- * no thread or deadline, because the schema is the application's own. Returns undefined unless `text` is a valid,
- * self-contained schema.
+ * Returns a function with which a client can validate values before sending them. It performs the same check as the
+ * server's schema validation. It needs no worker thread or deadline, because the application trusts its own schema.
+ * Returns undefined unless `text` is a valid, self-contained schema.
  */
 export function jsonCheckOf(
   text: string,

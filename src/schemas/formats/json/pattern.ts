@@ -110,7 +110,8 @@ function foreign(text: string): RegExp {
   const count = (token: string): number => tokens.filter((each) => each === token).length;
   if (count("]") > count("\\[") && tokens.some(hasInnerBracket)) unknown("nested character class");
   const source = tokens.map(translated).join("");
-  // Surrogate ranges are meant for UTF-16 code units. With the `u` flag, they would not match either half of a pair.
+  // If the pattern contains a range of UTF-16 surrogates, use it without the `u` flag. That flag treats a surrogate
+  // pair as one character, so the range would match neither half of the pair.
   const isUtf16 = SURROGATE_RANGE.test(source) && !/\\[pPu]\{/.test(source);
   const expression = new RegExp(source, "u");
   return isUtf16 ? new RegExp(source) : expression;
@@ -171,7 +172,10 @@ function literal(char: string): string {
   return code > 0xff ? char : `\\x${code.toString(16).padStart(2, "0")}`;
 }
 
-/** Other languages write `\p{Script=Greek}` as `\p{Greek}` or `\p{IsGreek}`, and Java has `\p{Alnum}`. */
+/**
+ * Translates a `\p{...}` or `\P{...}` escape to JavaScript. For example, `\p{Greek}` and `\p{IsGreek}` become
+ * `\p{Script=Greek}`, and Java's `\p{Alnum}` becomes a character class.
+ */
 function property(letter: string, name: string, isInClass: boolean): string {
   const bare = name.replace(/^Is/, "");
   for (const spelling of [bare, `Script=${bare}`]) {

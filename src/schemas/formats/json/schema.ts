@@ -29,7 +29,7 @@ export type Rules = Partial<
 } & {
   [Key in "properties" | "patternProperties" | "dependentSchemas"]?: ReadonlyMap<string, Rules>;
 } & {
-  /** A schema has at most one `pattern`. This is a list because the comparison merges schemas. */
+  /** A parsed schema has at most one `pattern`. The compatibility check merges schemas, which can result in several. */
   patterns?: readonly Pattern[];
   uniqueItems?: boolean;
 };
@@ -61,7 +61,7 @@ export function identityOf(value: unknown): string {
 
 interface Scope {
   readonly base: string;
-  /** 4, 6, 7, 2019 or 2020. Without `$schema`, the keywords of all drafts apply. */
+  /** The JSON Schema draft: 4, 6, 7, 2019 or 2020. If there is no `$schema`, the keywords of all drafts apply. */
   readonly draft: number | undefined;
   readonly owner: Schema;
   readonly depth: number;

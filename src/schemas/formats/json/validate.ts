@@ -1,4 +1,7 @@
-/** Validates JSON. Each schema becomes a list of closures, so a value pays only for the keywords in use. */
+/**
+ * Validates values against a JSON Schema. Each schema is converted to a list of closures for the keywords that it uses,
+ * so unused keywords add no validation time.
+ */
 import { skipText } from "../binary.ts";
 import { Rejection, reject } from "../format.ts";
 import type { Path, Payload } from "../format.ts";
@@ -98,7 +101,7 @@ function typeOf(value: unknown): string {
   return value === null ? "null" : isList(value) ? "array" : typeof value;
 }
 
-/** The type to which each bound applies. */
+/** Maps each limit keyword, such as `minimum`, to the JSON type of the values that it restricts. */
 export const BOUNDS: Readonly<Record<Bound, string>> = {
   minimum: "number",
   maximum: "number",

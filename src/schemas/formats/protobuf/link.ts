@@ -125,7 +125,8 @@ function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): P
     method.inputType = names.resolve(method.inputType, top, ["message"]);
     method.outputType = names.resolve(method.outputType, top, ["message"]);
   }
-  // Set standard options first, because they affect the types. Custom options come last, because they need the types.
+  // Apply standard options now, because they affect how the message types are built. Custom options are applied
+  // afterwards, because parsing their values requires those types.
   const isCustom = (option: WrittenOption): boolean =>
     option.names.some((name) => name.startsWith("("));
   for (const option of options) if (!isCustom(option)) setOption(option, file, names);
@@ -206,7 +207,10 @@ function findOption(
   return found ?? (isMetaOption(name) ? names.find(name, "", ["extension"]) : undefined);
 }
 
-/** `option (a).b = 1` means `[a] { b: 1 }` in the text format. */
+/**
+ * Sets an option by converting it to Protobuf's text format and parsing that text. For example, `option (a).b = 1`
+ * becomes `[a] { b: 1 }`.
+ */
 function setOption(
   option: WrittenOption,
   file: pb.FileDescriptorProto,

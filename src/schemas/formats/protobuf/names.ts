@@ -19,7 +19,7 @@ export function* scopesOf(
   }
 }
 
-/** The names that a file can use: its own, and those of its imports. */
+/** The symbol table of a `.proto` file: the names defined in the file itself and in the files that it imports. */
 export class Names {
   readonly #kinds = new Map<string, Kind>();
 
@@ -58,7 +58,10 @@ export class Names {
     return kinds.includes(this.#kinds.get(full) as Kind);
   }
 
-  /** Resolves a name. The innermost scope that defines its first component must define the whole name. */
+  /**
+   * Resolves `name` to a full name, searching outward from the scope `from`. For a dotted name such as `a.b`, the
+   * search stops at the first scope that defines `a`, even if only an outer scope defines `a.b`.
+   */
   find(name: string, from: string, kinds: readonly Kind[] = TYPE_KINDS): string | undefined {
     const [first] = name.split(".");
     if (first === "") return this.isA(name, kinds) ? name : undefined;

@@ -9,7 +9,7 @@ import { Tokens } from "./tokens.ts";
 
 export const FIELD_NUMBER_MAX: number = 2 ** 29 - 1;
 
-/** An option as it is written. The names of extensions are in parentheses. */
+/** An option from the `.proto` source, not yet resolved. In `names`, an extension's name keeps its parentheses. */
 export interface WrittenOption {
   readonly owner: { options?: Message | undefined };
   readonly type: DescMessage;

@@ -1,4 +1,7 @@
-/** The canonical text of a descriptor. Messages keep their order, because records name them by position. */
+/**
+ * Prints a descriptor as canonical `.proto` text. Message definitions are never reordered, because a record identifies
+ * its message type by that type's position in the file.
+ */
 import { ScalarType } from "@bufbuild/protobuf";
 import type { DescMessage, Message } from "@bufbuild/protobuf";
 import { toText } from "@bufbuild/protobuf/txtpb";
@@ -13,7 +16,7 @@ import { escapeBytes, FIELD_NUMBER_MAX, jsonNameOf, scalarOf } from "./parse.ts"
 type Field = pb.FieldDescriptorProto;
 type Lines = readonly string[];
 
-/** A type with such a name would be read as the start of another statement. */
+/** A type name must not be shortened to start with one of these words, because a parser would read it as a keyword. */
 const KEYWORD =
   /^(message|enum|extend|extensions|reserved|oneof|option|optional|repeated|required|group|stream)\b/;
 
@@ -39,7 +42,8 @@ export function printProtobuf(
 
   function optionsOf(type: DescMessage, options: Message | undefined, scope: string): Lines {
     const text = options === undefined ? "" : toText(type, options, { registry });
-    // Split the text into options: only the first line of each begins with a name.
+    // Split the text into individual options. An option can span several lines, and each continuation line starts with
+    // a space or a closing brace.
     return [...text.matchAll(/(\S+): ([^\n]*(?:\n[ }][^\n]*)*)/g)].map(
       ([, key = "", value = ""]) => {
         const name = key.startsWith("[")
@@ -84,7 +88,9 @@ export function printProtobuf(
         (range) => `extensions ${rangeText(range, FIELD_NUMBER_MAX, 1)};`,
       ),
     ];
-    // A map's entry type counts as a nested message at the map's position, so sorting could change message indexes.
+    // Do not sort the fields if the message has both map fields and nested messages. Each map field implicitly defines
+    // a nested message type. Moving the field could therefore shift the indexes by which records identify the other
+    // types.
     const isMixed = new Set(nested.map((type) => type.options?.mapEntry === true)).size > 1;
     const fields = isMixed ? message.field : byNumber(message.field);
     for (const field of fields) {

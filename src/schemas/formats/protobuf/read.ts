@@ -101,8 +101,8 @@ function readIndexes({ file }: ProtoSchema, input: Payload): DescMessage | undef
     if (input.at === input.end) return undefined;
     const index = readZigzag(input);
     const messages = found?.nestedMessages ?? file.messages;
-    // A descriptor lists each map's entry type among the nested messages, but Confluent's JavaScript client leaves them
-    // out when it computes indexes. Try the descriptor's numbering first, then the client's.
+    // Clients number nested messages in two ways. A descriptor counts the implicit entry types of map fields, whereas
+    // Confluent's JavaScript client skips those types. Try the descriptor's numbering first, then that client's.
     const counted = found?.proto.nestedType[index];
     found = messages.find(({ proto }) => proto === counted) ?? messages[index];
     if (found === undefined) return undefined;

@@ -72,7 +72,7 @@ export class Tokens {
     return /^["']./.test(this.next);
   }
 
-  /** A constant or a message, in Protobuf's text format. */
+  /** Consumes a constant or a `{ ... }` message literal, and returns it in Protobuf's text format. */
   value(): string {
     const parts: string[] = [];
     while (this.isAtString) parts.push(this.take());

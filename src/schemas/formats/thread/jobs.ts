@@ -47,9 +47,12 @@ export interface Problem {
    */
   readonly kind: "invalid" | "costly" | "unchecked";
   readonly field: string;
-  /** `field` with `*` in place of each name that is not in the schema, because map keys are record content. */
+  /**
+   * A version of `field` that reveals no record content. Names that come from the record instead of the schema, such as
+   * map keys, are replaced by `*`.
+   */
   readonly maskedField: string;
-  /** The reason never quotes the record. */
+  /** Describes the problem. It never includes any of the record's content. */
   readonly reason: string;
 }
 
@@ -76,9 +79,9 @@ export interface ReadResult {
 }
 
 /**
- * Any error counts as invalid input: libraries throw plain errors, and input can exhaust the stack. The exception is
- * the machine running out of memory, which says nothing about the input. That error is rethrown and terminates the
- * thread.
+ * Converts an error from a job to a `Problem`. Errors of any type are blamed on the input, because libraries throw
+ * plain errors for bad input, and bad input can also overflow the stack. A failed memory allocation does not show that
+ * the input is invalid, so that error is rethrown, which terminates the thread.
  */
 export function problemOf(caught: unknown, isNamed = (_name: string): boolean => true): Problem {
   const { message } = caught as Error;
@@ -135,7 +138,7 @@ export class Jobs {
     this.#progress = progress;
   }
 
-  /** Returns the key by which other jobs name the schema. */
+  /** Parses a schema and caches it in this thread. Returns the number by which later jobs refer to it. */
   load(schema: Schema): number {
     const format = FORMATS[schema.type];
     const shared = { ...schema, references: this.#sharedReferences(schema) };

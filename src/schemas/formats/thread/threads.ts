@@ -44,7 +44,7 @@ export class TooCostly extends ProglogError {
   }
 }
 
-/** The threads of a server. They start at first use, and clients are served round robin. */
+/** A server's pool of schema worker threads. Threads are started on demand, and serve clients round robin. */
 export class Threads implements AsyncDisposable {
   readonly #slots = new Semaphore(memoryPlan().schemaThreads, { perSubjectMax: 1 });
   /**
@@ -118,7 +118,7 @@ export class Thread {
    * cause, so `Threads.use` retries it on a new thread.
    */
   wasCrowded = false;
-  /** The thread's CPU time so far. Reading it takes as long as a small job. */
+  /** Returns the thread's CPU time so far. Use it sparingly, because one call costs as much as running a small job. */
   processorMs: () => number = () => 0;
   readonly #worker: Worker;
   readonly #ready: Promise<unknown>;
