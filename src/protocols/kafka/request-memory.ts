@@ -5,7 +5,7 @@
  * 1. `requests`: the bytes of a large request, before the server reads them from the socket.
  * 2. `work`: the decoded request, and data proportional to it: the state of a waiting fetch, and one element of the
  *    response for each element of the request.
- * 3. `responses`: response data that the request's size does not predict, such as records, or the partitions of a topic.
+ * 3. `responses`: response data that the request's size does not predict, such as records or a topic's partitions.
  * 4. `reads`: the buffers of one read from the disk.
  *
  * A request waits only for a pool that comes later in this list than every pool in which it holds bytes, so there is no
