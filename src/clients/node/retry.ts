@@ -50,9 +50,9 @@ export function retryPolicyOf(
 }
 
 /**
- * The delays between attempts: exponential, bounded, and with jitter in the upper half, so that
- * clients which failed together do not retry together. After `NOT_LEADER` they stay short, because
- * an election takes less than a second.
+ * Capped exponential backoff. Each delay is randomized to between 50% and 100% of its nominal value, so that clients
+ * that failed together do not retry together. Delays after `NOT_LEADER` stay short, because an election takes less than
+ * a second.
  */
 export class Backoff {
   readonly #policy: RetryPolicy;
@@ -150,7 +150,7 @@ export async function beforeRetry(
   if (performance.now() + limits.attemptTimeMsMin > deadlineMs) throw error;
 }
 
-/** Whether an append may be repeated: it certainly appended nothing. */
+/** Whether an append is safe to retry, because the error is retryable and guarantees that nothing was appended. */
 export function isNotAppended(error: ProglogError): boolean {
   return error.retryable && error.notAppended;
 }

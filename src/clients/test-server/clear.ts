@@ -1,6 +1,6 @@
 /**
- * Implements `TestServer.clear`. It first stops the deliveries, so that no handler refills a topic that is already
- * empty.
+ * Implements `TestServer.clear`. It stops delivering records to consumers before it deletes any, so that no handler
+ * appends to a topic that was already cleared.
  */
 import { DEFAULT_TOPIC } from "#base";
 import type { Failures } from "./failures.ts";
@@ -48,7 +48,10 @@ export async function clear(
   if (unseen !== undefined) throw unseen;
 }
 
-/** Aborts the transactions that a test has left open, because they would hide the records of later tests. */
+/**
+ * Aborts the transactions that a test has left open. Reads stop at an open transaction, so later tests could not read
+ * their own records.
+ */
 async function abortTransactions({ replica: { transactions } }: Running): Promise<void> {
   const open = [...transactions.list("open")];
   await Promise.all(open.map(({ transactionalId }) => transactions.abort({ transactionalId }, {})));

@@ -55,8 +55,8 @@ export class Failures {
   }
 
   /**
-   * Throws a failure without consuming it, because tests may poll `records` until it resolves. The failure stays until
-   * `check` or `takeUnseen`.
+   * Throws the next failure, but keeps it until `check` or `takeUnseen` is called. A test may retry `records` until it
+   * resolves, and would miss a failure that was thrown only once.
    */
   peek(): void {
     this.#peeked = this.#next();
@@ -68,8 +68,9 @@ export class Failures {
   }
 
   /**
-   * Reports consumers that cannot get records. Call it only at the end of a wait, because a running handler may still
-   * create a topic or resume a group.
+   * Reports consumers that cannot get records, for example because their topic is missing or their group is paused.
+   * Call it only at the end of `idle` or `advance`, because until then a handler may still create the topic or resume
+   * the group.
    */
   checkStarved(): void {
     const { leader, kafka } = this.#replicas;
@@ -93,7 +94,10 @@ export class Failures {
     );
   }
 
-  /** Yields the events whose outcome `idle` and `advance` must wait for, because each may turn out to be a failure. */
+  /**
+   * Yields what `idle` and `advance` must wait for before they can rule out a failure: departed Kafka members that may
+   * have crashed, and workers that are still sending results.
+   */
   *pending(): Generator<Pending, void> {
     const { strict, failOnError } = this.#options;
     if (!strict) return;
@@ -113,9 +117,9 @@ export class Failures {
   }
 
   /**
-   * Returns a failure that was never thrown to the finished test, so that `clear` or `reset` can throw it. Ignores
-   * workers and groups that have already failed that test, and ignores all failures if a wait has timed out. These are
-   * follow-on errors, which must not fail the next test.
+   * Returns a failure that the finished test has not seen, so that `clear` or `reset` can throw it. Follow-on failures
+   * are ignored, because they must not fail the next test. A failure counts as follow-on if its worker or group has
+   * already failed the finished test, or if a call such as `idle` has timed out.
    */
   takeUnseen(): Error | undefined {
     const unseen = this.#take().find(

@@ -4,9 +4,10 @@ import { misconfigured, systemClock } from "#base";
 const IS_FOLLOWING = Symbol.for("proglog.fakeDate");
 
 /**
- * The files in which Kafka clients measure timeouts with `Date.now()`. They keep using the original `Date`: a consumer
- * always has a fetch in flight, so after a jump kafkajs would drop its connection, and @platformatic/kafka would fetch
- * twice. The timestamps of records come from other files.
+ * Matches the source files in which Kafka clients measure timeouts with `Date.now()`. Calls from these files get the
+ * original time, because a clock jump would time out the fetch that a consumer always has in flight. kafkajs would then
+ * drop its connection, and @platformatic/kafka would fetch twice. Record timestamps are set in other files, so they
+ * still use the fake time.
  */
 const CLIENT_TIMEOUTS =
   /\/(kafkajs\/src\/(network|consumer|cluster)\/|@platformatic\/kafka\/dist\/clients\/(base|consumer)\/)/;

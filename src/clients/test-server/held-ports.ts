@@ -14,11 +14,11 @@ interface HeldPort {
   /** The current agent's connection handler. Undefined while the port has no agent. */
   accept: Listening["accept"] | undefined;
   readonly waiting: Socket[];
-  /** New connections wait, even if the port has an agent. */
+  /** If true, new connections are queued in `waiting`, even if an agent is attached to the port. */
   isPaused: boolean;
 }
 
-/** What happens to new connections while a port has no agent. */
+/** How a port treats new connections while no server (agent) is attached to it. */
 type Newcomers = "wait" | "are reset" | "are closed";
 
 /**

@@ -34,7 +34,10 @@ export const stalledMs = 2_000;
 export const abortedHandlersWaitMs = 1_000;
 /** `close` waits this long for the handlers of a client, and then aborts them. */
 export const closeHandlersWaitMs = 2_000;
-/** An empty fetch returns after this time, because kafkajs disconnects and rebalances only between fetches. */
+/**
+ * A fetch that finds no records returns after this time. It is short because kafkajs cannot disconnect or rebalance
+ * while a fetch is in flight.
+ */
 export const emptyFetchMs = 50;
 /**
  * The heartbeat interval for `group.protocol=consumer`. It is short because members learn of a rebalance only through
@@ -54,13 +57,13 @@ export const trackedMax = 100_000;
 /** The pause after a table has failed to catch up. */
 export const tableRetryMs = 250;
 /**
- * `advance` fails if jobs keep rescheduling themselves so that it cannot fast-forward the server's clock. The clock
- * counts as not being fast-forwarded while its lead over real time changes by at most this amount.
+ * Used to detect self-scheduling jobs that keep `advance` from reaching its target (see `SelfScheduling`). `advance`
+ * counts as making no progress while the gap between the server's clock and real time changes by at most this amount.
  */
 export const creepToleranceMs = 1_000;
 /**
- * A job is suspected of rescheduling itself only after records were scheduled with the `at` option in this many clock
- * steps of one `advance` call.
+ * `advance` moves the clock in steps. It suspects a self-scheduling job only after this many steps in which a record
+ * was scheduled with the `at` option.
  */
 export const creepStepsMin = 5;
 /** The maximum number of bytes of a key or a value that an error shows. */

@@ -16,11 +16,11 @@ export class ServerLink implements LinkedServer {
   readonly tables: Set<LinkedTable> = new Set();
   readonly clock: Clock = systemClock;
   fakeNow: (() => number) | undefined;
-  /** The first failed assertion in a handler that no wait has reported yet. */
+  /** The first assertion error that a handler has thrown, kept until a call such as `idle` reports it to the test. */
   #failedAssertion: Error | undefined;
   /**
-   * The first error of each worker that has not yet reached the test, either through `onError` or as a rejection of a
-   * call such as `idle`.
+   * For each worker, its first error that no `onError` callback handled. The error is kept until a call such as `idle`
+   * reports it to the test.
    */
   readonly unhandled: Map<string, Error> = new Map();
 
@@ -66,8 +66,8 @@ function withContext(cause: unknown, message: string): Error {
 }
 
 /**
- * `node:assert`, Chai and Vitest throw `AssertionError`, and sinon throws `AssertError`. Jest's errors have their name
- * only on the class.
+ * Whether `thrown` is a test library's assertion error. `node:assert`, Chai and Vitest throw `AssertionError`, and
+ * sinon throws `AssertError`. Jest's errors do not set `name`, so the constructor's name is checked too.
  */
 function isFailedAssertion(thrown: unknown): thrown is Error {
   if (typeof thrown !== "object" || thrown === null) return false;

@@ -22,7 +22,7 @@ export function versionOf(topics: Topics, topic: string): string {
     .join(" ");
 }
 
-/** A partition's key. It is the same on all replicas, and changes if the topic is recreated. */
+/** Returns a map key that identifies the partition on every replica. A recreated topic gets different keys. */
 export function keyOf({ topicId, partition }: PartitionReader): string {
   return `${topicId}/${partition}`;
 }

@@ -35,13 +35,14 @@ export class Patience {
   readonly #givenUp = new Set<string>();
   #seen = new Map<string, Pick<Unfinished, "progress"> & { readonly sinceMs: number }>();
   /**
-   * `atMs` is when unfinished work was last seen, or when the current wait began if none was seen. `endMs` is that
-   * wait's deadline, which is used to detect the start of a new wait.
+   * `atMs` is when `awaited` last saw unfinished work, or when the current wait began, whichever is later. `endMs` is
+   * the deadline last passed to `awaited`. A different deadline means that a new wait has begun.
    */
   #lastWork = { endMs: NaN, atMs: 0 };
   /**
-   * Set when the call has waited too long for nothing but `Expected` items, which it ignores from then on. Otherwise a
-   * producer that always has a request in flight would delay the call until its timeout.
+   * If true, the call no longer waits for `Expected` events, such as in-flight requests. Set once such events alone
+   * have kept the call waiting for too long. Otherwise a producer that always has a request in flight would delay the
+   * call until its timeout.
    */
   #ignoresExpected = false;
 

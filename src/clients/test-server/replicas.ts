@@ -128,8 +128,8 @@ export class Replicas {
     const leader = await this.#whenComplete();
     const previous = this.#replicas.find(({ running }) => running === leader) as Replica;
     const haveRecovered = watchRecovery(leader, this.kafka);
-    // Hold new Kafka connections instead of resetting them: kafkajs knows only this replica, and doubles its backoff
-    // with each failed connection.
+    // If the followers were omitted from Metadata responses, kafkajs can reconnect only to this replica. Queue its new
+    // connections until the replica restarts, because each failed attempt would double kafkajs's backoff.
     const resume = this.kafka.hiddenFollowers.isUsed
       ? previous.ports.pause("kafkaPort")
       : undefined;
@@ -240,7 +240,10 @@ export class Replicas {
     this.#removing.catch(() => undefined);
   }
 
-  /** Resolves with the leader once all replicas are ready voters, so that the cluster can survive its crash. */
+  /**
+   * Waits until all replicas are ready and are voters, so that the cluster can survive a leader crash. Returns the
+   * leader.
+   */
   #whenComplete(): Promise<Running> {
     const { count } = this.#options;
     return this.#until("the replicas have not formed a cluster", () => {

@@ -3,9 +3,9 @@ import * as limits from "./limits.ts";
 import type { TestClock } from "./test-clock.ts";
 
 /**
- * Detects a job that schedules its next run at the real `Date.now()` plus an interval. Such a run is never due more
- * than one interval ahead of real time. Because `advance` stops at each run, it would then move the server's clock no
- * faster than real time.
+ * Detects a job that keeps rescheduling itself for the real `Date.now()` plus an interval. `advance` stops the server's
+ * clock at each run of the job, and the next run is always at most one interval ahead of real time. So `advance` could
+ * move the clock no faster than real time.
  */
 export class SelfScheduling {
   readonly #clock: TestClock;
@@ -22,8 +22,9 @@ export class SelfScheduling {
   }
 
   /**
-   * A hint for the timeout error if a self-scheduling job is the likely cause. Once the server's clock is ahead by more
-   * than the job's interval, each new run is due immediately, so the current step of `advance` never ends.
+   * A hint for the timeout error, if a self-scheduling job is the likely cause. Once the server's clock is ahead of
+   * real time by more than the job's interval, each run schedules another that is already due. `advance` then waits
+   * forever for the workers to become idle.
    */
   get advice(): string | undefined {
     const isRepeated = this.#overdue > 1 || (this.#creep?.steps ?? 0) >= limits.creepStepsMin;

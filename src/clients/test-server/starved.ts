@@ -73,8 +73,9 @@ function misspeltTopic(problem: string, topic: string, meant: string): ProglogEr
 }
 
 /**
- * Like `isMissing`, but for a dead-letter topic the group must exist too. Otherwise a misspelt group name would look
- * like a group without dead letters.
+ * Whether reading the topic should be reported as a mistake, because the topic does not exist. A missing dead-letter
+ * topic is accepted only if its consumer group exists. Without that condition, a misspelt group name would look like a
+ * group that has no dead letters.
  */
 export function isUnreadable({ topics, consumers }: Controls, name: string): boolean {
   if (topics.named(name) !== undefined) return false;

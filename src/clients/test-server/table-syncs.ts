@@ -6,7 +6,7 @@ import type { Unfinished } from "./patience.ts";
 
 interface SyncState {
   readonly id: string;
-  /** The topic's `versionOf` before the last successful sync. */
+  /** The result of `versionOf` for the table's topic when the last successful sync started. */
   version?: string;
   isSyncing: boolean;
 }
@@ -26,7 +26,7 @@ export class TableSyncs {
     this.#onSynced = onSynced;
   }
 
-  /** Returns the tables that may be behind, and starts their syncs. */
+  /** Returns the tables that may not reflect the latest state of their topic, and starts syncing them. */
   pending(topics: Topics): Unfinished[] {
     return [...this.#tables].flatMap((table) => {
       const state = this.#states.get(table) ?? { id: `table ${this.#count++}`, isSyncing: false };
@@ -36,7 +36,8 @@ export class TableSyncs {
       const logs = logsOf(topics, table.topic);
       const position = table.position();
       if (logs.some((log) => log.stableOffset < log.highWatermark)) {
-        // A sync would wait for the end of the open transaction, so rely on the table's stream instead.
+        // The topic has an open transaction, and a sync would block until it ends. Instead, check whether the table has
+        // read all records that are currently readable.
         const unread = logs.map((log) =>
           topics.countRecords(log, Math.max(position[log.partition] ?? 0, log.lowestOffset)),
         );

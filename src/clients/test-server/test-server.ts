@@ -55,7 +55,7 @@ export interface TestServerOptions {
    */
   readonly settings?: Partial<AgentConfig> | undefined;
   /**
-   * A data directory that is kept. To test a restart, start a second server on it.
+   * A data directory that is not deleted on `close`. To test a restart, start a new server with the same directory.
    * @defaultValue a temporary directory
    */
   readonly dataDir?: string | undefined;
@@ -414,7 +414,8 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
       waits.forgetHandlers();
       for (const worker of workers) worker.resume();
     }
-    // Wait for the workers, because a group that starts at the end of its topic must exist before the test produces.
+    // Wait until the workers have recreated their groups. A group that starts at the end of its topic would skip any
+    // records that the test produced before then.
     if (workers.length > 0) await waits.workersStarted();
     if (unseen !== undefined) throw unseen;
   };

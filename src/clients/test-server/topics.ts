@@ -27,7 +27,7 @@ const FIELDS: Readonly<Record<keyof TestTopic, true>> = {
   settings: true,
 };
 
-/** Checks the option `topics`, which may come from JavaScript. */
+/** Validates the `topics` option, including its types, because JavaScript callers can pass anything. */
 export function checkTopics(given: unknown): TestTopic[] {
   if (!Array.isArray(given)) throw invalid('"topics" must be an array');
   const names = new Set<string>();

@@ -102,8 +102,8 @@ export class Waits {
       // Run compaction before the clock moves. A tombstone's retention period starts when compaction first processes
       // it, so the skipped time would otherwise not count towards that period.
       await compaction.look();
-      // Suspend compaction while the clock moves. It runs on a real-time timer, so it could start during any step, and
-      // retention is postponed in a partition that is being compacted.
+      // Suspend compaction while the clock moves. Otherwise its real-time timer could start a compaction at any point,
+      // which would delay the retention passes for that partition.
       await compaction.without(() => this.#passTo(endMs, rest, wait));
       await applyRetention(this.#replicas.leader ?? rest.leader);
       await compaction.look();
@@ -166,8 +166,8 @@ export class Waits {
   }
 
   /**
-   * Waits until `find` reports no pending work. Gives up even in strict mode, because the hung handler of one test must
-   * not fail the next one.
+   * Waits until `find` reports no pending work, or that work stalls. Stalled work causes no error even in strict mode,
+   * because a handler that hangs in one test must not fail the next test.
    */
   async #drain(find: (leader: Running) => Pending[]): Promise<void> {
     const patience = new Patience("clear()", false);
@@ -177,16 +177,17 @@ export class Waits {
       const pending = find(await this.#replicas.whenLeading());
       const isDone = patience.awaited(pending, endMs).length === 0;
       if (isDone && (isConfirming || pending.length === 0)) return;
-      // Confirm after polling the sockets: if the event loop was blocked past a deadline, the expected request may
-      // still be unread.
+      // Before giving up on the pending items, let the event loop read the sockets, and check once more. If the event
+      // loop was blocked past a deadline, an expected request may have arrived but not been read yet.
       isConfirming = isDone;
       await (isDone ? afterPoll() : this.#change());
     }
   }
 
   /**
-   * Selects the handlers that `advance` ignores after a grace period: those that were already running. They may be
-   * waiting for the test, which is waiting for `advance`.
+   * Returns a function that lists the handlers for which `advance` does not wait. After a grace period, these are the
+   * handlers that were already running when `advance` was called. Waiting for them could deadlock, because they may be
+   * waiting for the test.
    */
   #sparing(timeoutMs: number): Wait["spared"] {
     const waitMs = Math.min(limits.earlierHandlersWaitMs, timeoutMs / 2);
@@ -242,7 +243,8 @@ export class Waits {
           kafka.fetches.forgetRefetches();
           return { leader, nextAtMs: nextAtMsOf(activity) };
         }
-        // Confirm after polling the sockets, because a handler may have sent records without awaiting the response.
+        // Let the event loop read the sockets, and check once more. A finished handler may have sent records without
+        // awaiting the response, and the server may not have read that request yet.
         isConfirming = true;
         await afterPoll();
         continue;
@@ -324,9 +326,9 @@ export class Waits {
   }
 
   /**
-   * Whether a worker of the group can take another record. Workers in this process are checked directly. The fallback
-   * is `hasPolls`: whether the server has a pending poll from the group. That is less reliable, because even an idle
-   * worker has no pending poll between two requests.
+   * Whether a worker of the group can take another record. If the group has workers in this process, checks them
+   * directly. Otherwise returns `hasPolls`: whether the server has a pending poll from the group. `hasPolls` is less
+   * reliable, because it is briefly false between two polls of an idle worker.
    */
   #hasFreeSlot({
     topic,

@@ -51,8 +51,8 @@ export class BroadcastQueue {
   }
 
   /**
-   * Returns false if the queue exceeded `lengthMax`, so that the most often sent broadcast was
-   * dropped.
+   * Queues a broadcast. If the queue then exceeds `lengthMax`, drops the broadcast that has been sent most often, and
+   * returns false.
    */
   add(broadcast: Broadcast, lengthMax: number): boolean {
     const { subject } = broadcast;
@@ -104,7 +104,7 @@ export class BroadcastQueue {
 
   #finish(queued: Queued): void {
     const position = this.#positionOf(queued);
-    // A broadcast that is being sent is not in the queue.
+    // The broadcast may be missing from the queue, because `take` removes broadcasts while it fills a packet.
     if (this.#queue[position] === queued) this.#queue.splice(position, 1);
     this.#forget(queued);
   }

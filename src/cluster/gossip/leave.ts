@@ -7,10 +7,12 @@ import type { Sender } from "./sender.ts";
 import type { MemberStates } from "./states.ts";
 
 /**
- * A graceful leave, which keeps the other members from reporting a failure. The member broadcasts a leave intent,
- * followed by a `dead` message about itself. It then keeps responding to probes for a while, so that members that have
- * not heard of the leave do not suspect it. The two messages need a pause between them: peers process the newest
- * message first, and would mistake the leave for a failure.
+ * Leaves the cluster gracefully, so that the other members do not report a failure:
+ *
+ * - The member broadcasts a leave intent.
+ * - After a pause, it broadcasts a `dead` message about itself. Peers process the newest message first, so without the
+ *   pause they would see `dead` before the intent, and treat it as a failure.
+ * - It keeps responding to probes for a while, so that members that have not received the messages do not suspect it.
  */
 export class Leave {
   phase: "alive" | "leaving" | "left" = "alive";

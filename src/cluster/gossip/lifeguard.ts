@@ -44,7 +44,10 @@ export function confirmationsExpected(multiplier: number, membersCount: number):
   return membersCount - 2 < expected ? 0 : expected;
 }
 
-/** The duration of a suspicion, from its start, with this number of confirmations. */
+/**
+ * Returns the suspicion timeout, measured from the start of the suspicion. It falls from `maxMs` to `minMs` as the
+ * number of confirmations from other members approaches `expected`.
+ */
 export function suspicionMs(
   confirmations: number,
   expected: number,

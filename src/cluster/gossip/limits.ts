@@ -58,8 +58,8 @@ export const gossipLeaveTimeoutMs = 5_000;
 /** How many members a leaving member notifies directly, in addition to gossip. */
 export const gossipFarewellsMax = 16;
 /**
- * The minimum intervals between votes on a name conflict, and between reminders that tell a returning member which
- * incarnation it must exceed.
+ * Two rate limits. The first is the minimum interval between votes on a name conflict. The second is the minimum
+ * interval between reminders, which tell a rejoining member the incarnation number that it must exceed.
  */
 export const gossipConflictIntervalMs = 10_000;
 export const gossipReminderIntervalMs = 1_000;

@@ -134,7 +134,8 @@ export class MemberList {
   pick(count: number, fits: (member: SwimMember) => boolean): SwimMember[] {
     const picked: SwimMember[] = [];
     const ring = this.#ring;
-    // A few random tries cost less than filtering the whole list. The result may be incomplete.
+    // Random sampling is cheaper than filtering the whole list, but may find fewer than `count` members even if enough
+    // of them match.
     for (let tries = 0; tries < 3 * ring.length && picked.length < count; tries++) {
       const member = ring[below(this.#random, ring.length)] as SwimMember;
       if (fits(member) && !picked.includes(member)) picked.push(member);

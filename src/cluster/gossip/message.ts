@@ -13,8 +13,8 @@ export interface Address {
 }
 
 /**
- * The state in memberlist. `dead` was detected by others; `left` was announced by the member
- * itself.
+ * A member's state in the SWIM layer, as in memberlist. `dead` means that other members detected its failure. `left`
+ * means that the member announced its own departure.
  */
 export type MemberState = "alive" | "suspect" | "dead" | "left";
 
@@ -161,7 +161,7 @@ export interface UserEvent {
   readonly time: number;
   readonly name: string;
   readonly payload: Uint8Array;
-  /** Whether receivers may deliver only the latest event with this name. */
+  /** If true, a receiver may drop this event in favor of a newer event with the same name. */
   readonly coalesce: boolean;
 }
 

@@ -13,7 +13,9 @@ export interface ExchangeEnd {
   failed(text: string): void;
 }
 
-/** The interval between two push/pulls, extended in large clusters to limit the load. */
+/**
+ * Returns the interval between push/pulls (full state exchanges). It is longer in large clusters, to limit the load.
+ */
 export function pushPullIntervalMs(intervalMs: number, membersCount: number): number {
   if (membersCount <= SCALE_MEMBERS) return intervalMs;
   return intervalMs * (Math.ceil(Math.log2(membersCount) - Math.log2(SCALE_MEMBERS)) + 1);
@@ -105,7 +107,8 @@ export class PushPuller {
 }
 
 /**
- * Whether every member speaks a version that all members understand, for memberlist and for Serf.
+ * Whether each member's current protocol version lies within every member's supported range. The memberlist and Serf
+ * versions are checked separately.
  */
 function versionsFit(members: readonly { readonly versions: Uint8Array }[]): boolean {
   for (const [min, max, current] of [

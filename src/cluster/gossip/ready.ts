@@ -1,4 +1,7 @@
-/** The work and the events that the core returns to the driver. The order is not important. */
+/**
+ * The output of the gossip state machine: messages to send and events to report. The driver may handle them in any
+ * order.
+ */
 import type {
   Address,
   Member,

@@ -48,7 +48,7 @@ export class Roster {
   /** Called if a leave intent names this member although it is not leaving. */
   readonly #refuteLeave: () => void;
   leaving = false;
-  /** The tick of the last attempt to evict departed members from a full list. */
+  /** The tick at which the roster, being full, last tried to evict members that have left or failed. */
   #sweptTick = -1;
 
   constructor(context: GossipContext, clock: LamportClock, refuteLeave: () => void) {

@@ -9,7 +9,7 @@ export interface Task {
 /** A timer in ticks. Tasks for the same tick run in the order of scheduling. */
 export class Schedule {
   now = 0;
-  /** The deadlines are in ticks, although `Deadlines` names them milliseconds. */
+  /** The scheduled tasks. Their deadlines are in ticks, although the `Deadlines` API uses names that end in `Ms`. */
   readonly #tasks = new Deadlines<{ readonly run: () => void }>();
 
   /** Schedules `run` to be called once, `ticks` from now. The minimum delay is one tick. */
@@ -27,7 +27,7 @@ export class Schedule {
     });
   }
 
-  /** Advances the time. Each due task runs at its own tick. */
+  /** Advances the time by `ticks`, and runs the due tasks. While a task runs, `now` is the tick that it was due at. */
   advance(ticks = 1): void {
     const until = this.now + ticks;
     while (this.#tasks.firstAtMs <= until) {

@@ -53,7 +53,7 @@ export class Sender {
     this.#sendParts(to, name, parts);
   }
 
-  /** Broadcasts a message about a member and replaces older ones. */
+  /** Queues a broadcast about the member named `subject`. It replaces any queued broadcast about the same member. */
   broadcastMember(message: PacketMessage, subject: string, onFinished?: () => void): void {
     const bytes = this.#context.codec.encodePacket(message);
     this.#add("members", { bytes, subject, onFinished });
@@ -87,8 +87,8 @@ export class Sender {
   }
 
   /**
-   * Dead members still receive gossip for a while, so that they can refute. Members that left do
-   * not.
+   * Whether to send gossip to the member. A member that was declared dead still gets gossip for `gossipToDeadMs`, so
+   * that it can refute a false report. A member that left gracefully gets none.
    */
   #receivesGossip(member: SwimMember): boolean {
     if (member.name === this.#context.name) return false;

@@ -222,7 +222,7 @@ export class Serf implements StatesListener {
     return this.roster.leaveIntent(message);
   }
 
-  /** Forwards a new message unchanged. */
+  /** Rebroadcasts a received message unchanged, if this member has not seen it before (`isNews`). */
   #pass(queue: Exclude<QueueName, "members">, message: SerfMessage, isNews: boolean): void {
     if (isNews && !this.#sender.broadcastSerf(queue, message)) {
       this.#context.outbox.count("event_limit");

@@ -12,7 +12,7 @@ import * as limits from "../limits.ts";
 export interface TransientProducer extends ProducerIdentity {
   /** The next sequence, by `partitionKey`. */
   readonly sequences: Map<string, number>;
-  /** The wall-clock time of the last new batch, by `partitionKey`. */
+  /** When a batch was last created for each partition, in wall-clock time. Keyed by `partitionKey`. */
   readonly usedAtMs: Map<string, number>;
   /** The newest topic epoch in which a batch was stored, by `partitionKey`. */
   readonly topicEpochs: Map<string, number>;
@@ -53,10 +53,11 @@ export class Registration {
   }
 
   /**
-   * Returns the producer for a new batch in a partition, or undefined if one must be registered first.
+   * Returns the producer for a new batch in a partition, or undefined if a producer must be registered first.
    *
-   * A producer that has been idle for too long is discarded, because the servers may have expired its state for the
-   * partition. If a request were then lost, they would reject the retry, and the append's outcome would stay unknown.
+   * A producer that has been idle for too long is discarded, because the servers may have expired its sequence number
+   * for the partition. Without that number they would reject a retry, so the client could not learn the outcome of a
+   * lost request.
    */
   use(key: string): TransientProducer | undefined {
     const nowMs = Date.now();

@@ -4,7 +4,10 @@ import * as limits from "../limits.ts";
 import type { PlainCall, ProduceCall } from "./plain-call.ts";
 import type { TransientProducer } from "./registration.ts";
 
-/** Consecutive calls of a partition queue that share a producer stamp. Every attempt has the same records. */
+/**
+ * A batch of consecutive `produce()` calls for one partition, sent with one producer stamp (id, epoch and sequence).
+ * Every retry contains the same records.
+ */
 export class StampedBatch {
   readonly calls: readonly PlainCall[];
   readonly first: ProduceCall;
@@ -102,7 +105,10 @@ function takeCalls(queue: Deque<PlainCall>): PlainCall[] {
   return calls;
 }
 
-/** Whether two calls of a partition can share a request. `log` can differ, because "" also names `default`. */
+/**
+ * Whether two calls to the same partition can share a request. The topic names (`log`) must be compared too, because
+ * the `default` topic can be named either "" or "default".
+ */
 function hasSameTerms(a: RequestedTarget, b: RequestedTarget): boolean {
   return a.log === b.log && a.create === b.create && a.partitionCount === b.partitionCount;
 }

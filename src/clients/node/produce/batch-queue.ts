@@ -38,9 +38,9 @@ export interface BatchQueueOptions {
   /** Default: `Date.now`. */
   readonly now?: () => number;
   readonly compressor: Compressor | undefined;
-  /** Called when a compressed batch can be sent. */
+  /** Called when a batch has finished compressing and is ready to send. */
   readonly compressed: () => void;
-  /** Called for each acknowledged batch with a record that names no partition. */
+  /** Called when a batch is acknowledged, if the application sent any of its records without specifying a partition. */
   readonly unnamed: (topic: string, partitionCount: number | undefined) => void;
 }
 
@@ -68,14 +68,15 @@ interface WholeTopic {
 }
 
 /**
- * The buffer of a producer, in the order of sending: batches in flight, sealed batches, and the open batch of each
- * partition, which takes records.
+ * A producer's buffer. In sending order, it holds the in-flight batches, the sealed (fully encoded) batches, and each
+ * partition's open batch, to which new records are added.
  *
- * - Batches are kept until they are acknowledged, so that all of them can be sent again.
- * - A batch is sealed once: it is sent again with the same bytes, and so with the same sequence.
- * - The batches of a whole topic state its number of partitions. If the server rejects a batch because that count is
- *   outdated, all buffered records of the topic are repartitioned, in their original order.
- * - The buffer is bounded in bytes and in records. It exceeds `bufferBytesMax` only for a single larger record.
+ * - A batch is kept until it is acknowledged, so that it can be resent.
+ * - A sealed batch never changes, so a retry has the same bytes and the same sequence number.
+ * - With `partition: "all"`, each batch includes the partition count for which it was built. If the server rejects that
+ *   count as outdated, all buffered records of the topic are repartitioned, in their original order.
+ * - The buffer has a byte limit and a record limit. It exceeds `bufferBytesMax` only to hold one record that is larger
+ *   than that limit.
  */
 export class BatchQueue {
   readonly #options: BatchQueueOptions;
@@ -87,10 +88,13 @@ export class BatchQueue {
   readonly #wholeTopics = new Map<string, WholeTopic>();
   /** The whole topics whose number of partitions is not known yet. */
   readonly #uncounted = new Map<string, SendTarget>();
-  /** While `#uncounted` is not empty, all new records wait in this open batch, so that they keep their order. */
+  /**
+   * Holds new records while the partition count of some topic is unknown (see `#uncounted`). Records for other topics
+   * wait here too, so that all records keep their order.
+   */
   readonly #unplaced: Destination;
   readonly #unplacedTargets: SendTarget[] = [];
-  /** The number of records in whole topics that have been assigned to a partition so far. */
+  /** The next serial number for `PendingBatch.serials`. */
   #placedCount = 0;
   readonly #builders: Builders;
   readonly #sealed = new Deque<PendingBatch>();
@@ -121,9 +125,9 @@ export class BatchQueue {
   /** The bytes that were added to open batches since `steps` last changed. */
   #stepBytes = 0;
   /**
-   * A counter that tells `Producer.send` when to yield to the event loop. It increases whenever a batch is sealed.
-   * Records that are spread over many partitions may never fill a batch. So once the open batches are large or numerous
-   * enough, it also increases after every `batchBytesMax` bytes.
+   * A counter whose changes make `Producer.send` yield to the event loop. It increases whenever a batch is sealed. That
+   * alone is not enough if records are spread over so many partitions that no batch fills up. So once the open batches
+   * are large or numerous enough, the counter also increases for every `batchBytesMax` bytes added.
    */
   steps = 0;
   /** A counter that increases whenever buffered records are moved to other batches, as during repartitioning. */
@@ -168,12 +172,15 @@ export class BatchQueue {
     }
   }
 
-  /** The whole topics that wait for `setPartitionsCount`. */
+  /** The topics whose records cannot be partitioned until `setPartitionsCount` supplies a partition count. */
   get uncounted(): ReadonlyMap<string, SendTarget> {
     return this.#uncounted;
   }
 
-  /** Sets the number of partitions of a whole topic, for records that are not in a partition yet. */
+  /**
+   * Sets the partition count with which a topic's records are partitioned from now on. Records that were already
+   * assigned to a partition are not moved.
+   */
   setPartitionsCount(target: SendTarget, count: number): void {
     const { log, create } = target;
     if (count === this.#wholeTopics.get(log)?.partitions.length) return;
@@ -218,13 +225,15 @@ export class BatchQueue {
   }
 
   /**
-   * Repartitions all buffered records of a whole topic, after the server rejected the oldest batch for its outdated
+   * Repartitions all buffered records of a topic, after the server has rejected the oldest batch for its outdated
    * partition count. Call `rewind` first. Returns false, and changes nothing, if a record could be appended twice.
    *
-   * The rejected batch is not in the topic, because the server checks for a duplicate before it checks the count.
-   * Neither are later batches with the same count, because a stream's batches are appended without gaps. A batch with a
-   * different count may be stored, however: the topic may have been deleted and recreated after the oldest batch was
-   * first sent, and the new topic may have accepted the later batch, whose response was then lost.
+   * Repartitioning is safe only if the server has stored none of the batches:
+   *
+   * - The rejected batch is not stored. Otherwise the server would have reported a duplicate, which it checks first.
+   * - Later batches with the same count are not stored either, because the server never skips a batch of a stream.
+   * - A later batch with a different count may be stored if its response was lost. The topic may have been recreated
+   *   with that count after the oldest batch was first sent.
    */
   placeAgain(topic: string, count: number): boolean {
     assert(this.#sentCount === 0, "no batch is in flight");
@@ -259,7 +268,10 @@ export class BatchQueue {
     for (const destination of this.#open) if (destination.topic === topic) this.#seal(destination);
   }
 
-  /** Moves all records of some batches to new batches. Their acknowledgements then come from the new batches. */
+  /**
+   * Moves `records` to new batches. The list must contain every record of their old batches. Each old batch is settled
+   * with the new `Sent` handles of its records, through which callers get their acknowledgements.
+   */
   #move(records: readonly Moving[]): void {
     const results = new Map<PendingBatch, Sent[]>();
     for (const { from, at, record, target } of records) {
@@ -301,8 +313,8 @@ export class BatchQueue {
   }
 
   /**
-   * The last sealed batch and all open batches. Once they have settled, all batches have, because sealed batches settle
-   * in order.
+   * The batches to await in order to flush the buffer: the last sealed batch and all open batches. Earlier sealed
+   * batches are omitted, because they always settle before the last one.
    */
   get newest(): readonly PendingBatch[] {
     const sealed = this.#sealed.peekLast();
@@ -406,8 +418,9 @@ export class BatchQueue {
   }
 
   /**
-   * The next batch to send. Open batches are sealed only if they are due. Also returns undefined if too many batches
-   * for the same partition are in flight, or if the next one is being compressed.
+   * Returns the next batch to send, and marks it as in flight. If `isDue` is set, open batches may be sealed first.
+   * Returns undefined if there is no unsent sealed batch, if the next batch is still being compressed, or if its
+   * partition has too many batches in flight.
    */
   take(isDue: boolean): Outgoing | undefined {
     if (isDue) this.#sealDue();
@@ -425,16 +438,17 @@ export class BatchQueue {
   }
 
   /**
-   * Seals open batches, oldest first, until enough data is in flight to keep the server busy. The rest stay open and
-   * grow, because each batch has a fixed overhead equal to dozens of records.
+   * Seals open batches, oldest first, until enough data is in flight to keep the server busy. The other batches stay
+   * open to collect more records, because sending a batch has a fixed cost equal to that of dozens of records.
    *
-   * Full batches from hot partitions could keep the server busy forever and starve the other partitions. A batch is
-   * therefore sealed regardless once its age reaches `producerTurnoversMax`.
+   * Full batches from hot partitions could keep the server busy forever and starve the other partitions. So a batch is
+   * always sealed once the queue has sealed `producerTurnoversMax` buffers' worth of data since the batch was opened.
    */
   #sealDue(): void {
     const areAllSent = this.#sentCount === this.#sealed.length;
-    // While sealed batches are still unsent, an open batch is sealed only because of its age. Ages change only with
-    // `#turnover`, so skip the loop if that is unchanged. Even starting to iterate over a large `Set` is slow.
+    // Skip the loop if it cannot seal anything, because even starting to iterate over a large `Set` is slow. While some
+    // sealed batches are unsent, the loop seals only batches that have been open too long, and a batch's age changes
+    // only when `#turnover` does.
     if (!areAllSent && this.#turnover === this.#checkedTurnover) return;
     for (const destination of this.#open) {
       const fraction = this.#fractionOf(this.#sealedBytes, this.#sealedRecords);
@@ -447,12 +461,12 @@ export class BatchQueue {
     this.#checkedTurnover = this.#turnover;
   }
 
-  /** The fraction of the buffer, by bytes or by records, whichever is larger. */
+  /** Returns the fraction of the buffer's byte limit or record limit that these amounts use, whichever is larger. */
   #fractionOf(bytes: number, records: number): number {
     return Math.max(bytes / this.#options.bufferBytesMax, records / this.#recordsMax);
   }
 
-  /** Settles the oldest batch that was sent, and returns where it went. */
+  /** Resolves the oldest in-flight batch with the server's response. Returns the batch's topic and partition. */
   acknowledge(result: CountedResponse): RequestedTarget {
     const batch = this.#sentCount > 0 ? this.#sealed.peek() : undefined;
     if (batch?.recordCount !== result.recordCount) {
@@ -517,8 +531,8 @@ export class BatchQueue {
   }
 
   /**
-   * If a stream's error has `notAppended`, none of the in-flight batches was appended on that stream. In that case,
-   * removes the stream from each batch's count of attempts with an unknown outcome.
+   * Decrements `openAttempts` of each in-flight batch if the stream's error has `notAppended`. That flag guarantees
+   * that this stream appended none of these batches, so the outcome of this attempt is known.
    */
   #closeAttempts({ notAppended }: ProglogError): void {
     if (!notAppended) return;

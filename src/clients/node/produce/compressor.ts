@@ -4,7 +4,10 @@ import * as limits from "../limits.ts";
 
 export type Compression = "none" | EncodedCodec;
 
-/** Returns undefined for `"none"`. Throws `INVALID_ARGUMENT`. */
+/**
+ * Returns the compressor for the `compression` option, or undefined for `"none"`. Throws `INVALID_ARGUMENT` for an
+ * unsupported value.
+ */
 export function compressorFor(compression: unknown = "none"): Compressor | undefined {
   if (compression === "none") return undefined;
   if (compression === "gzip" || compression === "lz4") return new Compressor(compression);

@@ -30,7 +30,7 @@ export interface DeliveryOptions {
   /** The delivery fails after this time without any response, over all attempts. */
   readonly deliveryTimeoutMs: number;
   readonly retry: RetryPolicy;
-  /** Asks for the number of partitions of a whole topic. */
+  /** Fetches the partition count of a topic that is used with `partition: "all"`. */
   readonly partitionsCount: (target: SendTarget, signal: AbortSignal) => Promise<number>;
 }
 
@@ -40,9 +40,9 @@ export interface DeliveryEvents {
   acknowledged(response: BatchResponse, target: RequestedTarget): void;
   /** The buffer has more free space. */
   onCapacity(): void;
-  /** The server has reported a different partition count for a whole topic. */
+  /** Called when the server has rejected a batch for an outdated partition count. `count` is the current count. */
   corrected(topic: string, count: number): void;
-  /** Batches failed; the producer continues. */
+  /** Called when in-flight batches have failed and will not be retried. The producer keeps sending later batches. */
   lost(error: ProglogError): void;
   /**
    * Called when sending has stopped permanently and all pending batches have failed. `error.notAppended` is true only
@@ -52,14 +52,13 @@ export interface DeliveryEvents {
 }
 
 /**
- * Sends the batches of a queue: one task opens a stream, keeps a few batches in flight, and opens another stream after
- * a failure.
+ * Sends the batches of a `BatchQueue` over a gRPC stream, and opens a new stream if the current one fails.
  *
- * - At most `baseLimits.producerBatchesMax` batches for each partition are in flight, and
- *   `limits.producerBatchesSentMax` in total. They are acknowledged in order.
- * - Small batches share a message, once the server of the stream has said that it accepts that.
- * - If the producer is idempotent, the in-flight batches of a broken stream are sent again unchanged, and the server
- *   detects duplicates. Otherwise they fail, unless the server said that nothing was appended.
+ * - At most `baseLimits.producerBatchesMax` batches per partition are in flight, and `limits.producerBatchesSentMax` in
+ *   total. They are acknowledged in order.
+ * - Small batches are combined into one message, once a response on the stream shows that the server supports this.
+ * - After a stream fails, an idempotent producer resends its in-flight batches unchanged, and the server detects
+ *   duplicates. A non-idempotent producer resends them only if the error has `notAppended`, and otherwise fails them.
  */
 export class Delivery {
   readonly #connection: Connection;
@@ -82,7 +81,7 @@ export class Delivery {
   #wake: (() => void) | undefined;
   /** When the current wait for a response on this stream began. */
   #waitingSinceMs = 0;
-  /** Like `#waitingSinceMs`, but across all attempts. */
+  /** When the wait for a response began. Unlike `#waitingSinceMs`, this is not reset by a retry on a new stream. */
   #silentSinceMs = 0;
 
   constructor(
@@ -162,7 +161,8 @@ export class Delivery {
     // message. Break that cycle by using the format even for one batch.
     const isAtLimit = this.#queue.sentCount === limits.producerBatchesSentMax;
     write(call, together, isAtLimit && bytes <= bytesMax);
-    // Fetch partition counts only when no batch is in flight, so that a missing topic does not fail earlier batches.
+    // Fetch partition counts only when no batch is in flight. A failed lookup, as for a missing topic, fails the
+    // stream, and would fail the in-flight batches with it.
     if (this.#queue.uncounted.size > 0 && this.#queue.sentCount === 0) void this.#countPartitions();
   }
 
@@ -251,8 +251,8 @@ export class Delivery {
   }
 
   async #identify(): Promise<void> {
-    // This method must yield even if it needs no request. Otherwise it would call `onCapacity` before `#running` is
-    // set.
+    // Always await, even if no request is needed. Otherwise this method would call `onCapacity` synchronously within
+    // `#run()`, before the promise of `#run()` has been assigned to `#running`.
     const { target, partitionsCount } = this.#options;
     const count = await (target.isWholeTopic
       ? partitionsCount(target, this.#stop.signal)
@@ -396,7 +396,10 @@ export class Delivery {
   }
 }
 
-/** The number of batches in flight is limited, so the stream's own back-pressure can be ignored. */
+/**
+ * Writes the requests to the stream as one message. The stream's backpressure is ignored, because the limit on
+ * in-flight batches already bounds the buffered data.
+ */
 function write(call: DuplexCall, requests: readonly Buffer[], asSeveral = false): void {
   if (requests.length === 1 && !asSeveral) call.write(requests[0] as Buffer);
   else if (requests.length > 0) call.write(encodeSeveral(requests));

@@ -42,7 +42,9 @@ export class Destination {
   }
 }
 
-/** The server's response or, if the records have moved to other batches, their new positions. */
+/**
+ * The server's response to a batch. If the records were moved to other batches, a new `Sent` handle for each record.
+ */
 type BatchResult = BatchResponse | Sent[];
 type Outcome = { readonly result: BatchResult } | { readonly error: ProglogError };
 
@@ -70,9 +72,15 @@ export class PendingBatch {
    * uncompressed batch, kept so that its records can be repartitioned if that count turns out to be outdated.
    */
   placed: { readonly count: number; readonly plain: Uint8Array } | undefined;
-  /** Only in a whole topic: a serial number for each record, in the order of the `send` calls. */
+  /**
+   * Set only with `partition: "all"`. Each record's serial number, which preserves the order of the `send` calls if the
+   * records are repartitioned.
+   */
   serials: number[] | undefined;
-  /** Only in a whole topic: the positions of the records for which the caller chose the partition. */
+  /**
+   * Set only with `partition: "all"`. The indexes of the records for which the caller specified a partition.
+   * Repartitioning leaves these records in that partition.
+   */
   chosen: Set<number> | undefined;
   /** The sequence of its first record, set when the batch is sealed. */
   sequence = 0;

@@ -67,7 +67,10 @@ const USAGE = "produceAll([{ topic, records: [{ value }] }])";
 /** An upper bound on the header bytes that each batch adds to the Raft entry, including the batch's own header. */
 const PART_OVERHEAD_BYTES = 128;
 
-/** Builder options for records that have already passed the size check in another batch. */
+/**
+ * Builder options for copying records into a new batch. They allow the largest record size, because each record's size
+ * was already checked when it was first encoded.
+ */
 const CHECKED = { recordBytesMax: limits.largeRecordBytesMax };
 
 interface Part extends RequestedTarget {
@@ -126,7 +129,10 @@ export async function sendParts(
   return responses;
 }
 
-/** Validates and encodes one append. For a whole topic, the part holds the records of all partitions until `split`. */
+/**
+ * Validates one append, and encodes its records as one batch. With `partition: "all"`, `split` later divides that batch
+ * by partition.
+ */
 function partOf(calls: Calls, append: TopicAppend): Part {
   try {
     checkAppendShape(append);
@@ -151,7 +157,7 @@ function partOf(calls: Calls, append: TopicAppend): Part {
   }
 }
 
-/** Any iterable of records passes, because released clients accept one. */
+/** Throws unless `append` is an object with `records`. For backward compatibility, `records` may be any iterable. */
 function checkAppendShape(append: unknown): void {
   if (typeof append !== "object" || append === null) {
     throw invalid(`an append must be an object, not ${describeType(append)}: use ${USAGE}`);

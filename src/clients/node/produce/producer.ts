@@ -131,7 +131,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   /** The first failure that neither `flush` nor `close` has thrown yet. */
   #unreported: ProglogError | undefined;
   #closing: Promise<void> | undefined;
-  /** For each whole topic, the function that stops watching its partition count. */
+  /** For each topic used with `partition: "all"`, a function that unsubscribes from changes to its partition count. */
   readonly #watches = new Map<string, () => void>();
 
   /** @private Made by `Client.producer`. */
@@ -234,9 +234,8 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   }
 
   /**
-   * Resolves when the server has assigned the producer's identity, which otherwise happens with the
-   * first record. From then on, an earlier producer with the same name cannot append. The log then
-   * contains all records that it will ever have from that producer.
+   * Registers the producer with the server now, rather than when the first record is sent. Once this resolves, any
+   * earlier producer with the same name is fenced: no more of its records can be appended.
    */
   async identify(options: CallOptions = {}): Promise<void> {
     if (this.#failure !== undefined) throwToCaller(this.#failure);
@@ -342,7 +341,9 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     return withTrace(inBytes(input), this.#calls.traceHeaders());
   }
 
-  /** Returns undefined if the record goes to the producer's own partition or whole topic. */
+  /**
+   * Returns the destination that the options of `send` select, or undefined to use the producer's default destination.
+   */
   #targetOf({ topic, partition, create }: SendOptions): SendTarget | undefined {
     if (topic === undefined) {
       if (partition === undefined && create === undefined) return undefined;
@@ -410,7 +411,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     });
   }
 
-  /** Accepts the records of waiting calls, in their order, while there is space. */
+  /** Moves the records of blocked `send` calls into the buffer, in call order, until the buffer is full. */
   #admit(): void {
     for (let first = this.#waiting[0]; first !== undefined; first = this.#waiting[0]) {
       try {
@@ -434,8 +435,8 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
         "A client was closed before its producer: records that were not durable yet are lost.",
       );
     }
-    // Records sent from now on are certainly not appended, whatever the outcome of the earlier
-    // ones.
+    // Waiting and future `send` calls fail with `#failure`. It always has `notAppended`, because their records never
+    // reach the server, even if the outcome of earlier records is unknown.
     this.#failure = withOutcome(ProglogError.from(error.cause), true);
     this.#unreported ??= error;
     for (const waiting of this.#waiting.splice(0)) waiting.reject(this.#failure);

@@ -59,8 +59,8 @@ interface Waiting {
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
   /**
-   * Whether a retry cannot add a second record. Like a slow first attempt, a retry can still overwrite concurrent
-   * changes to the same id.
+   * True if the change can be retried without creating a duplicate record. A retry can still overwrite a concurrent
+   * change to the same id, but so can a slow first attempt.
    */
   readonly isIdempotent: boolean;
   /** Set once an attempt has failed in a way that leaves it unknown whether the server applied the change. */
@@ -201,8 +201,8 @@ function takeGroup(queue: Deque<Waiting>): Waiting[] {
 }
 
 /**
- * Whether a single change may have caused the error. The server then rejects the whole call, and the other changes must
- * not fail with it.
+ * Whether the error may be due to just one of the changes in the RPC. The server rejects the whole RPC in that case, so
+ * the client must not report the error for the valid changes.
  */
 function mayBeCausedByOneChange({ code, details, notAppended }: ProglogError): boolean {
   const isInvalid = code === "INVALID_ARGUMENT" || code.endsWith("_TOO_LARGE");

@@ -122,7 +122,8 @@ export async function describeTopic(
   return calls.reading(signal, async (timeoutMs) => {
     const topic = await listTopic(calls.connection, name, { signal, timeoutMs });
     if (topic?.partitions.length === count) return topic;
-    // Fetch the count again, in case the topic has just changed. This throws if the topic has been deleted.
+    // The listing does not match `count`: either the server is lagging, or the topic has just changed. Fetch the count
+    // again to find out which. This throws if the topic has been deleted.
     const now = await calls.counts.forRead(name, { signal });
     if (topic?.partitions.length === now) return topic;
     throw new ProglogError(

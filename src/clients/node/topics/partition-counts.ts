@@ -47,11 +47,11 @@ interface Watch {
 }
 
 /**
- * Caches the partition counts of the whole topics that a client uses.
+ * Caches the partition counts of the topics that a client uses with `partition: "all"`.
  *
- * A list of topics may come from a server that is behind, and a wrong count would put keys into wrong partitions. So
- * the client asks for the offsets of a partition that cannot exist: every server catches up with the leader before it
- * rejects the request, and the error includes the count.
+ * Listing the topics could return a stale count from a lagging server, which would send keys to the wrong partitions.
+ * Instead, the client requests the offsets of a partition that cannot exist. The server catches up with the leader
+ * before it rejects that request, so the error contains the current partition count.
  */
 export class PartitionCounts {
   readonly #calls: Calls;

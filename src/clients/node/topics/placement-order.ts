@@ -10,15 +10,15 @@ interface TopicCalls {
   /** The partition count that was passed to the most recent `enter` call. */
   count: number;
   running: number;
-  /** The running appends use a different partition count, so new appends wait. */
+  /** True while new appends must wait, because appends that use a previous partition count are still in flight. */
   isHeld: boolean;
   readonly waiting: Set<Waiting>;
 }
 
 /**
- * Keeps concurrent appends to a whole topic in the order of their calls while its number of partitions changes. Appends
- * with the old count are rejected one by one and resent, so appends with the new count wait until all running appends
- * have returned. The deadlines of the running appends limit the wait.
+ * Keeps concurrent appends with `partition: "all"` in call order when the topic's partition count changes. In-flight
+ * appends that use the old count are rejected and resent, so a later append that uses the new count could overtake
+ * them. Such an append therefore waits until all in-flight appends have returned or timed out.
  */
 export class PlacementOrder {
   readonly #topics = new Map<string, TopicCalls>();

@@ -58,7 +58,7 @@ export class UnnamedPartitions {
     else warnIfSeveral(log, count);
   }
 
-  /** Called when this client changes a topic, so that its next use checks it again. */
+  /** Makes the next use of the topic check its partition count again. Called when this client changes the topic. */
   forget(topic: string): void {
     this.#seen.delete(topic);
   }
@@ -126,13 +126,14 @@ export class UnnamedPartitions {
   }
 }
 
-/** Builds a request whose page starts at the first of the sorted names. */
+/** Builds a ListTopics request for a page that starts at `names[0]`. `names` must be sorted. */
 function requestFor(names: readonly string[]): ListTopicsRequest {
   const [first = ""] = names;
   if (names.length === 1) return { prefix: first, after: "", limit: 1 };
   let prefix = first;
   while (names.at(-1)?.startsWith(prefix) === false) prefix = prefix.slice(0, -1);
-  // "~" sorts after every character allowed in a name, so no name lies between `after` and the first name.
+  // `after` is exclusive, so build a string that sorts just before `first`: decrement the last character, and append
+  // "~", which sorts after every character that topic names allow.
   const after = `${first.slice(0, -1)}${String.fromCharCode(first.charCodeAt(first.length - 1) - 1)}~`;
   return { prefix, after, limit: limits.unnamedListedPerTopic * names.length };
 }

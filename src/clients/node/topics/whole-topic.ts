@@ -153,8 +153,8 @@ export class WholeTopic {
   }
 
   /**
-   * Like {@link Topic.producer}, with batches for each partition in one buffer. Records without a key change
-   * their partition with each batch.
+   * Like {@link Topic.producer}. Each partition has its own batches, and all share one buffer. Records without a key
+   * fill a batch for one partition, and then move on to the next partition.
    */
   producer(options: ProducerOptions = {}): Producer<TopicAck> {
     return new Producer(this.#calls, withFields(this.#target, { isWholeTopic: true }), options);

@@ -12,9 +12,11 @@ import {
 import { type JsonOptions, StoredForm } from "./stored-form.ts";
 
 /**
- * Converts values of a type to the bytes of a record and back. Both functions may throw or reject for an
- * invalid value. `decode` must accept everything that `encode` returns. If the error or its cause is a
- * network error, or has `retryable: true`, the value is not invalid, and `decode` is retried.
+ * Converts values to record bytes and back. Both functions may throw or reject for an invalid value. `decode` must
+ * accept everything that `encode` returns.
+ *
+ * If `decode` fails temporarily, it is retried, and the record is not reported as invalid. A failure is temporary if
+ * the error or its cause is a network error or has `retryable: true`.
  */
 export interface Codec<Input, Output = Input> {
   encode(value: Input): Uint8Array | Promise<Uint8Array>;

@@ -10,11 +10,12 @@ type Version = Required<SchemaVersion>;
 const REJECTION_CODES = /^(4040[13]|409|4220[15])$/;
 
 /**
- * Returns the subject's version for the program's schema, registering it if necessary. `given[0]` is the program's JSON
- * Schema. The other elements are the same schema as other library versions would generate it.
+ * Returns the registry subject's version for the application's schema, and registers the schema if necessary.
+ * `given[0]` is the application's JSON Schema. The other elements are the same schema as other library versions would
+ * generate it.
  *
- * An existing version that matches any of them can be used, so that an unchanged program still starts if it cannot
- * register a version. It may lack the permission, or its schema may be incompatible with newer versions.
+ * A registered version that matches any element is acceptable. This lets an unchanged application start even if
+ * registration would fail, because of a missing permission or an incompatibility with newer versions.
  */
 export async function versionFor(
   calls: Calls,
@@ -31,8 +32,8 @@ export async function versionFor(
     const request = encodeRequest({ method, path, body: schema ? JSON.stringify(fields) : "" });
     // Registering a schema is idempotent, so it can use the same retries as a read.
     const response = await calls.reading(signal, (timeoutMs) => {
-      // Each server responds from its own log, and one may have lost schemas. Always asking the leader gives operators
-      // a remedy: they can transfer leadership to a server that still has the schemas.
+      // Always send the request to the leader. Each server responds from its own log, which may have lost schemas. If
+      // that happens, an operator can fix it by transferring leadership to a server that still has the schemas.
       const options = { signal, timeoutMs, route: "leader" } as const;
       return calls.connection.unary("CallSchemaRegistry", request, decodeResponse, options);
     });
@@ -47,7 +48,8 @@ export async function versionFor(
   }
   if (found !== undefined) {
     if (isDeepStrictEqual(withoutDefaults(found.schema), withoutDefaults(given[0]))) return found;
-    // Registering an equivalent form of an old version would make it the latest, and so undo later changes.
+    // If the matching version is not the latest, use it without registering. Registering would make a copy of this old
+    // schema the latest version, which would undo the schema changes made since.
     if ((await call("GET", `${path}/latest`)).version !== found.version) return found;
   }
   let rejection: ProglogError | undefined;
@@ -63,7 +65,7 @@ export async function versionFor(
   throw rejection as ProglogError;
 }
 
-/** Returns the error if the registry has rejected the request. Rethrows errors that say nothing about the schema. */
+/** Returns the error if it is a permission denial or one of `REJECTION_CODES`. Rethrows any other error. */
 function rejectionOf(caught: unknown): ProglogError {
   const error = ProglogError.from(caught);
   if (

@@ -8,11 +8,12 @@ interface ZodPart {
 }
 
 /**
- * Returns the corrected JSON Schema to register, and the library's verbatim one, which proglog 0.4.0 registered. The
- * corrected schema omits generated defaults, and also patterns whose flags were lost, which would reject valid values.
+ * Generates two JSON Schemas. `verbatim` is the schema library's own output, which proglog 0.4.0 registered.
+ * `corrected` is the one to register now. It omits generated defaults. It also omits regex patterns that have flags,
+ * because JSON Schema drops the flags, and the pattern would then reject valid values.
  *
- * Both describe the input type, because values are stored as they are passed. They use draft 7, which all Confluent
- * clients support.
+ * Both describe the schema's input type, because records store the input. They use draft 7, which all Confluent clients
+ * support.
  */
 export function jsonSchemasOf(schema: StandardJsonSchema): [corrected: string, verbatim: string] {
   const standard = (

@@ -1,11 +1,13 @@
 /**
  * Decides what to store for a value, so that a read returns the same output that the schema produced at write time.
  *
- * The schema's output cannot be stored, because a transformation would then apply twice. So the input is stored, plus
- * the parts of the output that a read could not reproduce: the defaults. Standard Schema does not distinguish a default
- * from a computed field, or a stripped field from a renamed one. Both are detected by probing, that is, by validating
- * modified copies, once per field. Probing only selects the changes. Unless the result is certain, the value is also
- * read back and compared before it is sent.
+ * Reads run the schema again, so storing the schema's output would apply transformations twice. The record therefore
+ * stores the input, plus the defaults that the schema filled in, which a read might not reproduce.
+ *
+ * Standard Schema does not say whether an added field is a default or was computed, or whether a missing field was
+ * stripped or renamed. This module finds out by *probing*: validating modified copies of the value, once per field.
+ * Probing only proposes the changes to store. Unless they are known to be safe, the resulting value is validated as a
+ * reader would, and compared with the original output before it is sent.
  */
 import { describeValue, errorText, invalid, printable, withFields } from "#base";
 import { isTemporary } from "#clients/core";
@@ -99,13 +101,15 @@ interface Known {
    */
   asynchronous?: StandardSchema;
   /**
-   * Caches what probing found out about each change that the schema makes to a field, keyed by `fieldOf`. The value is
-   * true if the schema fills in a default or strips the field.
+   * Caches the probe result for each change that the schema makes to a field, keyed by `fieldOf`. True means that the
+   * change fills in a default or strips the field.
    */
   readonly decisions: Map<string, boolean>;
 }
 
-/** A value that no typed schema accepts. If a field accepts it, the schema does not validate that field. */
+/**
+ * A value that fails every type check. If the schema accepts it in a field, the schema does not validate that field.
+ */
 const PROBE = Symbol("probe");
 /**
  * Caches each schema's traits and probe results. The key is the schema rather than the codec, because an application
@@ -264,8 +268,8 @@ export class StoredForm {
    * Whether the change is a default value that must be stored with the record.
    *
    * If a second validation (`readAgain`) gives a different value, a reader could not reproduce the default, so it must
-   * be stored. Two equal values do not prove that a default is constant: two calls of `Date.now()` can be equal too. So
-   * such a default is also stored, provided that the schema accepts it as input.
+   * be stored. A default that looks constant is stored too, provided that the schema accepts it as input. It may still
+   * vary over time, as `Date.now()` does.
    */
   *#isDefault(encoding: Encoding, change: Difference, readAgain: unknown): Steps<boolean> {
     const { path, before } = change;
@@ -298,7 +302,7 @@ export class StoredForm {
     applied: readonly Difference[],
   ): Steps<Trial> {
     const parts = applied.map(inJson);
-    // If all changes are applied, the result is `output`, so no copy is needed.
+    // Applying all of the schema's changes to the input would rebuild `output`. In that case, use `output` directly.
     const isOutput =
       this.traits.keepsValues &&
       given === passed &&
@@ -350,8 +354,8 @@ export class StoredForm {
     let trial = first;
     let failedPath = firstPath;
     for (let round = 0; round < limits.storedFormRoundsMax; round++) {
-      // `check` reports only its first failure, so fixing just that path would take one iteration per field. Instead,
-      // try all values that the schema has replaced in one step.
+      // Try all of the schema's replacement values at once, not just the one at `failedPath`. `check` reports only its
+      // first failure, so fixing one path at a time would take one iteration per field.
       const untried = encoding.changes.filter((each) => !tried.has(each));
       const hasFailed = touching([failedPath]);
       let failed: Set<string> | undefined;
@@ -418,16 +422,17 @@ function run<T>(steps: Steps<T>, first = steps.next()): T | Promise<T> {
 }
 
 /**
- * Whether the schema caused this difference, rather than JSON serialization. The schema's output can still contain data
- * that a `toJSON` method omits on purpose, and applying such a difference would store that data.
+ * Whether the schema caused this difference, rather than JSON serialization. A difference caused by serialization must
+ * not be applied to the stored value, because that could restore data that a `toJSON` method deliberately omits.
  */
 function isMadeBySchema({ given, passed }: Encoding, { path, before }: Difference): boolean {
   return given === passed || differences(valueAt(given, path), before).length === 0;
 }
 
 /**
- * Adds a candidate removal to `changes` for each field of `part`. If a transformation replaces a whole object,
- * comparing input and output does not show which of its fields the schema strips, so each must be probed.
+ * Adds a removal to `changes` for each field of `part`, so that the caller probes whether the schema strips that field.
+ * This is needed if a transformation replaces the whole object, because comparing input and output then reveals nothing
+ * about individual fields.
  */
 function addFields(part: unknown, path: Path, changes: Difference[]): void {
   if (Array.isArray(part)) {

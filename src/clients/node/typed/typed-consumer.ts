@@ -54,8 +54,9 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
         if (typed !== undefined) {
           values.push(typed);
         }
-        // Fail the batch, so that it is split and retried until the invalid record is alone. If the handler ran on the
-        // rest of the batch now, it would receive the later records with the same key twice.
+        // Fail the batch, so that the consumer splits and retries it until the invalid record is in a batch of its own.
+        // Do not run the handler on the valid records now: those that follow the invalid record and share its key would
+        // be delivered a second time.
         else if (records.length > 1) {
           throw new Error(`the record at offset ${record.offset} has an invalid value`);
         }

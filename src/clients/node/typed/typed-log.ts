@@ -272,8 +272,8 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
   }
 
   /**
-   * Sends values in the order of the calls, however long their validation takes. An invalid value
-   * does not stop the producer.
+   * Validates and sends a value. Values are sent in call order, even if their validations finish out of order. An
+   * invalid value fails only its own call, and the producer stays usable.
    */
   send(
     value: Input,
@@ -400,7 +400,10 @@ export interface TypedTopic<Input, Output> {
   producer(options?: ProducerOptions): TypedProducer<Input, TopicAck>;
 }
 
-/** A whole topic with values of one type. Offsets belong to a partition, so `read` and `expectedOffset` are rejected. */
+/**
+ * A typed view of all partitions of a topic. `read` and `expectedOffset` are rejected, because an offset is meaningful
+ * only within one partition.
+ */
 // oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- see the interface
 export class TypedTopic<Input, Output = Input> extends TypedLog<Input, Output> {
   readonly #topic: BytesTopic;

@@ -81,7 +81,7 @@ export class TypedReader<Output> {
     }
   }
 
-  /** With `onInvalid`, the stream has only the valid records. */
+  /** Returns a stream of decoded records. If `onInvalid` is given, invalid records go to that callback instead. */
   stream(records: RecordStream): ClosableStream<TypedRecord<Output>>;
   stream(records: RecordStream, only: OnlyValid): ClosableStream<ValidRecord<Output>>;
   stream(records: RecordStream, only?: OnlyValid): ClosableStream<TypedRecord<Output>> {

@@ -8,7 +8,7 @@ import { isContainer, type Path } from "./json-value.ts";
 import type { Issue, StandardSchema, Validation } from "./standard-schema.ts";
 
 export interface Traits {
-  /** The output is the input without the unknown fields and with the defaults. */
+  /** True if the schema's only changes to its input are stripping unknown fields and filling in defaults. */
   readonly keepsValues: boolean;
   /** A field that is `undefined` means the same as a missing one. */
   readonly ignoresUndefined: boolean;
@@ -35,8 +35,9 @@ export function traitsOf(schema: StandardSchema): Traits {
   const keepsValues = kinds.every(
     (kind) => PLAIN.test(kind) || /^(any|unknown|omissible|inexact)$/.test(kind),
   );
-  // With these kinds, the JSON Schema can reject a value that zod returns unmodified. For example, the fallback of a
-  // `catch` can equal the invalid input, and one side of an intersection may reject the keys of the other side.
+  // If the schema has any of these node kinds, even a value that zod returns unmodified can fail the JSON Schema. For
+  // example, `catch` may replace an invalid input with an equal fallback. In an intersection, the JSON Schema of one
+  // side may reject the keys of the other side.
   if (has(/^(catch|inexact|intersection|xor|omissible)$/)) {
     return { keepsValues, ignoresUndefined, fitsJsonSchema: "unknown" };
   }
@@ -60,8 +61,9 @@ export function partAt(schema: StandardSchema, path: Path): StandardSchema | und
 }
 
 /**
- * Wraps a schema that is known to be asynchronous. zod's `validate` first tries it synchronously, and abandons the
- * first promise that it meets. If that promise rejects, the unhandled rejection crashes the process.
+ * Wraps an asynchronous zod schema so that it is only ever run asynchronously. zod's own `validate` first tries a
+ * synchronous run, and gives up when a callback returns a promise. That promise is never awaited, so if it rejects, the
+ * unhandled rejection crashes the process.
  */
 export function withoutSynchronousTry(schema: StandardSchema): StandardSchema {
   const standard = schema["~standard"];
@@ -84,8 +86,8 @@ interface ZodParser {
 function kindsIn(schema: object): string[] | undefined {
   const kinds = new Set<string>();
   const parts = new Set<unknown>([schema]);
-  // The set grows during the loop. Its size is limited, because a recursive schema that is rebuilt at each level would
-  // never end.
+  // The loop adds each node's children to `parts`. Limit the size of that set, because the loop would never end for a
+  // recursive schema that creates new schema objects at each level.
   for (const part of parts) {
     if (parts.size > limits.schemaPartsMax) return undefined;
     const { _zod: internals } = part as Partial<ZodPart>;

@@ -1,7 +1,7 @@
 /**
  * Different zod versions generate different JSON Schemas from the same zod schema. The server recognizes most of these
- * differences as harmless, but the two in `Habits` look like breaking changes. Only the client has the zod schema, so
- * it generates each version's JSON Schema for comparison with the registered one.
+ * differences as harmless, but would treat the two listed in `Habits` as breaking changes. So the client, which has the
+ * zod schema, reproduces the output of each zod version and looks for a registered schema that matches.
  */
 import type { StandardJsonSchema } from "./standard-schema.ts";
 
@@ -20,7 +20,7 @@ const VERSIONS: Readonly<Record<string, Habits>> = {
   "4.4.3": { resetsBounds: true, mayOmitPreprocessed: true },
 };
 
-/** A schema or a check, as zod's core documents them for libraries. */
+/** The internal structure of a zod schema or check, which zod documents for library authors. */
 interface ZodNode {
   readonly _zod: {
     readonly optin?: string;

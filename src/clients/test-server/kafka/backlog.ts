@@ -68,9 +68,9 @@ export function* kafkaBacklog(
     const hasSurvivors = hasConnectedMember(group, traffic);
     for (const { memberId, clientId, log } of assignmentsOf(coordinator, topics, group)) {
       const session = traffic.sessions.of(memberId);
-      // Leave a disconnected member out of `owners`. A partition counts as finished when each owner has a connection
-      // that has fetched to the end. This member has no connection, so including it would make other groups with the
-      // same client id appear unfinished too.
+      // Do not count a disconnected member as an owner of the partition. The partition is finished only when it has as
+      // many caught-up connections as owners with this client id. A disconnected owner would make that impossible, so
+      // other groups that use the same client id would appear unfinished too.
       if (session?.disconnectedAtMs !== undefined) {
         if (hasSurvivors || scope === "available") {
           yield* deadMemberBacklog({ coordinator, topics }, session, log, hasSurvivors);
@@ -180,8 +180,8 @@ class PartitionBacklog {
     const { owners } = this.#readers;
     const behind = this.#positions.filter((position) => !this.#isAtEnd(position));
     const lagging = owners.filter(({ committed }) => committed < 0 || this.#lagFrom(committed) > 0);
-    // A handler may still be running even if there are as many caught-up fetch positions as owners, because one of
-    // those positions may belong to a consumer that has left its group. So check for a running handler separately.
+    // Counting the caught-up connections, as below, is not enough to rule out a running handler: one of them may belong
+    // to a consumer that has left its group. So also check whether any connection is still processing records.
     const isRunning =
       this.#isHeld && (this.#scope === "delivered" || (behind.length > 0 && lagging.length > 0));
     if (!isRunning && this.#positions.length - behind.length >= owners.length) {
@@ -238,9 +238,9 @@ class PartitionBacklog {
   }
 
   /**
-   * Whether the groups that have caught up account for all delivered records. If so, a group without a committed offset
-   * has received nothing. Fetch requests contain no group id, so each connection that has received records must be
-   * paired with a different caught-up group that committed after that delivery.
+   * Whether every delivery of records can be attributed to a group that has caught up. If so, the groups without a
+   * committed offset have received nothing. Fetch requests contain no group id, so deliveries are matched by time: each
+   * connection's last delivery needs its own caught-up group that committed after that delivery.
    */
   #areDeliveriesCommitted(latestMs: number, fetchedTo: number): boolean {
     const deliveries = this.#positions

@@ -32,14 +32,17 @@ interface Departure {
   readonly log: PartitionReader;
   readonly candidates: readonly Candidate[];
   /**
-   * Whether one of `candidates` is assumed to belong to the departed member. True if the candidates outnumber the
-   * connected members with the same client id and partition.
+   * Whether the departed member is assumed to have fetched from this partition. True if there are more `candidates`
+   * than remaining members with this client id and partition, so that one candidate must be the departed member's.
    */
   readonly hasFetched: boolean;
 }
 
 export interface Crash {
-  /** The suspected groups. There are several if they share a client id, so that the failed one cannot be identified. */
+  /**
+   * The groups whose consumer may have crashed. If several groups share a client id, the crash cannot be attributed to
+   * one of them, so all are listed.
+   */
   readonly groups: readonly string[];
   readonly message: string;
 }
@@ -64,8 +67,8 @@ export class Crashes {
   /** For each group, the end offsets of its partitions at the time of its latest crash. */
   readonly #endsAtCrash = new Map<string, readonly (TopicPartition & { readonly end: number })[]>();
   /**
-   * By group and partition: the offset of a reported refetch. If the consumer then crashes on that record, it is not
-   * reported again.
+   * For each group and partition, the offset of the record whose repeated fetching was reported as a failure. A later
+   * crash on the same record is not reported as a second failure.
    */
   readonly #refetched = new Map<string, number>();
   /** The fetch positions already attributed to a crash, so that none is used twice. */
@@ -82,8 +85,9 @@ export class Crashes {
     const { prefetches, joinedAtMs } = this.#members.of(memberId);
     const atMs = systemClock.monotonic();
     if (!session.isReported) this.#endsAtCrash.delete(group);
-    // Decide which closed connections can belong to this member. kafkajs leaves its group before it closes any. The
-    // connections of a killed process close in any order, so its fetch connection may have closed slightly earlier.
+    // Compute the earliest time at which this member's fetch connection can have closed. On a graceful leave, kafkajs
+    // closes its connections only after leaving the group. A killed process's connections close in any order, so its
+    // fetch connection may have closed shortly before this departure.
     const closedFromMs = kind === "left" ? atMs : atMs - limits.departureWaitMs;
     for (const log of logsOf(session, broker)) {
       const closed = this.#fetches
@@ -200,8 +204,8 @@ export class Crashes {
   }
 
   /**
-   * Reports a member that has stopped fetching. An exception in a loop over Platformatic's stream closes the fetch
-   * connection, but the member stays in its group.
+   * Reports a member that is still in its group but has stopped fetching. This happens with @platformatic/kafka if the
+   * application throws while iterating over the message stream, which closes only the fetch connection.
    */
   #reportStopped(session: Session, broker: Broker, settledMs: number): void {
     const { clientId, memberId } = session;
@@ -216,8 +220,8 @@ export class Crashes {
       if (this.#fetches.positionsOf(clientId, log).length >= owners.length) continue;
       const offsetOf = ({ group }: Session) => firstUncommitted(broker, group, log, delivered);
       const offset = offsetOf(session);
-      // Report nothing if another owner has not committed these records either, because the closed connection could
-      // belong to that owner instead.
+      // The closed connection could belong to another member with the same client id and partition. If such a member
+      // also has not committed these records, it is unclear which member stopped, so report nothing.
       const isAmbiguous = owners.some((each) => each !== session && offsetOf(each) !== undefined);
       if (offset === undefined || isAmbiguous) continue;
       this.#attributed.add(position);

@@ -31,7 +31,10 @@ export interface Position {
    * response.
    */
   delivered?: { readonly from: number; readonly to: number };
-  /** The start offset of the latest delivery, and the number of consecutive times that it was redelivered. */
+  /**
+   * The offset at which the last response with records started, and how many consecutive times that offset was
+   * delivered again.
+   */
   refetches?: { readonly offset: number; readonly count: number } | undefined;
   /** Infinity while the connection is open. */
   closedAtMs: number;
@@ -111,7 +114,7 @@ export class Fetches {
   /** Yields a deadline for the next fetch of each connection that has not fetched since `renew` was called. */
   *awaited(): Generator<Expected, void> {
     for (const { askedAtMs, respondedAtMs, running } of this.#byConnection.values()) {
-      // Do not wait during a suspension, because a fetch then delivers nothing, whatever its offset.
+      // While `suspend` is in effect, do not wait for a next fetch, because it could not return any records.
       if (askedAtMs >= this.#renewedAtMs || this.#suspension !== undefined) continue;
       yield {
         untilMs:
@@ -120,7 +123,7 @@ export class Fetches {
     }
   }
 
-  /** Fetches return no records until the returned function is called. */
+  /** Makes all Fetch requests return no records. Returns a function that ends this suspension. */
   suspend(): () => void {
     const ended = new AbortController();
     this.#suspension = ended.signal;
@@ -177,7 +180,7 @@ export class Fetches {
         const log = logOf(call, topic, partition);
         if (log === undefined) continue;
         const previous = fetcher.positions.get(keyOf(log)) ?? { closedAtMs: Infinity };
-        // Updated in place, because `Crashes` watches whether a position is fetched again.
+        // Mutate the existing object, because `Crashes` keeps a reference to it to see if the connection fetches again.
         const position: Position = Object.assign(previous, {
           offset,
           atMs,
@@ -294,7 +297,10 @@ function logOf(
   return topic === undefined ? undefined : call.topics.partition({ topic, partition });
 }
 
-/** Whether a fetch has no records. Only then is it ended early: a fetch that waits for `minBytes` keeps its timeout. */
+/**
+ * Whether no records are available in any partition of the fetch. The test server responds early only to such fetches.
+ * A fetch that has some records but is waiting for `minBytes` keeps its full timeout.
+ */
 function isEmpty({ topics, isolationLevel }: FetchRequest, call: KafkaCall): boolean {
   return topics.every((topic) =>
     topic.partitions.every(({ partition, fetchOffset }) => {

@@ -1,8 +1,10 @@
 /**
- * Omits the followers from the Metadata responses to kafkajs consumers. For each broker that has none of its
- * partitions, such a consumer sleeps for `maxWaitTimeInMs` (5 s by default), and it cannot recover, rebalance or
- * disconnect until that sleep ends. A client that has only the leader's address still finds the next leader, because
- * `failover` restarts the crashed replica on the same port.
+ * Omits the followers from the Metadata responses to kafkajs consumers. If a listed broker leads none of a consumer's
+ * partitions, kafkajs sleeps for `maxWaitTimeInMs` (5 s by default) instead of fetching from that broker. The consumer
+ * cannot recover, rebalance or disconnect until the sleep ends.
+ *
+ * A client that has only the leader's address still finds the next leader, because `failover` restarts the crashed
+ * replica on the same port.
  */
 import type { KafkaCall, MetadataRequest, MetadataResponse } from "#protocols/kafka";
 import { BOOTSTRAP_APIS } from "./new-connections.ts";
@@ -14,8 +16,8 @@ export class HiddenFollowers {
   /** True once the followers have been removed from at least one Metadata response. */
   isUsed = false;
   /**
-   * Whether each connection belongs to a consumer. The first Metadata request on a new connection is treated as a
-   * consumer's, because `subscribe()` sends one before the consumer joins its group.
+   * Whether each connection belongs to a consumer. A connection with no entry yet is treated as a consumer for its
+   * first Metadata request, because `subscribe()` requests metadata before the consumer joins its group.
    */
   readonly #isConsumer = new WeakMap<object, boolean>();
 

@@ -9,7 +9,7 @@ import type { Expected } from "../patience.ts";
 import { remember } from "./recent.ts";
 import type { Requester } from "./topic-lookups.ts";
 
-/** The fields by which the different requests name groups and members. */
+/** The fields that identify groups and members in Kafka's group requests. Each request type has only some of them. */
 export interface GroupRequest {
   readonly groupId?: string;
   readonly groupIds?: readonly string[];
@@ -69,7 +69,7 @@ export class Members {
     return this.#committedAtMs.get(group) ?? 0;
   }
 
-  /** By group: the clients that have looked up its coordinator, and have sent no other request about it. */
+  /** Maps each group to the client that has looked up the group's coordinator but has not joined yet. */
   get unjoined(): ReadonlyMap<string, Requester> {
     return this.#joining;
   }
@@ -101,9 +101,9 @@ export class Members {
   }
 
   /**
-   * After a FindCoordinator request, records that the client is expected to join the group. The client may also be an
-   * admin client that never joins, so any other request for that group clears the expectation, unless the response is
-   * MEMBER_ID_REQUIRED.
+   * Tracks clients that are about to join a group. A FindCoordinator request or a MEMBER_ID_REQUIRED response adds the
+   * group to `#joining`. Any other request for the group removes it, because the client has either joined or is an
+   * admin client that never will.
    */
   #noteNewcomer(
     { api, clientId, connection }: KafkaCall,

@@ -21,7 +21,8 @@ export function watchRecovery(
       if (log === undefined || previous.coordinator?.table?.offset(group, log) !== undefined) {
         return [];
       }
-      // Ignore consumers with a running handler, because the handler may be waiting for the test.
+      // Do not wait for consumers whose handler is still running. That could deadlock if the handler waits for the
+      // test.
       const fetching = positionsOf(previous, clientId, partition).filter(
         ({ heldTo }) => heldTo === 0,
       );

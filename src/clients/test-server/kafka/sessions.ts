@@ -1,4 +1,7 @@
-/** Tracks each consumer from joining its group to its departure, after which the coordinator knows nothing about it. */
+/**
+ * Tracks each Kafka consumer's group membership, so that the member's details are available when it departs. The
+ * coordinator cannot supply them, because it discards a departed member's state.
+ */
 import { onAbort, systemClock, type TopicPartition } from "#base";
 import {
   type ConsumerHeartbeatResponse,
@@ -17,7 +20,10 @@ export interface Session {
   /** The member's open connections to the coordinator. */
   readonly connections: Set<object>;
   topics: readonly string[];
-  /** The member's latest non-empty assignment, because a member may give up its partitions before it leaves. */
+  /**
+   * The member's latest non-empty assignment. Empty assignments are ignored, because a member may give up its
+   * partitions just before it leaves.
+   */
   partitions: readonly TopicPartition[];
   /** The monotonic time at which the client closed its last connection without leaving the group. */
   disconnectedAtMs: number | undefined;

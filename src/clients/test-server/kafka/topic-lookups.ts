@@ -12,7 +12,7 @@ export interface Requester {
 export class TopicLookups {
   /** The ids of auto-created topics, by name. */
   readonly #autoCreated = new Map<string, number>();
-  /** By topic: the latest client that did not find it. */
+  /** Maps the name of each missing topic to the client that most recently requested its metadata. */
   readonly #failed = new Map<string, Requester>();
 
   async watch<T>(request: MetadataRequest, call: KafkaCall, respond: () => Promise<T>): Promise<T> {
@@ -36,7 +36,7 @@ export class TopicLookups {
     return id !== undefined && id === topics.named(name)?.id;
   }
 
-  /** The topics that connected clients with this id have not found. */
+  /** Returns the missing topics whose metadata was requested by a client that has this id and is still connected. */
   failedFor(clientId: string): string[] {
     return [...this.#failed]
       .filter(([, requester]) => requester.clientId === clientId && requester.client.isConnected)

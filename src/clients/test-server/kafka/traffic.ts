@@ -34,7 +34,8 @@ export class KafkaTraffic {
   /** The in-flight requests other than Fetch. */
   readonly running: Set<Expected> = new Set();
   /**
-   * The time of the last Produce request, by client id. It is the only sign of progress while kafkajs handles a batch.
+   * The time of each client id's last Produce request. kafkajs does not fetch while it handles a batch, so its
+   * handler's Produce requests are the only sign of progress during that time.
    */
   readonly producedAtMs: Map<string, number> = new Map();
   isUsed = false;
@@ -66,7 +67,10 @@ export class KafkaTraffic {
     }
   }
 
-  /** Call it before the server breaks its connections, so that their clients do not count as crashed. */
+  /**
+   * Stops tracking the open connections. Call this before the server closes them, so that the disconnects are not
+   * reported as consumer crashes.
+   */
   forgetConnections(): void {
     this.fetches.forgetConnections();
     this.sessions.forgetConnections();
