@@ -69,8 +69,8 @@ export class Failures {
 
   /**
    * Reports consumers that cannot get records, for example because their topic is missing or their group is paused.
-   * Call it only at the end of `idle` or `advance`, because until then a handler may still create the topic or resume
-   * the group.
+   * Call it only when `idle`, `advance` or `records` has finished waiting, because until then a handler may still
+   * create the topic or resume the group.
    */
   checkStarved(): void {
     const { leader, kafka } = this.#replicas;
