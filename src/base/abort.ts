@@ -64,7 +64,8 @@ export function onAbort(
   callbacks.add(aborted);
   return () => {
     callbacks.delete(aborted);
-    // A signal made by `AbortSignal.any` stays in memory while it has a listener.
+    // Remove the listener once it has no subscribers. A signal created by `AbortSignal.any` cannot be garbage collected
+    // while it has a listener.
     if (callbacks.size === 0) signal.removeEventListener("abort", notify);
   };
 }

@@ -51,9 +51,10 @@ export class Arena {
   }
 
   /**
-   * Copies all chunks to position `at` of `into`, and returns the end position. `chunks` must list every live chunk.
-   * The list must be in creation order unless a chunk was removed, because without removals the arena's bytes are
-   * copied in one piece, and are not reordered.
+   * Copies all live chunks to position `at` of `into`, and returns the end position. `chunks` must list all of them.
+   *
+   * If any chunk was removed, the chunks are written in the order of that list. Otherwise the arena's array is copied
+   * as it is, so the list must then be in creation order.
    */
   copyTo(into: Uint8Array, at: number, chunks: Iterable<ArenaChunk>): number {
     if (this.removedBytes > 0) this.pack(chunks);

@@ -14,7 +14,7 @@ export interface BackgroundLoopOptions {
    * The step must catch the errors that it expects. A thrown error is treated as a bug: see `ended`.
    */
   readonly step: () => number | Promise<number>;
-  /** Stops the loop. */
+  /** Aborting this signal stops the loop. */
   readonly signal?: AbortSignal | undefined;
   /**
    * Schedules a callback for the next event loop iteration. If provided, `pause(0)` uses this function instead of a
@@ -79,9 +79,11 @@ export class BackgroundLoop {
   }
 
   /**
-   * Schedules a step after `afterMs`, unless one is already scheduled. If a step is running, the delay that it returns
-   * takes precedence. But if it returns `Infinity`, `afterMs` applies, because the step may have checked for work
-   * before the caller added more.
+   * Schedules a step to run in `afterMs`, unless one is already scheduled.
+   *
+   * If a step is currently running, `afterMs` is normally ignored in favor of the delay that the step returns. The
+   * exception is a step that returns `Infinity`. That step may have missed the work that the caller just added, so the
+   * next step is scheduled in `afterMs` instead of letting the loop go idle.
    */
   start(afterMs: number): void {
     if (this.signal.aborted || this.#cancelTimer !== undefined) return;
@@ -95,8 +97,9 @@ export class BackgroundLoop {
   }
 
   /**
-   * Runs a step as soon as possible, even if the loop is idle, but never synchronously. A running step may have missed
-   * the reason for the call, so exactly one more step follows it, however many calls were made.
+   * Runs a step as soon as possible, even if the loop is idle, but never synchronously. If a step is already running,
+   * it may not see the caller's new work, so another step runs after it. Several calls during the same step cause only
+   * one additional step.
    */
   wake(): void {
     if (this.signal.aborted) return;

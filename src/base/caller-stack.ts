@@ -7,16 +7,19 @@ import { ProglogError } from "./errors.ts";
 const FRAMES_MAX = 30;
 
 /**
- * Rethrows the error with the caller's async stack frames, which an error created in a socket callback lacks. V8 finds
- * these frames by walking the promise chain, so successful calls pay nothing. The walk stops at a promise with several
- * handlers, so call this after the last such promise in the chain.
+ * Rethrows an error with a stack trace that shows the application code awaiting the call. An error created in a socket
+ * callback has no such frames.
+ *
+ * V8 reconstructs them by following the chain of waiting promises, so no stack has to be captured for calls that
+ * succeed. V8 cannot follow the chain through a promise that has several handlers. So there must be no such promise
+ * between this function and the application's `await`.
  */
 export function throwToCaller(error: unknown): never {
   if (!(error instanceof ProglogError)) throw error;
   const before: unknown = Reflect.get(Error, "stackTraceLimit");
   if (typeof before !== "number" || before === 0) throw error;
   Reflect.set(Error, "stackTraceLimit", Math.max(before, FRAMES_MAX));
-  // Copy the error, because all calls in a batch fail with the same error object.
+  // All calls in a failed batch share one error object. Copy it, so that each caller gets its own stack trace.
   const copy = new ProglogError(error.code, error.message);
   Reflect.set(Error, "stackTraceLimit", before);
   const known = String(error.stack).split("\n");
@@ -37,7 +40,8 @@ export function throwToCaller(error: unknown): never {
  * successful calls.
  */
 export function rejectionForCaller(error: unknown): Promise<never> {
-  // The extra microtask gives the caller's promise time to adopt this promise.
+  // Wait one extra microtask before throwing, so that the caller's promise is already chained to this one. V8 follows
+  // that chain to find the caller's stack frames.
   return Promise.resolve()
     .then()
     .then(() => throwToCaller(error));

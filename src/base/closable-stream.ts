@@ -8,8 +8,9 @@ export interface ClosableStream<T> extends AsyncGenerator<T, void, undefined>, A
 }
 
 /**
- * Makes a generator closable while it waits; normally, `return` takes effect only after the wait.
- * `stop` must end the wait and let the generator finish without an error.
+ * Lets a caller close an async generator that is blocked on an `await`. Normally, `return()` would not take effect
+ * until that wait is over. Here it first calls `stop`, which must interrupt the wait and let the generator finish
+ * without an error.
  */
 export function closable<T>(
   generator: AsyncGenerator<T, void, undefined>,

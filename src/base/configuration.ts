@@ -52,7 +52,10 @@ export function membersOf(configuration: Configuration): ConfigurationMember[] {
   return [...new Map(all.map((member) => [member.replicaId, member])).values()];
 }
 
-/** Encoded as JSON in UTF-8, because it changes rarely and is readable in a hex dump. */
+/**
+ * Encodes a configuration as UTF-8 JSON, which is readable in a hex dump. Configurations change rarely, so a more
+ * compact format is not needed.
+ */
 export function encodeConfiguration(configuration: Configuration): Uint8Array {
   return new TextEncoder().encode(JSON.stringify(configuration));
 }

@@ -4,10 +4,10 @@ const CAPACITY_MIN = 16;
 const CAPACITY_KEPT = 1024;
 
 /**
- * A double-ended queue with constant cost per operation. Removed elements are released immediately.
+ * A double-ended queue with constant cost per operation. It keeps no reference to an element after removing it.
  *
- * It uses a ring buffer. An array whose front moves would be copied repeatedly, and old copies
- * would keep removed elements in memory until they are collected.
+ * It uses a ring buffer. A plain array with an advancing start index would have to be copied repeatedly. The discarded
+ * arrays would still reference removed elements, keeping them in memory until those arrays are garbage collected.
  */
 export class Deque<T> {
   #buffer: (T | undefined)[] = emptyBuffer(CAPACITY_MIN);

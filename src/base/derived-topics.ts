@@ -29,11 +29,14 @@ const SHARED = `${DERIVED_NOTE}shared`;
  */
 const CREATED = `${DERIVED_NOTE}created`;
 const OWNER = `${DERIVED_NOTE}owner`;
-/** The fields of an `Expiry`, comma-separated. */
+/** The internal topic setting that stores an `Expiry`, as comma-separated fields. */
 const EXPIRY = `${DERIVED_NOTE}expiry`;
-/** The fields of a `PlannedExpiry`, comma-separated. */
+/** The internal topic setting that stores a `PlannedExpiry`, as comma-separated fields. */
 const PLANNED = `${DERIVED_NOTE}planned`;
-/** The time from which an `Expiry` counts. Clients see it next to `retention.ms`, but it is not stored as a setting. */
+/**
+ * The setting that shows clients when a dead-letter topic's expiry period began (`Expiry.atMs`). It is reported
+ * together with `retention.ms`, and is never stored.
+ */
 const RETENTION_START = `${DERIVED_NOTE}retention.start`;
 
 /** Matches `<topic>.<group>.dead`. This is unambiguous, because group names contain no dots. */
@@ -42,7 +45,10 @@ const HASH = /-[0-9a-z]+$/;
 
 const encoder = new TextEncoder();
 
-/** `<topic>.<group>.dead`. If that is too long, the end of the topic's name is replaced by its hash. */
+/**
+ * Returns the name of a group's dead-letter topic: `<topic>.<group>.dead`. If that would be too long, `<topic>` is
+ * truncated, and followed by a hash of the full topic name.
+ */
 export function deadTopicOf({ topic, name }: { topic: string; name: string }): string {
   const suffix = `.${name}.dead`;
   if (topic.length + suffix.length <= topicNameCharsMax) return topic + suffix;
@@ -59,16 +65,17 @@ export function isDerivedName(name: string): boolean {
  * Returns the topics whose records may have been copied into the topic `name`: its source, then that source's source,
  * and so on. These topics may no longer exist.
  *
- * Any topic named like a dead-letter topic is assumed to have a source, even if a client created it. This is because
- * 0.3.0 leaders and mirrors append dead letters to it without recording that in its settings. Clients can also append
- * their own records, so only a record's headers show whether it was copied from a source.
+ * Any topic named like a dead-letter topic is assumed to have a source, even if a client created it. The topic's
+ * settings cannot rule that out, because 0.3.0 leaders and mirrors append dead letters without updating the settings.
+ * Clients can also append their own records to such a topic, so only a record's headers show whether it was copied from
+ * a source.
  */
 export function sourcesOf(name: string, topics?: TopicLookup): readonly string[] {
   const sources = new Set<string>();
   for (let at: string | undefined = name; at !== undefined && isDerivedName(at);) {
     const known = knownSources(at, topics);
-    // Continue from the last topic in the chain. That topic may itself have received dead letters from another topic
-    // after the chain was stored.
+    // `known` lists the direct source, that topic's source, and so on. Look up the sources of its last topic too: that
+    // topic may have started to receive dead letters after the list was stored.
     const last = known.at(-1);
     at = last === undefined || sources.has(last) ? undefined : last;
     for (const source of known) sources.add(source);
@@ -91,9 +98,10 @@ function knownSources(name: string, topics: TopicLookup | undefined): readonly s
 }
 
 /**
- * Parses the comma-separated sources of the topic `name`. Returns undefined unless each topic is named as a dead-letter
- * topic of the next. For example, `a.g.dead.h.dead` may list `a.g.dead,a`. Without this check, a client could supply a
- * false list to conceal where the records came from.
+ * Parses the setting that lists the sources of the topic `name`, separated by commas. The list must form a chain:
+ * `name` must be a dead-letter topic name for the first source, the first source for the second, and so on. For
+ * example, `a.g.dead.h.dead` may list `a.g.dead,a`. Returns undefined for any other list, so that a client cannot
+ * supply a false one to conceal where the records came from.
  */
 function listIn(name: string, setting: string | undefined): readonly string[] | undefined {
   const sources = setting?.split(",");
@@ -162,11 +170,13 @@ export function settingsOfClient(
   const expiry = expiryOf(present);
   const { "retention.ms": retention, ...others } = settings;
   if (expiry === undefined || retention === undefined) return settings;
-  // The client is writing back the `retention.ms` that `shownExpiry` reported. Do not store it: a real retention would
-  // count from each record's append time, and would keep deleting records if the consumer group were recreated.
+  // Clients see the expiry as a `retention.ms` setting (see `shownExpiry`). Ignore that value if a client writes it
+  // back unchanged. Stored as a real setting, it would be measured from each record's append time, and would keep
+  // deleting records even if the consumer group were recreated.
   if (Number(retention) === expiry.keptMs) return others;
-  // An empty value asks to remove the reported `retention.ms`. That setting is not stored, so removing it would leave
-  // the expiry in effect. Store -1 (keep forever) instead, which disables the expiry.
+  // An empty value means that the client wants to remove the `retention.ms` that it was shown. But that setting only
+  // displays the expiry and is not stored, so removing it would change nothing. Store -1 (keep forever) instead, which
+  // disables the expiry.
   return { ...others, "retention.ms": retention === "" ? "-1" : retention };
 }
 
@@ -194,16 +204,17 @@ export interface Expiry {
   readonly atMs: number;
   readonly keptMs: number;
   /**
-   * The Raft term of the last leader that confirmed that the consumer group no longer exists. Records are deleted only
-   * while this is the current term. In a later term, the group may have been recreated under a 0.3.0 leader, which
-   * would not have cancelled the expiry.
+   * The Raft term in which a leader last verified that the consumer group does not exist. The expiry deletes records
+   * only while this is the current term, so each new leader must verify that again. In between, a 0.3.0 leader may have
+   * recreated the group without cancelling the expiry.
    */
   readonly term: number;
 }
 
 /**
- * Encodes an expiry as an internal setting. `retention.ms` cannot be used for this, because a 0.3.0 leader would keep
- * applying it after the consumer group has been recreated.
+ * Encodes a dead-letter topic's expiry as an internal topic setting. The expiry must end if the consumer group is
+ * recreated. It is not stored as `retention.ms`, because a 0.3.0 leader would leave that setting in place and keep
+ * deleting the recreated group's dead letters.
  */
 export function settingsOfExpiry({ atMs, keptMs, term }: Expiry): TopicSettings {
   return { [EXPIRY]: `${atMs},${keptMs},${term}` };
@@ -244,7 +255,10 @@ export function withPlannedExpiry(
   return note === (settings[PLANNED] ?? "") ? undefined : { [PLANNED]: note };
 }
 
-/** The synthetic settings that show an expiry to clients, in addition to the stored settings. */
+/**
+ * Presents a dead-letter topic's expiry as retention settings, which clients see in addition to the stored settings.
+ * The returned settings are for display only.
+ */
 export function shownExpiry(settings: TopicSettings): TopicSettings {
   const expiry = expiryOf(settings);
   if (expiry === undefined) return {};
@@ -253,8 +267,8 @@ export function shownExpiry(settings: TopicSettings): TopicSettings {
 }
 
 /**
- * Removes the settings added by `shownExpiry`. A mirror of the topic would otherwise store them as a real retention,
- * and keep deleting records after the consumer group is recreated.
+ * Removes the settings that `shownExpiry` adds for display. Otherwise a mirror of the dead-letter topic would store the
+ * displayed `retention.ms` as a real setting, and keep deleting records even after the consumer group is recreated.
  */
 export function withoutShownExpiry(settings: TopicSettings): TopicSettings {
   if (!(RETENTION_START in settings)) return settings;
@@ -263,8 +277,8 @@ export function withoutShownExpiry(settings: TopicSettings): TopicSettings {
 }
 
 /**
- * Whether an `Expiry` may apply to the topic. The server must have created it, and no administrator may have set its
- * retention or disabled deletion.
+ * Whether a dead-letter topic's records may be deleted by an `Expiry`. This is true only if the server created the
+ * topic, and an administrator has neither set the topic's retention nor disabled deletion.
  */
 export function mayExpire(settings: TopicSettings): boolean {
   if (keepsUnfinished(settings)) return false;

@@ -36,7 +36,7 @@ export class ElementBudget {
     return this.#limit.max - this.#spent;
   }
 
-  /** A decoder calls this before it allocates the elements. Throws the limit's error. */
+  /** Counts elements against the limit, and throws if they exceed it. Call this before allocating the elements. */
   spend(count = 1): void {
     this.#spent += count;
     if (this.#spent > this.#limit.max) throw this.#limit.error();
@@ -54,8 +54,8 @@ export function parseBoundedJson(text: string): unknown {
 }
 
 /**
- * Calls `visit` for each opening bracket and each comma outside of strings. `JSON.parse` cannot be
- * interrupted, so its limits must be checked in advance.
+ * Calls `visit` for each opening bracket and each comma outside of strings. This lets callers enforce limits on nesting
+ * and element count before calling `JSON.parse`, which cannot be stopped once it has started.
  */
 export function scanJsonElements(text: string, visit: (depth: number) => void): void {
   let depth = 0;

@@ -6,7 +6,7 @@ export const ENTRY_TYPE = {
   logStart: 3,
   producerCreated: 4,
   featureLevel: 5,
-  /** Batches for partitions of topics. */
+  /** Appends record batches to partitions of topics other than `default`. */
   topicRecords: 6,
   /** Creates, changes or deletes a topic. */
   topic: 7,
@@ -74,8 +74,9 @@ export const LARGE_RECORDS_LEVEL = 5;
 export const MODERN_GROUPS_LEVEL = 5;
 
 /**
- * The feature level that all servers must support before tiered storage starts. The archive then holds the only copy of
- * old records, and any server must be able to take over writing to it. No log entry requires this level.
+ * The feature level that all servers must support before tiered storage starts. With tiered storage, the archive holds
+ * the only copy of old records, so whichever server becomes the leader must be able to maintain that archive. No type
+ * of log entry depends on this level.
  */
 export const TIERING_LEVEL = 5;
 
@@ -88,7 +89,7 @@ export const SPARSE_LEVEL = 6;
 /** The feature level required for schedules with `overlap`. */
 export const OVERLAP_LEVEL = 6;
 
-/** The feature level at which transient producers expire. */
+/** The feature level required to expire idle transient producers, which clients register for `produce()` calls. */
 export const PRODUCER_EXPIRY_LEVEL = 7;
 
 /** The feature level required for sorted segments, and for sorted packs in the archive. */

@@ -13,7 +13,7 @@ const CODES = {
   // Consumer groups. A group is in use while it has members.
   UNKNOWN_GROUP: { retryable: false },
   GROUP_IN_USE: { retryable: false },
-  /** The lease of a record has ended, or was never given. Another worker may have the record. */
+  /** The worker's lease on a record has ended, or was never granted. Another worker may be processing the record. */
   LEASE_LOST: { retryable: false },
   UNKNOWN_METHOD: { retryable: false },
   OFFSET_OUT_OF_RANGE: { retryable: false },
@@ -67,7 +67,7 @@ const CAUSED_BY_CLIENTS: ReadonlySet<ErrorCode> = new Set([
   ...(["UNAUTHENTICATED", "PERMISSION_DENIED", "CANCELLED"] as const),
 ]);
 
-/** The error of a span: the message if the server failed, undefined if the client caused it. */
+/** Returns the error message to record on a tracing span, or undefined if the client caused the error. */
 export function spanErrorOf({ code, message }: ProglogError): string | undefined {
   return CAUSED_BY_CLIENTS.has(code) ? undefined : message;
 }
@@ -214,7 +214,7 @@ export function outOfRangeMessage(offset: number | bigint | string): string {
   return `The requested offset is outside of the log: ${offset}`;
 }
 
-/** Creates an `OFFSET_OUT_OF_RANGE` error. `offset` may be above 2^53−1 and stays exact. */
+/** Creates an `OFFSET_OUT_OF_RANGE` error. Pass an offset above 2^53−1 as a bigint, so that it is not rounded. */
 export function offsetOutOfRange(offset: number | bigint, range: LogBounds = {}): ProglogError {
   const { lowestOffset: lowest, highWatermark: next } = range;
   const details = {
@@ -235,7 +235,7 @@ export function encodeError(error: ProglogError): Uint8Array {
   return new TextEncoder().encode(JSON.stringify({ code, message, details, notAppended }));
 }
 
-/** Codes that this version does not know become `INTERNAL`. */
+/** Decodes the output of `encodeError`. An error code that this version does not recognize becomes `INTERNAL`. */
 export function decodeError(bytes: Uint8Array): ProglogError {
   let value: unknown;
   try {

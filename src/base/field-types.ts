@@ -22,12 +22,12 @@ export interface RecordInput<Bytes = Uint8Array> {
 /** A position in a partition: its start or end, an offset, or the first record since a time. */
 export type GroupPosition = "start" | "end" | number | Date;
 
-/** Where a new group begins. A list has one offset for each partition. */
+/** The position at which a new consumer group starts reading. An array gives one start offset per partition. */
 export type ConsumerStart = "start" | "end" | Date | readonly number[];
 
 /** The options by which a handler delays an output record, or cancels a delayed record. */
 export interface Delay {
-  /** Replaces the pending record with this id. Default: a new id. */
+  /** The delayed record's id. A pending record with the same id is replaced. By default, a new id is generated. */
   readonly id?: string | undefined;
   /** How long from now until the record is due. */
   readonly delayMs?: number | undefined;
@@ -43,7 +43,7 @@ export interface Delay {
  */
 export interface WorkOutput {
   readonly topic: string;
-  /** Default: the partition of the key; for a record without a key, any. */
+  /** The partition to append to. By default it is chosen by the record's key, or arbitrarily if there is no key. */
   readonly partition?: number | undefined;
   readonly record: RecordInput;
   /** Delays the output. If `delay.cancel` is set, a pending record is cancelled instead, and `record` is ignored. */
@@ -65,7 +65,8 @@ export interface LeasedRecord {
 export interface WorkRefusal {
   readonly lease: string;
   /**
-   * Either `LEASE_LOST`, or the reason why an output could not be appended, in which case the record counts as failed.
+   * `LEASE_LOST`, or the error that prevented one of the handler's outputs from being appended. In the second case, the
+   * attempt to process the input record counts as failed.
    */
   readonly error: ProglogError;
 }

@@ -18,7 +18,7 @@ const SHORT_TEXT_BYTES_MAX = 0xffff;
 const BYTES_INITIAL = 256;
 
 const encoder = new TextEncoder();
-// A byte order mark is part of a string like any other character.
+// `ignoreBOM` keeps a leading byte-order mark in the decoded string. By default, `TextDecoder` would strip it.
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** The encoded size of a string. */
@@ -91,7 +91,7 @@ export class FieldWriter {
     return this.#end === this.#bytes.length ? this.#bytes : this.#bytes.slice(0, this.#end);
   }
 
-  /** Like `finish`, but without a copy, for bytes that are not kept for long. */
+  /** Like `finish`, but without copying. The result keeps the whole buffer in memory, so do not hold it for long. */
   finishAsView(): Uint8Array {
     return this.#bytes.subarray(0, this.#end);
   }
@@ -170,7 +170,10 @@ export class FieldReader {
     }
   }
 
-  /** Invalid UTF-8 becomes U+FFFD, because a sender may have cut the text within a character. */
+  /**
+   * Reads a string with a u16 length prefix. Invalid UTF-8 is replaced by U+FFFD instead of being rejected, because the
+   * sender may have truncated the string in the middle of a character.
+   */
   shortText(bytesMax: number = SHORT_TEXT_BYTES_MAX): string {
     const length = this.u16();
     if (length > bytesMax) throw this.malformed("has a string that is too long");

@@ -1,4 +1,7 @@
-/** `ArrayBuffer.transfer` is ES2024. Node 20 lacks it, so there all buffers are left to the garbage collector. */
+/**
+ * An `ArrayBuffer` with the ES2024 method `transfer`. Node 20 does not have that method, so on Node 20 `freeBuffer`
+ * does nothing, and buffers are freed only by the garbage collector.
+ */
 interface Transferable {
   transfer?(bytes: number): unknown;
 }
@@ -26,11 +29,11 @@ export function freeChunk({ buffer, length }: Uint8Array): void {
 const handedOver = new WeakSet<ArrayBufferLike>();
 
 /**
- * Marks a new buffer as safe for its receiver to free. The caller must keep no view of it, and must pass views to only
- * one receiver.
+ * Marks a newly allocated buffer, so that the code that it is passed to may free it after use (see `handedOverIn`). The
+ * caller must keep no view of the buffer, and must pass its views to only one recipient.
  *
- * Freeing matters because a buffer that is queued for a socket lives long enough to reach V8's old generation, where
- * every 64 MB of such buffers would trigger a full garbage collection.
+ * Without explicit freeing, a buffer that is queued for a socket lives long enough to reach V8's old generation. Every
+ * 64 MB of such buffers would then trigger a full garbage collection.
  */
 export function handOver<View extends Uint8Array>(view: View): View {
   handedOver.add(view.buffer);
@@ -38,8 +41,8 @@ export function handOver<View extends Uint8Array>(view: View): View {
 }
 
 /**
- * The buffers behind `views` that were marked by `handOver`. The receiver may free them once it is done with all the
- * views.
+ * Returns the underlying buffers of `views` that `handOver` has marked as safe to free. The caller may free those
+ * buffers once it no longer needs any of the views.
  */
 export function handedOverIn(views: readonly Uint8Array[]): ArrayBufferLike[] {
   const buffers = new Set<ArrayBufferLike>();

@@ -29,7 +29,7 @@ export interface Offsets {
   readonly next: number;
   /** The first offset appended at or after the requested time, if there is one. */
   readonly atTimestamp: number | undefined;
-  /** The first offset of the oldest open transaction, at which reads wait. Absent if there is none. */
+  /** The first offset of the oldest open transaction. Reads cannot pass it. Absent if no transaction is open. */
   readonly stable?: number;
 }
 
@@ -45,8 +45,8 @@ export interface PartitionEnds {
 }
 
 /**
- * Returns the offsets that a read ending at `position` has missed because an open transaction blocks them. The list has
- * at most one range.
+ * Returns the offset range that a read could not reach because it stopped at an open transaction. `position` is the
+ * offset at which the read ended. The result has one range, or is empty if the read missed nothing.
  */
 export function heldRange(partition: number, ends: PartitionEnds, position: number): HeldRange[] {
   const { next, stable = next, visibleEnd: to = next } = ends;
@@ -74,8 +74,9 @@ export function partitionEnds(stored: StoredEnds): PartitionEnds {
 export const MAY_BE_INCOMPLETE: IncompleteOptions = { onIncomplete: () => undefined };
 
 /**
- * Calls `onIncomplete`, or logs a warning, if an open transaction made a read miss `ranges`. Warnings are not
- * deduplicated, because the user could then not tell whether a later read was complete.
+ * Reports that an open transaction kept a read from reaching `ranges`, by calling `onIncomplete` or logging a warning.
+ * Every incomplete read is reported. If repeated warnings were suppressed, the user could mistake a later incomplete
+ * read for a complete one.
  */
 export function reportIncomplete(
   topic: string,

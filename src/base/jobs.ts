@@ -2,9 +2,9 @@
 import { throwIfAborted } from "./abort.ts";
 
 /**
- * A function that can run in a worker thread, so its input and output must survive a structured clone. A job leaves all
- * decisions to its caller, and keeps no state between calls except in a `JobSession`. This lets the single-threaded
- * simulator run the same function.
+ * A task that can run on a worker thread. Its input and output must therefore be structured-cloneable. A job only does
+ * the work that its input describes, and its caller decides what happens next. It keeps no state between calls, except
+ * in a `JobSession`. These rules let the single-threaded simulator run the same code.
  */
 export interface Job<Input, Output> {
   /** A worker thread looks up the job by this name, which must be unique in `src/agent/threads/jobs.ts`. */
@@ -22,7 +22,10 @@ export interface Job<Input, Output> {
  * instance, not the caller's.
  */
 export class JobSession {
-  /** Data kept between jobs. Only jobs set it, so the caller sees it only if they ran in the caller's thread. */
+  /**
+   * Data that a job stores for the session's later jobs. It stays on the thread that runs the jobs, so the caller
+   * cannot read it if that is a worker thread.
+   */
   kept: unknown;
   readonly #listeners: (() => void)[] = [];
 

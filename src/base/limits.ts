@@ -13,7 +13,10 @@ export const recordBytesMax: number = 1 * MiB;
 export const batchBytesMax: number = 2 * MiB;
 /** The maximum entry payload. It exceeds the batch limit, because erasing compressed records can enlarge a batch. */
 export const entryPayloadBytesMax: number = batchBytesMax + 1 * MiB;
-/** The overhead allowed for a single-record batch: framing, and the metadata that names a dead letter's origin. */
+/**
+ * By how much a batch with a single record may exceed the record size limit. The margin covers the batch's framing, and
+ * the headers that identify a dead letter's original record.
+ */
 export const batchSlackBytes: number = 64 * KiB;
 /**
  * The higher size limits for large records. They apply to topics that raise `max.message.bytes`, and to logs that have
@@ -54,8 +57,9 @@ export const partitionsMax = 100_000;
  */
 export const requestElementsMax: number = 4 * partitionsMax;
 /**
- * The maximum number of decoded elements per `Work` request (see `ElementBudget`). It is high enough for a handler's
- * outputs for one record, even if they have the maximum size and consist entirely of headers.
+ * The maximum number of decoded elements per `Work` request (see `ElementBudget`). A worker must always be able to send
+ * all outputs for one input record. So this limit allows for the worst case: outputs of the maximum size that consist
+ * entirely of headers.
  */
 export const workElementsMax = 2_000_000;
 /** The maximum size of a topic's settings, encoded as JSON. */
@@ -81,7 +85,7 @@ export const transactionPartitionsMax = 10_000;
 export const transactionOffsetBytesMax: number = 512 * KiB;
 /** The maximum total size of open transactions in the log's state. */
 export const openTransactionsBytesMax: number = 2 * MiB;
-/** After this epoch, a transactional id gets a new producer id, as in Kafka. */
+/** The highest producer epoch. A transactional id that has used up its epochs gets a new producer id, as in Kafka. */
 export const transactionEpochMax = 32_766;
 /**
  * An upper bound on the size of the transaction metadata in the log's state. It includes 28 bytes for each partition
@@ -96,12 +100,18 @@ export const proposalsBytesMax: number = 32 * MiB;
 
 /** A segment is closed when it reaches this size. */
 export const segmentBytesMax: number = 128 * MiB;
-/** The configurable range of segment sizes. An index stores positions in 32 bits. */
+/**
+ * The minimum and maximum configurable segment size. A segment's index stores file positions as 32-bit numbers, which
+ * limits the maximum.
+ */
 export const segmentBytesMin: number = 4 * KiB;
 export const segmentBytesHighest: number = 2 * 1024 * MiB;
 /** One index entry per this many bytes of a segment. */
 export const indexIntervalBytes: number = 4 * KiB;
-/** The size of a segment read: two full client batches, each plus one index interval. */
+/**
+ * How many bytes to read from a segment at a time: enough for two full client batches of 256 KiB, with a margin of
+ * `indexIntervalBytes` for each.
+ */
 export const readChunkBytes: number = 2 * (256 * KiB + indexIntervalBytes);
 /** The interval of retention passes. */
 export const retentionIntervalMs = 10_000;
@@ -148,8 +158,8 @@ export const grpcAppendBytesMax: number = largeBatchBytesMax + 1 * MiB;
 /** The longest delay of `setTimeout`, about 24 days. With a longer delay, the timer would fire immediately. */
 export const timerMsMax: number = 2 ** 31 - 1;
 /**
- * The maximum attempts for a call, or for a stream that makes no progress. They span two seconds, which is enough for a
- * server restart.
+ * How many times a client attempts a call, or a stream that keeps failing without progress. With backoff, the attempts
+ * take about two seconds in total, which is long enough for a server to restart.
  */
 export const retryAttemptsMax = 7;
 /** The retry backoff starts at the minimum and doubles, with jitter, up to the maximum. */
@@ -174,8 +184,8 @@ export const warningsMax = 1_000;
 export const gossipEventBytesMax = 512;
 
 /**
- * The maximum size of the entries in a replica-to-replica frame. Servers from before topics were introduced reject
- * larger frames, so they are never sent an entry above this size.
+ * The maximum total size of the entries in one message between replicas. Old server versions, which predate topics,
+ * reject larger messages. So those servers are never sent an entry that exceeds this size by itself.
  */
 export const peerEntriesBytesMax: number = 8 * MiB;
 /** The maximum size of a replica-to-replica frame, which carries either entries or a snapshot of the log's state. */
@@ -200,8 +210,8 @@ export const producerBatchesMax = 5;
 /** The maximum number of requests in one `ProduceBatches` message. */
 export const severalBatchesMax = 512;
 /**
- * The maximum number of batches in a multi-topic append. Even the smallest batches would exceed `batchBytesMax` in
- * total before reaching this count.
+ * The maximum number of batches in a multi-topic append. In practice, the size limit applies first: this many batches
+ * exceed `batchBytesMax` in total, however small each one is.
  */
 export const appendPartsMax = 32_768;
 /** The maximum length of a producer name. */
@@ -219,7 +229,10 @@ export const consumerNameCharsMax = 100;
 export const workResultsMax = 1_000;
 export const workLeasesMax = 1_000;
 export const runRecordsMax = 1_000;
-/** The number of records in a worker's batch. Each record may need its own lease, so the lease limit applies. */
+/**
+ * The default and maximum number of records in a worker's batch. The maximum equals `workLeasesMax`, because each
+ * record may need a separate lease.
+ */
 export const workBatchRecordsDefault = 100;
 export const workBatchRecordsMax: number = workLeasesMax;
 /** The bounds of the rate limit and the concurrency that a worker can set for its whole group. */
@@ -240,15 +253,16 @@ export const workWaitMsMax = 30_000;
 export const waitedJobsPerCallMax = 500;
 export const jobWaitMs = 20_000;
 /**
- * How many `WaitForJobs` calls a client can have open for a consumer group before it starts delaying new calls to batch
- * more jobs. Each open call above this number adds `jobWaitLingerStepMs` to the delay.
+ * A client sends `WaitForJobs` calls immediately until it has `promptJobWaitsMax` in flight for a consumer group.
+ * Beyond that, it delays the next call to collect more jobs into it. The delay grows by `jobWaitLingerStepMs` for each
+ * additional call in flight.
  */
 export const promptJobWaitsMax = 4;
 export const jobWaitLingerStepMs = 2;
 /**
- * For every this many jobs that a client is already waiting for, it delays its next `WaitForJobs` call by another
- * millisecond. After each response, the client must resend the call's unfinished jobs, so calling less often saves work
- * when there are many.
+ * A client delays its next `WaitForJobs` call in proportion to the number of jobs that it is waiting for: by 1 ms per
+ * `jobWaitsPerLingerMs` jobs. Every new call must list the previous call's unfinished jobs again, so with many jobs,
+ * calling less often saves work.
  */
 export const jobWaitsPerLingerMs = 100;
 /** The duration of a lease. */
@@ -261,12 +275,18 @@ export const backoffMsMin = 1_000;
 export const backoffMsMax: number = 5 * 60_000;
 /** The longest delay before the next attempt in a lane (the ordered records of one key or partition). */
 export const laneDelayMsMax: number = 7 * 24 * 60 * 60_000;
-/** A handler's error message is truncated to this size when it is stored with its lane. */
+/** A consumer group stores the error message of a failed handler in its state, truncated to this size. */
 export const laneErrorBytesMax = 1_024;
-/** The maximum number of offset ranges in a list of dead letters, both in a request and in a group's state. */
+/**
+ * Dead letters to redrive or discard are selected by a list of offset ranges. This is the maximum number of ranges in
+ * such a list, both in a request and in a consumer group's stored state.
+ */
 export const letterRangesMax = 1_000;
 
-/** The maximum changes per `Schedule` call. Cron changes have a lower limit, because each can take milliseconds. */
+/**
+ * The maximum number of changes in one `Schedule` call, and how many of them may have a cron expression. The second
+ * limit is low, because evaluating a cron expression can take milliseconds.
+ */
 export const scheduleChangesMax = 1_000;
 export const scheduleCronsMax = 10;
 /** The maximum length of a delayed record's id, `dedupeId`, cron expression or time zone. */
@@ -298,10 +318,13 @@ export const dateMsMax = 8.64e15;
 
 /** The default number of concurrent handlers per consumer. */
 export const concurrencyDefault = 10;
-/** The attempts to delete a temporary folder. On Windows, a virus scanner can hold one of its files for a moment. */
+/** How often to retry deleting a temporary directory. On Windows, a virus scanner can briefly lock a file in it. */
 export const folderRemovalRetries = 5;
 
-/** The time that `close` waits for handlers. Kubernetes kills a process 30 s after SIGTERM. */
+/**
+ * How long a consumer's `close` waits for running handlers. It is below 30 s, because Kubernetes kills a process that
+ * long after SIGTERM.
+ */
 export const consumerCloseMs = 25_000;
 /**
  * If handlers are still running after `consumerCloseMs`, `close` aborts them and waits `consumerAbortMs` for them to
@@ -319,8 +342,9 @@ export const errorFramesMax = 3;
 export const extensionsPerLease = 6;
 export const slowHandlerLeases = 10;
 /**
- * A run is a sequence of records under one lease. A worker's first run has at most `runRecordsFirst` records, and later
- * runs are sized to take `runMs`. After `runMsMax`, the worker releases the run's remaining records.
+ * A worker can lease several records at once, which is called a *run*. Its first run has at most `runRecordsFirst`
+ * records. After that, it requests as many records as it expects to process in `runMs`. If a run takes longer than
+ * `runMsMax`, the worker returns the unprocessed records to the consumer group.
  */
 export const runRecordsFirst = 10;
 export const runMs = 1_000;
@@ -370,7 +394,7 @@ export const tableNearlyFullRatio = 0.8;
  * URL, which must fit within the header size limit.
  */
 export const topicsNamedMax = 50;
-/** The length of a search text. In the worst case, the CPU time per byte of the log grows with this length. */
+/** The maximum length of the text to search for. A longer text raises the worst-case CPU time per scanned byte. */
 export const searchTextBytesMax = 256;
 /** The maximum size of a search request. It leaves room for two lists that each hold one offset per partition. */
 export const searchRequestBytesMax: number = 64 * KiB;

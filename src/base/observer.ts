@@ -10,10 +10,10 @@ export type Fields = Readonly<Record<string, string | number | boolean | undefin
 export type Labels = Readonly<Record<string, string>>;
 
 /**
- * The interface through which the inner layers report logs and metrics.
+ * The interface through which components report log events and metrics.
  *
- * Metrics are created at their first use. Their names end in the unit (`_seconds`, `_bytes`), those
- * of counters in `_total`. The prefix `proglog_` is added on export.
+ * A metric is created when it is first used. Its name ends in its unit (`_seconds`, `_bytes`), or in `_total` if it is
+ * a counter. The prefix `proglog_` is added on export.
  */
 export interface Observer {
   /** Logs an event with a stable name and its fields. */

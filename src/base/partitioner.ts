@@ -11,8 +11,8 @@ const SEED = 0x9747b28c;
 const MULTIPLIER = 0x5bd1e995;
 
 /**
- * Chooses a key's partition as Kafka's Java client does; an empty key is hashed too. Any other rule would spread one
- * key over two partitions, and lose its ordering.
+ * Maps a key to a partition with the same hash as Kafka's Java client, even if the key is empty. With a different hash,
+ * proglog and Kafka producers would send the same key to different partitions, and its records would lose their order.
  */
 export function partitionOfKey(key: Uint8Array, partitionsCount: number): number {
   return (murmur2(key) & 0x7fffffff) % partitionsCount;

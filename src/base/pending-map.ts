@@ -1,9 +1,10 @@
 /**
- * Tracks in-flight work by single-use numeric ids, and releases each value as soon as it is deleted.
+ * A map for in-flight work, keyed by single-use numeric ids. A deleted value can be garbage collected immediately.
  *
- * A plain `Map` would retain deleted values. V8 replaces a map's backing table as entries come and go, and each old
- * table points to the next. Once a table reaches the old generation, the values in all later tables survive until the
- * next full GC. For requests, that is nearly all the memory that they allocate.
+ * That is not true of a plain `Map`. V8 repeatedly replaces a busy map's internal hash table, and each discarded table
+ * points to its successor. Once one table is promoted to the old generation, it keeps all later tables and their values
+ * alive until the next full GC. If the values are requests, that retains nearly all the memory that they allocate. So
+ * this class wraps each value in a box, and empties the box on deletion.
  */
 export class PendingMap<Value> {
   readonly #boxes = new Map<number, { value: Value | undefined }>();

@@ -1,10 +1,10 @@
-/** A random source, so that a run can be repeated from its seed. */
+/** A source of random numbers. Tests and simulations inject a seeded one, so that their runs are reproducible. */
 export interface Random {
   /** An integer in [0, 2^32). */
   u32(): number;
 }
 
-/** Cryptographically secure; for identities and salts. */
+/** A cryptographically secure random source, for generating ids and salts. */
 export const systemRandom: Random = {
   u32: () => crypto.getRandomValues(new Uint32Array(1))[0] as number,
 };

@@ -47,7 +47,10 @@ function busy(): ProglogError {
   return limitError("consumer_calls", message, { notAppended: true });
 }
 
-/** The leader to which worker calls are forwarded. `replaced` is aborted shortly after a leader change. */
+/**
+ * The leader to which worker calls are forwarded. Shortly after another server becomes the leader, the `replaced`
+ * signal is aborted, which cancels the worker calls still waiting for this one.
+ */
 export interface WorkLeader {
   readonly member: ConfigurationMember;
   readonly replaced: AbortSignal;
@@ -225,8 +228,8 @@ export class WorkReceiver {
       this.#drop(from, ticket),
     );
     this.#kept.set(from, responses.set(ticket, { bytes, cancelExpiry }));
-    // A follower has at most `forwardedWorkCallsMax` calls in flight, so if more responses are kept, it must have
-    // abandoned the oldest.
+    // A follower has at most `forwardedWorkCallsMax` calls in flight. If the leader is buffering more responses than
+    // that for it, the follower must have given up on the oldest call, so discard that response.
     const [oldest = ticket] = responses.keys();
     if (responses.size > limits.forwardedWorkCallsMax) this.#drop(from, oldest);
     return ticket;

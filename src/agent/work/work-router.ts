@@ -72,7 +72,8 @@ export class WorkRouter implements WorkControl {
   async work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
     const { replica, appendDrain, clock } = this.#deps;
     const { subject, signal } = caller;
-    // Validate on the follower too, because the leader resets `waitMs` of a forwarded call and so cannot check it.
+    // A follower must validate the request before forwarding it. The leader overwrites a forwarded request's `waitMs`
+    // with 0, so its own validation would miss an invalid `waitMs`.
     if (!replica.decides) checkWorkRequest(request);
     const endMs = clock.monotonic() + (isPoll(request) ? request.waitMs : 0);
     this.#polls.endRepeated(request, subject);
@@ -110,7 +111,8 @@ export class WorkRouter implements WorkControl {
         } catch (caught) {
           failsAtMs ??= clock.monotonic() + limits.workLeaderWaitMs;
           if (!mayRepeat(request, caught) || clock.monotonic() >= failsAtMs) throw caught;
-          // Retry even without a leader change, because a connection may have been restored.
+          // Wait for a leader change, but retry after `pollRepeatMs` in any case, because the connection to the current
+          // leader may have recovered.
           await this.#wait.moved(this.#wait.changes, limits.pollRepeatMs, signal);
           if (poll?.isEnded === true) throw caught;
         }
@@ -148,8 +150,8 @@ export class WorkRouter implements WorkControl {
   }
 
   /**
-   * Resends waiting polls to the leader. Call this when existing records may have become available to workers, because
-   * no commit of new records will then trigger a resend.
+   * Resends the waiting long polls to the leader. A commit of new records does this automatically. Call this method
+   * when existing records may have become available to workers, because that triggers no resend.
    */
   repeatPolls(): void {
     this.#polls.changed();
@@ -202,8 +204,8 @@ export class WorkRouter implements WorkControl {
     if (member === undefined && !decides) return;
     const previous = this.#leader;
     if (member?.replicaId === previous?.member.replicaId) return;
-    // Abort calls to the previous leader after a grace period. After a transfer it still responds, but if it is
-    // partitioned, the calls would hang for seconds.
+    // Abort the in-flight calls to the previous leader, because they would hang for seconds if it is unreachable. Wait
+    // for a grace period first, because a server that has merely transferred the leadership still responds.
     if (previous !== undefined) clock.after(replicaLimits.leaderWaitMs, previous.replace);
     const controller = new AbortController();
     setMaxListeners(0, controller.signal);
@@ -217,9 +219,9 @@ export class WorkRouter implements WorkControl {
 }
 
 /**
- * Whether a failed call may be retried. The error must be one that another leader could resolve. The retry must also
- * not apply the worker's `results` twice: either nothing was appended, or `requestId` deduplicates the call, or it
- * carries no results.
+ * Whether a failed worker call may be retried. The error must be `NOT_LEADER` or `UNAVAILABLE`, and a retry must be
+ * unable to apply the worker's `results` twice. That is guaranteed if the failed call appended nothing, has a
+ * `requestId` for deduplication, or contains no results.
  */
 function mayRepeat({ results, requestId }: WorkRequest, caught: unknown): boolean {
   if (!(caught instanceof ProglogError) || caught.details["retryable"] === "false") return false;

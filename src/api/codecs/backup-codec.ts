@@ -11,7 +11,7 @@ export type BackupRequest =
 /** The state of a server's log, including every write that was acknowledged before the backup request. */
 export type BackupState = Messages["BackupState"];
 
-/** The index and offset of an entry, with the term and time of the preceding entry. */
+/** A backup's position in the log: an entry's index and offset, plus the term and append time of the entry before. */
 export type BackupCursor = Messages["BackupCursor"];
 
 export type BackupResponse =

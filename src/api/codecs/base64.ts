@@ -1,17 +1,18 @@
 import { ProglogError } from "#base";
 
 /**
- * Decodes standard base64 (RFC 4648, section 4), padded or not. `Buffer.from` ignores invalid
- * characters, so that invalid text would become a shorter record; this function throws
- * `INVALID_ARGUMENT`, with a message that begins with `name`.
+ * Decodes standard base64 (RFC 4648, section 4), with or without padding. For invalid input, throws `INVALID_ARGUMENT`
+ * with a message that begins with `name`. `Buffer.from` alone would silently skip invalid characters, and a corrupted
+ * record would be stored.
  */
 export function decodeBase64(text: string, name: string): Buffer {
   const end = endOfData(text);
   const padded = end < text.length;
   const wrongLength = end % 4 === 1 || (padded && text.length % 4 !== 0);
   const bytes = Buffer.from(text, "base64");
-  // Validating by re-encoding is several times faster than searching for invalid characters. An incomplete last group
-  // has several valid encodings, so it is checked separately.
+  // Validate by re-encoding the bytes and comparing the result with the input, which is several times faster than
+  // searching for invalid characters. This works only for complete groups of four characters. A shorter final group has
+  // unused bits that re-encoding may change, so it is checked with a regular expression.
   const groups = Math.floor(end / 4);
   const isExact =
     bytes.toString("base64", 0, 3 * groups) === text.slice(0, 4 * groups) &&

@@ -21,7 +21,10 @@ import {
 } from "./target-fields.ts";
 import type { RequestedTarget } from "./target-fields.ts";
 
-/** The field `several` has the same number in requests and responses. */
+/**
+ * The protobuf number of the field `several`, which packs multiple requests or responses into one message. Both message
+ * types use this number.
+ */
 const SEVERAL_FIELD = 30;
 const ACCEPTS_SEVERAL_FIELD = 31;
 
@@ -246,7 +249,7 @@ export interface ConsumeBatchResponse {
   /** One or more complete RecordBatches, concatenated. They share memory with the received response. */
   readonly batches: Uint8Array;
   readonly highWatermark: number;
-  /** Undefined for the topic `default`. */
+  /** The topic's epoch, which increases if the topic is recreated. Undefined for the `default` topic. */
   readonly topicEpoch?: number | undefined;
   /** Default: 0. */
   readonly partition?: number;

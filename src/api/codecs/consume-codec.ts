@@ -22,11 +22,11 @@ import type { RequestedTopic } from "./target-fields.ts";
 
 export interface ConsumeRequest extends RequestedTopic {
   /**
-   * A bigint if the offset is above 2^53−1. No log reaches it, but the error must contain the exact
-   * value.
+   * The offset to read from. An offset above 2^53−1 is always out of range, but is decoded as a bigint so that the
+   * error message can quote it exactly.
    */
   readonly offset: number | bigint;
-  /** Include everything that was acknowledged before the request began. */
+  /** If true, the read includes every record that was acknowledged to any client before this request began. */
   readonly linearizable: boolean;
   /** Wait until this server has the record at this offset. */
   readonly minOffset: number | bigint | undefined;
@@ -92,12 +92,12 @@ export function decodeConsumeRequest(bytes: Uint8Array): ConsumeRequest {
   return decode ? Object.assign(request, { decode }) : request;
 }
 
-/** A limit above 2^53−1 is never reached, so it can be clamped. */
+/** Clamps a stream's record or byte limit to 2^53−1. This changes nothing, because no stream gets that long. */
 function endAfter(count: number | bigint): number {
   return typeof count === "number" ? count : Number.MAX_SAFE_INTEGER;
 }
 
-/** This client cannot request offsets above 2^53−1. */
+/** A consume request as the client sends it. Its offsets are plain numbers, so they cannot exceed 2^53−1. */
 export interface OutgoingConsumeRequest extends ConsumeRequest {
   readonly offset: number;
   readonly minOffset: number | undefined;

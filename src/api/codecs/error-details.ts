@@ -69,8 +69,8 @@ export function fromServiceError(caught: unknown): ProglogError {
       notAppended,
     });
   }
-  // grpc-js rejects a message above its limit with RESOURCE_EXHAUSTED, which would otherwise count
-  // as retryable.
+  // grpc-js reports an oversized message as `RESOURCE_EXHAUSTED`, which is a retryable code. Map it to
+  // `BATCH_TOO_LARGE` instead, because a retry would fail in the same way.
   const tooLarge = /^(Received|Sent) message larger than max/.test(text);
   const known = tooLarge ? "BATCH_TOO_LARGE" : codeOfGrpcStatus(code);
   return new ProglogError(known, text, { cause: caught, notAppended });
@@ -189,7 +189,7 @@ function readErrorInfo(bytes: Uint8Array): ErrorInfo {
   return { reason, domain, metadata: Object.fromEntries(facts) };
 }
 
-/** Fields 1 and 2 of a message of strings or bytes. */
+/** Reads a message's fields 1 and 2, which must be strings or bytes. Other fields are skipped. */
 function readPair(reader: ProtoReader): [Uint8Array, Uint8Array] {
   const pair: [Uint8Array, Uint8Array] = [new Uint8Array(), new Uint8Array()];
   while (reader.next()) {

@@ -1,6 +1,6 @@
 /**
- * The messages of `grpc.health.v1`, for servers and clients. They are written by hand because gRPC's library parses a
- * `.proto` file when it loads, which would take a sixth of a server's startup time.
+ * Codecs for the `grpc.health.v1` messages, used by servers and clients. gRPC's own health library is not used, because
+ * it parses a `.proto` file when it is imported, which would take a sixth of a server's startup time.
  */
 import type { MethodDefinition } from "@grpc/grpc-js";
 import { encodeFields, ProtoReader, ProtoWriter, varintFieldSize } from "./protobuf.ts";

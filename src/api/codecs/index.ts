@@ -5,10 +5,10 @@
  * clients: the methods with their paths, the codecs of the messages, and the mapping of each error
  * code to a gRPC status, an HTTP status and `google.rpc` details, in both directions.
  *
- * The messages of appends and reads have hand-written codecs. A record passes through a server as
- * views of the received buffers, and is copied once into the buffer that is sent. All other messages
- * follow their shapes in `api/methods` (`messages/`). The output of protoc-gen-es (`test/support/gen`)
- * is not shipped: the shapes are derived from it, and the tests compare the codecs with it.
+ * The messages of appends and reads have hand-written codecs. They decode a record without copying it out of the
+ * received buffer, and copy it only once, into the outgoing buffer. All other messages use the generic codec in
+ * `messages/`, which is driven by their field lists (shapes) in `api/methods`. The code that protoc-gen-es generates
+ * (`test/support/gen`) is not shipped. It is used only to derive the shapes, and as a reference in the codec tests.
  *
  * The JSON form of records is here too, because the HTTP API and the command line share it.
  *

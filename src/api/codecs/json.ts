@@ -59,8 +59,8 @@ export function parseChecked(bytes: Buffer | string, name: string): unknown {
 }
 
 /**
- * A list whose entries are parsed on access. Parsed all at once, they would take ten times the
- * memory.
+ * A JSON array whose items are parsed individually, on access. Parsing the whole array would take ten times as much
+ * memory as keeping its text.
  */
 export class JsonList {
   readonly #bytes: Buffer;
@@ -228,8 +228,8 @@ export function rejectUnknownFields(
 }
 
 /**
- * For requests that earlier releases accepted with unknown fields: adds a warning for each such field to
- * `warnings`, up to `limits.jsonWarningsMax`.
+ * Adds a warning to `warnings` for each unknown field, up to `limits.jsonWarningsMax`. Use this instead of
+ * `rejectUnknownFields` for requests in which earlier releases accepted unknown fields.
  */
 export function reportUnknownFields(
   object: JsonObject,

@@ -8,11 +8,11 @@ import type { CodecRules, Conversion } from "./messages/plan-types.ts";
 export type ListTopicsRequest = Messages["ListTopicsRequest"];
 export type TopicPage = Messages["ListTopicsResponse"];
 
-/** The offsets of one partition. The epoch is undefined for the topic `default`. */
+/** The offsets of one partition. `topicEpoch` is undefined for the `default` topic. */
 export interface TopicOffsets extends Offsets {
   /** The offset after the last record that is neither aborted nor in an open transaction. See `PartitionEnds`. */
   readonly visibleEnd?: number | undefined;
-  /** Changes after each erasure in the partition. */
+  /** A value that changes whenever records in this partition are erased. */
   readonly lastErasure?: number | undefined;
   readonly topicEpoch?: number | undefined;
 }

@@ -26,9 +26,9 @@ export type LogMethodName =
   | "Search";
 
 /**
- * A method whose messages are bytes. The caller and the handler encode and decode them. So the
- * server does not decode what it only forwards, one encoded record can be sent to many readers, and
- * malformed requests get this server's errors instead of those of grpc-js.
+ * A gRPC method whose messages grpc-js passes through as raw bytes. The caller and the handler do their own encoding
+ * and decoding, which has three benefits. The server can forward a message without decoding it. A record can be encoded
+ * once and sent to many readers. And a malformed request gets a proglog error instead of a grpc-js error.
  */
 export type LogMethod = MethodDefinition<Buffer, Buffer>;
 
@@ -83,7 +83,7 @@ export const BACKUP_METHODS: Readonly<Record<"Backup", LogMethod>> = Object.free
   Backup: method("Backup", true, true, "cluster.v1.Backups"),
 });
 
-/** The methods of all services, whose names are distinct. */
+/** The methods of all gRPC services, keyed by method name. No two services have a method with the same name. */
 export const METHODS: Readonly<Record<LogMethodName | ControlMethodName | "Backup", LogMethod>> =
   Object.freeze({ ...LOG_METHODS, ...CLUSTER_METHODS, ...BACKUP_METHODS });
 

@@ -135,8 +135,9 @@ export function encodeProduceRequest(request: ProduceRequest): Buffer {
 }
 
 /**
- * Merges the records of several requests into one stamped request. Each of `requests` must be a result of
- * `encodeProduceRequest` for `target`, without a stamp or an expected offset.
+ * Merges the records of several encoded requests into one request that carries a producer stamp (id, epoch and
+ * sequence). Each input must have been encoded by `encodeProduceRequest` for the same `target`, and must have neither a
+ * stamp nor an expected offset.
  */
 export function joinProduceRequests(
   requests: readonly Buffer[],

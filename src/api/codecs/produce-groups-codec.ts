@@ -14,7 +14,7 @@ const PARTS: ElementLimit = {
     invalid(`the group has too many requests: at most ${limits.produceGroupMax} are allowed`),
 };
 
-/** `Part` is a request or a result. */
+/** One ProduceGroups message. Its `parts` are Produce requests if a client sends it, and results if a server does. */
 export interface Group<Part> {
   readonly id: number;
   readonly parts: readonly Part[];

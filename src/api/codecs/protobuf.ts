@@ -95,7 +95,7 @@ export class ProtoReader {
     throw invalid(`${name} is not a safe integer: ${value.toString()}`);
   }
 
-  /** A uint32 or an enum. Higher bits are dropped, as the format requires. */
+  /** Reads a uint32 or an enum. A larger value is truncated to its low 32 bits, as protobuf requires. */
   uint32(): number {
     this.#expect(VARINT);
     this.#readVarint();
@@ -302,7 +302,7 @@ export class ProtoWriter {
     this.bytes[this.#at++] = rest;
   }
 
-  /** Writes a varint field with presence, whatever its value. */
+  /** Writes a varint field even if its value is 0, as protobuf requires for a field with explicit presence. */
   presentField(field: number, value: number): void {
     this.varint(tagOf(field, VARINT));
     if (value < 0) this.#negative(value);

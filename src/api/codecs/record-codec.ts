@@ -16,8 +16,8 @@ export interface ServedRecord {
 }
 
 /**
- * The fields of a record while it is decoded. Protobuf merges repeated occurrences of an embedded
- * message.
+ * A partially decoded record. It is mutable because the record field may occur several times in a message, and protobuf
+ * requires those occurrences to be merged.
  */
 export interface RecordFields {
   value: Uint8Array | null;

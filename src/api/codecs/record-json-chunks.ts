@@ -12,11 +12,11 @@ const BASE64_CHUNK_BYTES = limits.jsonChunkBytes - (limits.jsonChunkBytes % 3);
 const CONTINUATIONS_MAX = 3;
 
 /**
- * The text of `recordToJson` for the record at the cursor, in chunks of about
- * `limits.jsonChunkBytes`. An oversized record can take 400 MB as JSON.
+ * Generates the same JSON as `recordToJson` for the cursor's current record, in chunks of about
+ * `limits.jsonChunkBytes`. Chunking is needed because a very large record can take 400 MB as JSON.
  *
- * The generator holds only positions. It calls `bytes` whenever it needs `cursor.bytes`, so that the
- * caller can free them between two chunks, and decompress them again.
+ * The generator keeps no reference to the decompressed batch (`cursor.bytes`), and instead gets it from the `bytes`
+ * callback each time. The caller can therefore free the batch between chunks, and decompress it again when needed.
  */
 export function recordToJsonChunks(
   cursor: RecordCursor,

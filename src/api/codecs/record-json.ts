@@ -34,7 +34,8 @@ export const RECORD_FIELDS: readonly string[] = [
   "key_base64",
   "headers",
   "timestamp_ms",
-  // Accepted so that a record can be appended as it was read. Their values are ignored.
+  // Reads add the following fields to a record. They are accepted and ignored, so that a client can append a record
+  // that it has read without removing them first.
   "offset",
   "topic",
   "partition",
@@ -42,7 +43,7 @@ export const RECORD_FIELDS: readonly string[] = [
 const RECORD: ReadonlySet<string> = new Set(RECORD_FIELDS);
 const ERASED_FIELDS: ReadonlySet<string> = new Set(["offset", "timestamp_ms", "value", "erased"]);
 const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value", "value_base64"]);
-/** UTF-8 cannot encode an unpaired surrogate: it would be stored as U+FFFD. */
+/** Detects unpaired surrogates. UTF-8 cannot encode them, so they would silently be stored as U+FFFD. */
 const LONE_SURROGATE = /\p{Surrogate}/u;
 const OPEN_LIST = 0x5b;
 const BYTE_ORDER_MARK = Buffer.from("\ufeff");
@@ -72,7 +73,7 @@ export function readRecordLine(
   return { value: null, timestampMs: readTimestamp(object, path), isErased: true };
 }
 
-/** The line of an erased record in an export. */
+/** Returns the JSON line that represents an erased record in an export. */
 export function erasedRecordToJson({
   offset,
   timestampMs,
@@ -116,7 +117,10 @@ export function readRecordFields(
   };
 }
 
-/** Rejects `topic` and `partition` in a new record, because they would seem to select its destination but do not. */
+/**
+ * Rejects the fields `topic` and `partition` in a new record. The destination is set for the whole request, so ignoring
+ * these fields could append the record somewhere other than the user intended.
+ */
 function rejectDestination(object: JsonObject, path: string): void {
   for (const name of ["topic", "partition"]) {
     if (fieldOf(object, name) === undefined) continue;
@@ -127,9 +131,9 @@ function rejectDestination(object: JsonObject, path: string): void {
 }
 
 /**
- * Reads a record's timestamp. Batches from other clients may have negative timestamps, such as Kafka's −1
- * for "none". So in a record that was read from a log (it has an offset), a negative timestamp is replaced by the
- * append time. In a new record, it is rejected.
+ * Reads a record's timestamp. A negative timestamp is normally rejected. However, records in a log can have one, such
+ * as Kafka's −1 for "none", and it must be possible to append them again. So if the record has an `offset` field, which
+ * shows that it was read from a log, a negative timestamp is dropped and the append time is used.
  */
 function readTimestamp(object: JsonObject, path: string): number | undefined {
   const timestamp = fieldOf(object, "timestamp_ms");

@@ -21,9 +21,9 @@ const RESPONSE = codecOf("ScheduleResponse", { isLenient: true });
 const CHANGE = codecOf("ScheduleChange");
 
 /**
- * A 0.4.0 server drops the field `overlap`, whether it handles the call or forwards it. So the option is also sent as
- * this suffix of `cron`, which survives forwarding. A 0.4.0 leader rejects the suffix, and later versions understand
- * it.
+ * A suffix for the cron expression, which duplicates the `overlap` option. A 0.4.0 server silently drops the `overlap`
+ * field, even when it only forwards the call, but it preserves the cron expression. With the suffix, a newer leader
+ * still receives the option, and a 0.4.0 leader rejects the call instead of ignoring the option.
  */
 const SKIP_SUFFIX = ";skip";
 

@@ -66,7 +66,8 @@ export function encodeSearchRequest(request: SearchRequest): Buffer {
 }
 
 export function decodeSearchRequest(bytes: Uint8Array): SearchRequest {
-  // The size limit bounds the request's lists, whose lengths `searchQueryOf` checks only after decoding.
+  // Limit the request's size, so that decoding cannot allocate huge lists. `searchQueryOf` checks the lengths of the
+  // lists too, but only after they have been decoded.
   if (bytes.length > baseLimits.searchRequestBytesMax) {
     throw invalid(`a search request must not exceed ${baseLimits.searchRequestBytesMax} bytes`);
   }

@@ -62,7 +62,8 @@ export const WIRE_STATUS: Readonly<Record<ErrorCode, WireStatus>> = Object.freez
   UNAVAILABLE: { grpc: GRPC_STATUS.UNAVAILABLE, http: 503 },
   RESOURCE_EXHAUSTED: { grpc: GRPC_STATUS.RESOURCE_EXHAUSTED, http: 429 },
   DEADLINE_EXCEEDED: { grpc: GRPC_STATUS.DEADLINE_EXCEEDED, http: 504 },
-  // 499 is nginx's status for a client that closed the connection. It is only recorded, not sent.
+  // 499 is nginx's status for a request whose client has disconnected. No client receives this status; it only appears
+  // in the server's own record of the call.
   CANCELLED: { grpc: GRPC_STATUS.CANCELLED, http: 499 },
   // The server is shutting down; another server may be able to handle the request.
   CLOSED: { grpc: GRPC_STATUS.UNAVAILABLE, http: 503 },
@@ -99,7 +100,10 @@ const FOREIGN: Readonly<Record<number, ErrorCode>> = {
   [GRPC_STATUS.UNAUTHENTICATED]: "UNAUTHENTICATED",
 };
 
-/** Whether a string is an error code of proglog. `ErrorInfo.reason` may come from any server. */
+/**
+ * Whether a string is a known proglog error code. A received `ErrorInfo.reason` needs this check, because any gRPC
+ * server could have sent it.
+ */
 export function isErrorCode(word: string): word is ErrorCode {
   return Object.hasOwn(ERROR_CODES, word);
 }

@@ -9,10 +9,11 @@ export interface RequestedTopic {
   readonly log: string;
   /** Default: 0. */
   readonly partition?: number | undefined;
-  /** The topic must have exactly this epoch, which excludes a recreated topic with the same name. */
+  /** If set, the request fails unless the topic has this epoch. That detects a topic that was deleted and recreated. */
   readonly topicEpoch?: number | undefined;
   /**
-   * The lowest acceptable topic epoch. If the topic has been recreated and has a later epoch, `minOffset` is ignored.
+   * The lowest topic epoch that the client accepts. If the topic has a higher epoch, the request's `minOffset` is
+   * ignored, because that offset refers to the topic before it was recreated.
    */
   readonly topicEpochMin?: number | undefined;
 }

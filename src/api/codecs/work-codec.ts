@@ -62,8 +62,9 @@ const START: ConversionOf<"WorkSettings.from"> = {
 };
 
 const ORDER: ConversionOf<"WorkSettings.order"> = {
-  // Reject an unknown `order` even if a valid one follows it. A future client can then send a new placeholder value to
-  // make this version reject a call that it does not support, as `ORDER_BEFORE_LIMITS` does for 0.3.0.
+  // If the `order` field occurs twice, validate both values, although protobuf keeps only the last. This gives a future
+  // client a way to make this server version reject a call that needs a newer feature: it can send an unknown value
+  // before the real one. Current clients use `ORDER_BEFORE_LIMITS` in this way with 0.3.0 servers.
   checksEachValue: true,
   fromWire(number, field) {
     const order = wordAt(number, field) as ConsumerOrder | undefined;

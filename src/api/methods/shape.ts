@@ -58,7 +58,7 @@ export interface Field {
   readonly min?: number;
   readonly max?: number;
   readonly notBelow?: string;
-  /** In JSON, this word means the same as no value. */
+  /** A string that JSON input can use as the field's value to mean that the field is unset. */
   readonly wordForAbsent?: string;
   /** JSON omits the field if it is false or an empty list. */
   readonly isSparse?: boolean;

@@ -64,13 +64,13 @@ export interface Method<Name extends ControlMethodName> {
    */
   readonly longPoll?: true;
   /**
-   * A leadership transfer does not wait for the call. The method only reads, and fails with `NOT_LEADER` if the
-   * transfer completes first.
+   * If set, a leadership transfer starts without waiting for running calls of this method. Such a method must be
+   * read-only. A call that is interrupted by a transfer fails with `NOT_LEADER`.
    */
   readonly yieldsToTransfer?: true;
   /** The method may change a topic in which the server stores its own state. */
   readonly allowsInternal?: true;
-  /** Validates what the field types cannot express, before the request is handled or forwarded. */
+  /** Checks the request against any rules beyond its field types. Runs before the request is handled or forwarded. */
   readonly checked?: (request: ControlRequest<Name>) => ControlRequest<Name>;
   /**
    * The HTTP route. Request fields go in the query of a GET or the body of a POST, but the topic is always `?topic=`.
@@ -81,9 +81,9 @@ export interface Method<Name extends ControlMethodName> {
   /** The HTTP error statuses specific to this method, for the OpenAPI document. */
   readonly errors?: readonly (404 | 409 | 429)[];
   /**
-   * Web pages may call this state-changing method if the CORS allow list has the wildcard `*`. Set for methods that
-   * allowed this in 0.3.0, and for those comparable to an append. For other state-changing methods, the page's origin
-   * must be listed by name.
+   * If set, the wildcard `*` in the CORS allow list is enough for a web page to call this method. Normally, a method
+   * that changes state requires the page's origin to be listed by name. This flag is set for methods that already
+   * accepted the wildcard in 0.3.0, and for methods whose effect is comparable to an append.
    */
   readonly anyOrigin?: true;
 }
@@ -139,13 +139,13 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
   RemoveMember: CLUSTER_METHOD,
   GiveUpRecords: { ...CLUSTER_METHOD, slow: true },
 
-  // These two routes accept more than their protobuf messages do, so they have their own handlers in
-  // `http/topic-routes.ts`.
+  // The HTTP routes of these two methods accept JSON fields that their protobuf messages do not have. So they have
+  // custom handlers, in `http/topic-routes.ts`.
   CreateTopic: { ...TOPIC_METHOD, http: "POST /v1/topics" },
   SetTopic: { ...TOPIC_METHOD, http: "POST /v1/topics/change" },
   DeleteTopic: {
     ...TOPIC_METHOD,
-    // Deletion is the only remedy for a damaged internal topic.
+    // Operators must be able to delete an internal topic, because that is the only remedy if it is damaged.
     allowsInternal: true,
     http: "POST /v1/topics/delete",
     echo: "deleted",
@@ -165,7 +165,8 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     slow: true,
     checked: (request) => ({ ...request, to: request.to || request.from + 1 }),
   },
-  // A separate method, because an older server would ignore a key in `EraseRecords`, and erase offset 0.
+  // This cannot be a `key` field of `EraseRecords`. An older server would ignore the unknown field, and erase the
+  // record at offset 0 instead.
   EraseKey: {
     ...RECORDS_METHOD,
     slow: true,

@@ -7,7 +7,7 @@ import { FOLD_BYTES_MAX, Folder, FOR_CRC32 } from "./fold.ts";
 
 const POLYNOMIAL = 0xedb88320;
 
-/** `POWERS[k]` is x^(8 · 2^k). */
+/** `POWERS[k]` is x^(8 · 2^k) modulo the CRC polynomial. Multiplying a CRC by it shifts that CRC by 2^k bytes. */
 const POWERS: readonly number[] = makePowers();
 
 function makePowers(): number[] {
@@ -29,8 +29,8 @@ function times(a: number, b: number): number {
 }
 
 /**
- * Combines the CRC-32s of two parts into the CRC-32 of their concatenation. If `second` is the checksum of the
- * concatenation instead, the result is the checksum of the second part.
+ * Computes crc(A + B) from `first` = crc(A) and `second` = crc(B), where B is `secondBytes` long. It also works in
+ * reverse: with `second` = crc(A + B), the result is crc(B).
  */
 export function crc32Concat(first: number, second: number, secondBytes: number): number {
   let moved = first;
@@ -42,7 +42,7 @@ export function crc32Concat(first: number, second: number, secondBytes: number):
 
 type Crc32 = (bytes: Uint8Array, before?: number) => number;
 
-/** Below this size, zlib alone is as fast. */
+/** The smallest input for which folding (see `fold.ts`) is used. On shorter input, zlib's CRC alone is just as fast. */
 export const CRC32_FOLD_BYTES_MIN: number = 32 * 1024;
 /**
  * Pass this as the previous checksum to start zlib with a CRC register of 0: zlib inverts the value on entry and exit.

@@ -69,7 +69,7 @@ export class Folder {
   readonly #bytes: Uint8Array;
   /** The memory of the module. */
   readonly view: DataView;
-  /** Where the result of the last `fold` is in that memory. */
+  /** The start and end positions of the last `fold` result in `view`. */
   start = 0;
   end = 0;
 
@@ -93,8 +93,8 @@ export class Folder {
   }
 
   /**
-   * Undefined if the module cannot run: under `--jitless`, a content security policy or a limit of
-   * the address space, or on a processor without vector instructions.
+   * Instantiates the WebAssembly module. Returns undefined if that fails, which can be caused by `--jitless`, a content
+   * security policy, a virtual memory limit, or a CPU without SIMD instructions.
    */
   static create(): Folder | undefined {
     try {

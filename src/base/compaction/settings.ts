@@ -102,9 +102,9 @@ export function withCompactionState(
 }
 
 /**
- * The settings as reported to clients. Settings that the server added are omitted, because programs compare the result
- * with their desired settings and remove any others. The exception is a dead-letter topic's expiry, which is reported
- * because it deletes records.
+ * Returns a topic's settings as reported to clients. Settings that the server added itself are omitted. Otherwise tools
+ * that enforce a desired configuration would see them as unwanted and remove them. A dead-letter topic's expiry is
+ * reported anyway, because users need to know that its records will be deleted.
  */
 export function describedSettings(all: TopicSettings): Pick<TopicInfo, "settings" | "compaction"> {
   const stored = { ...withoutNotes(all), ...shownExpiry(all) };
@@ -134,7 +134,10 @@ export function tombstoneMsOf(topic: TopicInfo | undefined): number {
   return Number(parse(topic.settings["delete.retention.ms"] ?? "") ?? fallback);
 }
 
-/** The settings for a mirrored or imported copy of a topic. Compaction is enabled only if it is for the original. */
+/**
+ * Returns the settings for a mirrored or imported copy of a topic. The copy has compaction enabled only if the original
+ * topic does.
+ */
 export function settingsOfCopy(original: TopicSettings): TopicSettings {
   const { state } = compactionOf(original);
   const settings = withoutNotes(withoutShownExpiry(original));

@@ -3,8 +3,8 @@
 const TWO_TO_32 = 4294967296;
 
 /**
- * Hashes a key to the id of its lane. The result is stored, so it must never change. Colliding keys merely share a
- * lane.
+ * Hashes a record key to the id of its lane, the queue in which a consumer group orders that key's records. Lane ids
+ * are persisted, so this hash function must never change. A collision is harmless: the two keys share one lane.
  */
 export function hashBytes(bytes: Uint8Array, start: number, end: number): number {
   let low = 0x811c9dc5;

@@ -16,8 +16,9 @@ export function hasWorkLimits({ maxRecords, settings }: WorkRequest): boolean {
 }
 
 /**
- * Whether the call requests leases with a feature that needs `CONTROLS_LEVEL`: a limit (see `hasWorkLimits`), or
- * several records per lease in a group ordered by key. `order` is the group's ordering mode.
+ * Whether a `Work` call needs the feature level `CONTROLS_LEVEL`. It does if it requests leases, and either sets one of
+ * the limits in `hasWorkLimits`, or asks for several records per lease in a group that is ordered by key. `order` is
+ * the group's ordering mode.
  */
 export function leasesWithControls(
   request: WorkRequest,

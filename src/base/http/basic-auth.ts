@@ -1,11 +1,14 @@
 /** The header `Authorization` with the scheme Basic (RFC 7617). */
 import { misconfigured } from "../errors.ts";
 
-/** A user of `--kafka-users-file`, for servers with `--basic-auth`. A password is sent only over TLS. */
+/** The credentials for a server that runs with `--basic-auth`. The password is sent only over TLS. */
 export interface PasswordOptions {
   /** A user from `--kafka-users-file`, for servers with `--basic-auth`. */
   readonly username?: string | undefined;
-  /** Sent only over TLS: the Node client enables TLS, and the browser client needs an `https:` URL. */
+  /**
+   * The user's password, which is sent only over TLS. Setting it turns on TLS in the Node client. The browser client
+   * requires an `https:` URL.
+   */
   readonly password?: string | undefined;
 }
 

@@ -59,7 +59,10 @@ export function versionsPath(subject: string): string {
 
 const JSON_TOKEN = /"(?:[^"\\]+|\\.)*"?|\{\}|\[\]|[{}[\],:]|\s+/g;
 
-/** Formats a schema as lines. JSON is not parsed, because that would round the defaults of 64-bit fields. */
+/**
+ * Pretty-prints a schema, and returns the lines. JSON schemas are indented without `JSON.parse`, which would round the
+ * default values of 64-bit integer fields.
+ */
 export function schemaLines({ schemaType, schema }: SchemaVersion): string[] {
   if (schemaType === "PROTOBUF") return schema.trimEnd().split("\n");
   let indent = "";

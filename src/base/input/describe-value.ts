@@ -25,8 +25,9 @@ export function describeValue(value: unknown): string {
 }
 
 /**
- * Throws `INVALID_ARGUMENT` for an array or a plain object that would be sent as `a,b` or `[object Object]`. Other values
- * pass, including one-element arrays, because released clients convert them to usable strings.
+ * Throws `INVALID_ARGUMENT` if the value is an array or a plain object, which string conversion would turn into `a,b`
+ * or `[object Object]`. An array with exactly one element is accepted, as are all other values, because released
+ * clients convert them to usable strings.
  */
 export function checkScalar(name: string, expected: string, value: unknown): void {
   const isComposite = Array.isArray(value)

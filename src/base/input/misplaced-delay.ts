@@ -1,6 +1,7 @@
 /**
- * Unknown options and fields are ignored with a warning. A delay is the exception: if it were ignored, work that is
- * meant for next month would run now, and that cannot be undone. A delay of 0 changes nothing, so it passes.
+ * Rejects a delay that is passed to a call or in a field that does not support delays. Other unknown options and fields
+ * only cause a warning. But ignoring a delay would irreversibly run a job now that was meant for, say, next month. A
+ * delay of 0 is accepted, because ignoring it makes no difference.
  */
 import { isDate } from "../is-date.ts";
 import { rejected } from "../errors.ts";
@@ -10,8 +11,8 @@ import { optionHint } from "./option-hints.ts";
 /** The names of delay options: proglog's own with their variants, and those of BullMQ, pg-boss and Graphile Worker. */
 const OPTION = /^(delay.*|at|at_?ms|cron|repeat|start_?after|run_?at)$/i;
 /**
- * The record fields that suggest a delay. Fewer names match than in `OPTION`, because programs spread their own objects
- * into records, and those can have such fields for unrelated reasons.
+ * The names of record fields that appear to request a delay. This matches fewer names than `OPTION`. Applications often
+ * spread their own objects into a record, so a field such as `repeat` may have nothing to do with delays.
  */
 const FIELD = /^(delay(_?ms)?|cron)$/i;
 const ADVICE = "to delay a record, use produce(record, { delayMs }), or its at or cron option";
@@ -31,7 +32,10 @@ function isMistyped(name: string): boolean {
   return nearest(name, ["delay", "delayMs"], 1) !== undefined;
 }
 
-/** Whether a record field looks like a misplaced delay. An `at` in the past is an event time, not a delay. */
+/**
+ * Whether an unknown record field appears to request a delay. A field named `at` does so only if its time is in the
+ * future. A time in the past is assumed to be the application's own event timestamp.
+ */
 export function isDelayField(name: string, value: unknown): boolean {
   if (name !== "at") return Boolean(value) && FIELD.test(name);
   return (typeof value === "number" || isDate(value)) && Number(value) > Date.now();

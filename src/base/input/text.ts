@@ -32,7 +32,7 @@ const NOTHING: Uint8Array = new Uint8Array(0);
 export class TextBytes {
   readonly #name: string;
   readonly #code: TextErrorCode;
-  /** Bytes kept until the encoding is known; undefined afterwards. */
+  /** The first input bytes, buffered until there are enough to detect the encoding. Undefined after detection. */
   #start: Uint8Array | undefined = NOTHING;
   #utf16: Decoder | undefined;
 
@@ -49,7 +49,8 @@ export class TextBytes {
   push(chunk: Uint8Array): Uint8Array {
     if (this.#start === undefined) return this.#utf8(chunk, true);
     const start = this.#start.length === 0 ? chunk : concatBytes([this.#start, chunk]);
-    // A short line is returned immediately, because an interactive user may not type more for a while.
+    // Detecting the encoding normally waits for `START_BYTES` bytes. Do not wait if a complete line has arrived,
+    // because an interactive user may not type more for a while.
     const isLine = start.includes(NEWLINE) && !start.includes(0);
     if (start.length < START_BYTES && !isLine) {
       this.#start = start.slice();
@@ -136,8 +137,8 @@ export function decodeText(bytes: Uint8Array, name: string, code?: TextErrorCode
 }
 
 /**
- * Normalises line endings. Works on bytes, because replacing half a million of them in a string
- * takes 0.2 s.
+ * Converts `\r\n` and `\r` to `\n`. This operates on bytes because string replacement is slow: it takes 0.2 s for half
+ * a million line endings.
  */
 function withoutReturns(bytes: Uint8Array): Uint8Array {
   if (!bytes.includes(RETURN)) return bytes;

@@ -1,4 +1,4 @@
-/** Keyed in lower case. `ki` to `ti` are the spellings that Kubernetes uses. */
+/** The number of bytes in each size unit, keyed by its lower-case name. `ki` to `ti` are Kubernetes' spellings. */
 const BYTE_UNITS: Readonly<Record<string, number>> = {
   "": 1,
   b: 1,

@@ -1,7 +1,7 @@
 /**
- * Interprets values that users type. `docker --env-file` keeps quotes, spaces and carriage returns,
- * YAML argument lists keep quotes, and only a shell replaces `~` and variables. Used literally,
- * such a path would name a different folder.
+ * Normalizes values that users type, because they have not always been processed by a shell. `docker --env-file` passes
+ * on quotes, spaces and carriage returns, YAML argument lists pass on quotes, and neither expands `~` or variables. A
+ * path that was taken literally would then refer to a different directory than the user intended.
  */
 import { misconfigured } from "../errors.ts";
 

@@ -33,7 +33,10 @@ export class Warnings {
     this.#emit(text);
   }
 
-  /** Warns about unknown options. `call`, such as `connect()`, starts the message. Valid options cost no allocation. */
+  /**
+   * Warns about each option that is not in `known`. `call` is the function name to show in the warning, such as
+   * `connect()`. Allocates nothing if all options are known.
+   */
   ofOptions(call: string, options: object, known: Readonly<Record<string, true>>): void {
     for (const name in options) {
       if (known[name] === true || !this.#isNew(`${call} ${name}`)) continue;

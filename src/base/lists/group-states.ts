@@ -1,12 +1,18 @@
 /** Helpers that the CLI and the console share to interpret a group description. */
 import type { GroupLane, GroupLaneState, GroupSummary } from "../gen/messages.ts";
 
-/** The number of keys whose first record is failing. Postponed records are excluded, because they wait on purpose. */
+/**
+ * Returns the number of keys that are blocked because their oldest unfinished record has failed. A key that waits
+ * because its record was deliberately postponed is not counted.
+ */
 export function stuckKeysOf(group: Pick<GroupSummary, "waitingLanes" | "postponedLanes">): number {
   return group.waitingLanes - (group.postponedLanes ?? 0);
 }
 
-/** The lane's state. A 0.3 leader does not report it, so it is then inferred from the other fields. */
+/**
+ * Returns the state of a lane (one key's unfinished records). A 0.3 leader does not send `state`, in which case the
+ * state is inferred from the lane's other fields.
+ */
 export function laneStateOf({ state, worker, failures, expiries }: GroupLane): GroupLaneState {
   if (state !== undefined) return state;
   if (worker !== null) return "running";

@@ -32,7 +32,7 @@ export interface AppendStream {
  * Identifies the client that sent an append. Needed for producer ownership, and to forward the append to the leader.
  */
 export interface AppendOrigin {
-  /** The ACL subject. It is authorized to append, and owns the producers that it creates. */
+  /** The authenticated client's name. The ACL is checked for this name, and new producers are registered under it. */
   readonly subject: string;
   /** The client's deadline in milliseconds since 1970; undefined if there is none. */
   readonly deadlineMs: number | undefined;
@@ -47,7 +47,10 @@ export interface AppendOrigin {
 export interface AppendTarget extends TopicPartition {
   /** Create the topic, with one partition and no settings, if it does not exist. */
   readonly create?: boolean | undefined;
-  /** The partition count that was used to place the keys. The append is rejected if the topic's count differs. */
+  /**
+   * The partition count that the client assumed when it mapped keys to partitions. The append is rejected if the topic
+   * has a different number of partitions.
+   */
   readonly partitionCount?: number | undefined;
 }
 
@@ -74,9 +77,12 @@ export interface AppendOptions {
   readonly to?: AppendTarget | undefined;
   readonly stamp?: ProducerStamp | undefined;
   /**
-   * Applies Kafka's rule: an unknown producer is accepted with its epoch and sequence, and so is a higher epoch that
-   * starts at sequence 0. Without this option, both fail with `UNKNOWN_PRODUCER`. Such an append is never forwarded, so
-   * a follower rejects it with `NOT_LEADER`.
+   * If true, the leader accepts two kinds of append that otherwise fail with `UNKNOWN_PRODUCER`, as Kafka does:
+   *
+   * - an append from an unknown producer id, with any epoch and sequence;
+   * - an append from a known producer with a higher epoch, if it starts at sequence 0.
+   *
+   * A follower does not forward an append that has this option, and rejects it with `NOT_LEADER`.
    */
   readonly adoptsProducer?: boolean | undefined;
   /** Marks a multi-topic append whose batches the leader built and size-checked itself. It is never forwarded. */
@@ -94,9 +100,9 @@ export interface AppendOptions {
   readonly assignsTimes?: boolean | undefined;
   /** Appends only at this offset; fails with `OFFSET_MISMATCH` otherwise. */
   readonly expectedOffset?: number | undefined;
-  /** The stream that contains this append. */
+  /** The client stream on which this append arrived. Appends that share a stream are kept in order. */
   readonly stream?: AppendStream | undefined;
-  /** Stops waiting. The append itself may still succeed. */
+  /** Aborting this signal stops the wait for the result. The records may still be appended. */
   readonly signal?: AbortSignal | undefined;
   /** The span of the call, if it is traced. */
   readonly span?: Span | undefined;
@@ -139,7 +145,8 @@ export interface AppendResponse {
   /** The epoch of the topic; undefined for `default`. */
   readonly topicEpoch?: number | undefined;
   /**
-   * Set in the response to `ProduceRequest.records` if the topic overwrote the records' timestamps with `timestampMs`.
+   * True if the topic replaced the records' own timestamps with the append time, `timestampMs`. Set only in response to
+   * a request that uses the field `ProduceRequest.records`.
    */
   readonly replacedTimestamps?: boolean | undefined;
 }

@@ -54,8 +54,8 @@ export function admitBatch(
 }
 
 /**
- * The checks of `validateBatch` that do not need the records, and therefore no decompression. With
- * `isTransactional`, the batch must have that attribute; otherwise it must not.
+ * Runs the checks of `validateBatch` that do not parse the records, so the batch need not be decompressed. The batch's
+ * `transactional` attribute must equal `isTransactional`.
  */
 export function validateBatchHeader(
   bytes: Uint8Array,
@@ -179,11 +179,11 @@ export class StreamingBatchCheck {
   readonly #cursor: RecordCursor = new RecordCursor();
   readonly #visit: (cursor: RecordCursor) => void;
   readonly #recordLimit: number;
-  /** The chunks received so far for the next record. */
+  /** The buffered chunks of a record that has not been received completely yet. */
   #parts: Uint8Array[] = [];
-  /** The bytes received since the start of the next record. */
+  /** The number of bytes received so far, counted from the start of the first record that is not validated yet. */
   #bytes = 0;
-  /** The number of bytes needed to continue. */
+  /** The value that `#bytes` must reach before validation can continue. */
   #neededBytes: number = VARINT_BYTES_MAX;
 
   /**

@@ -37,13 +37,14 @@ const NO_HEADERS: readonly RecordHeader[] = [];
 const NO_BYTES: Uint8Array = new Uint8Array(0);
 
 /**
- * Reads the records of a batch in place, without allocation. After `next()`, the fields describe
- * one record by positions in `bytes`, which are the decompressed bytes for a compressed batch.
- * Throws `CORRUPT_BATCH` if a record does not exactly fill its claimed size, and never reads
- * outside the batch. The checksum is checked by `validateBatch`.
+ * Iterates over the records of a batch without allocating. After each `next()`, the cursor's fields give the positions
+ * of the current record's parts in `bytes`. For a compressed batch, `bytes` holds the decompressed data.
  *
- * A batch may have fewer records than offsets, or none, because removed records leave their offsets
- * behind.
+ * The cursor never reads outside the batch, and throws `CORRUPT_BATCH` if a record's content does not match its length
+ * field. It does not verify the checksum; `validateBatch` does.
+ *
+ * Removing records from a batch does not shrink its offset range. So a batch can have gaps in its offsets, or no
+ * records at all.
  */
 export class RecordCursor {
   /** The bytes to which the positions refer. */
@@ -58,7 +59,7 @@ export class RecordCursor {
   valueEnd = -1;
   headersStart = 0;
   headerCount = 0;
-  /** The position of the key's length. Key, value and headers follow up to `contentEnd`. */
+  /** The start of the current record's key, including its length prefix. The value and headers follow it. */
   contentStart = 0;
 
   readonly #options: ReadBatchOptions;
@@ -70,7 +71,7 @@ export class RecordCursor {
   #appendTimestamp = NaN;
   #recordCount = 0;
   #lastOffsetDelta = 0;
-  /** The number of records before the next one. */
+  /** The zero-based index, within the batch, of the next record to read. */
   #ordinal = 0;
   /** The lowest offset delta that the next record can have. */
   #lowestDelta = 0;
@@ -199,7 +200,8 @@ export class RecordCursor {
     reader.at += 1; // attributes of a record: none are defined
     const timestampDelta = reader.read();
     const offsetDelta = reader.read();
-    // In a batch without gaps, this allows only the deltas 0, 1, 2, …
+    // Offset deltas must increase, and must not exceed the last delta in the batch header. If no records were removed
+    // from the batch, the only valid sequence is therefore 0, 1, 2, …
     if (!(offsetDelta >= this.#lowestDelta && offsetDelta <= this.#lastOffsetDelta)) {
       throw this.#broken("offset delta");
     }
@@ -318,7 +320,8 @@ export class RecordCursor {
   #skipHeaders(end: number): void {
     const reader = this.#reader;
     const count = reader.at < end ? reader.read() : NaN;
-    // A header has at least two bytes, so a wrong count cannot cause a long loop.
+    // Each header takes at least two bytes. Reject a count that cannot fit into the remaining bytes, so that a corrupt
+    // count cannot cause a long loop.
     if (!(count >= 0 && 2 * count <= end - reader.at)) throw this.#broken("header count");
     if (count > readableHeadersMax) {
       const message = `a record has ${count} headers; at most ${readableHeadersMax} can be read`;

@@ -75,9 +75,9 @@ export class BatchBuilder {
   }
 
   /**
-   * Copies a record into the batch. Returns false if the batch is full and must be finished first.
-   * `nowMs` is the timestamp of a record without one. Throws the errors of `checkRecord` and then
-   * leaves the batch unchanged.
+   * Copies a record into the batch. Returns false if the record does not fit; call `finish`, then add it again. A
+   * record without a timestamp gets `nowMs`. If `checkRecord` rejects the record, this throws and the batch is
+   * unchanged.
    */
   add(record: RecordInput, nowMs: number): boolean {
     checkRecord(record, this.#recordBytesMax);
@@ -119,8 +119,8 @@ export class BatchBuilder {
   /** Returns the batch in a separate array and empties the builder. The batch must not be empty. */
   finish(options: FinishOptions = {}): Uint8Array {
     this.#complete(options);
-    // A buffer that is exactly full is returned without a copy, which saves about a tenth of the
-    // cost.
+    // If the batch fills the buffer exactly, return the buffer itself. Skipping the copy saves about a tenth of the
+    // cost of building the batch.
     const isFull = this.#at === this.#bytes.length;
     const batch = isFull ? this.#bytes : this.#bytes.slice(0, this.#at);
     if (isFull) this.#bytes = NO_BYTES;
@@ -170,7 +170,10 @@ export class BatchBuilder {
   }
 }
 
-/** Copies a batch, replacing only its records and its codec and `erased` attributes. */
+/**
+ * Returns a copy of a batch with `block` as its record data. The copy takes its compression codec and its `erased` flag
+ * from `attributes`, and keeps the batch's other attributes.
+ */
 export function replaceRecords(
   batch: Uint8Array,
   block: Uint8Array,
@@ -330,8 +333,8 @@ function putHeaders(
 }
 
 /**
- * The maximum size of a record without its content: four lengths of 5 bytes, attributes, two
- * deltas.
+ * An upper bound on a record's encoding overhead: four length or count fields (5 bytes each), the attributes (1), the
+ * timestamp delta (10) and the offset delta (5).
  */
 const RECORD_FRAME_BYTES_MAX = 4 * 5 + 1 + 10 + 5;
 /** The maximum combined size of a record header's key length and value length, which are both varints. */

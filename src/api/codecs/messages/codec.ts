@@ -57,7 +57,8 @@ export function untypedCodecOf(message: string, rules: CodecRules): UntypedCodec
     encode: (value) => new MessageEncoder().encode((plan ??= planOf(message, rules)), value),
     decode(bytes, budget = isRequest ? new ElementBudget() : undefined) {
       plan ??= planOf(message, rules);
-      // An element takes at least one byte, so a small message cannot exceed the budget.
+      // Each element (list item, map entry or header) takes at least one byte. So counting them can be skipped if the
+      // message has no more bytes than the number of elements that the budget still allows.
       if (budget !== undefined && bytes.length > budget.remaining) {
         countElements(plan, new ProtoReader(bytes), budget);
       }

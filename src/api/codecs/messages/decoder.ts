@@ -203,7 +203,7 @@ function valueOf({ type, plan, field, conversion }: PlannedField, raw: unknown):
   return conversion === undefined ? value : conversion.fromWire(value, field);
 }
 
-/** The raw value of a field that does not occur. */
+/** Returns the protobuf default value for a field that is absent from the encoded message. */
 function zeroOf({ type }: PlannedField): unknown {
   if (type === "string") return "";
   if (type === "bool") return false;

@@ -19,12 +19,18 @@ import { measureRecord, writeRecord } from "../record-codec.ts";
 import type { RecordSizes, WrittenRecord } from "../record-codec.ts";
 
 interface Chunk {
-  /** `open` begins an embedded message or a packed list. The numbers in such a list have no tags. */
+  /**
+   * How the chunk is written. `open` writes the tag and length that precede an embedded message or a packed list.
+   * `packedVarint` and `packedDouble` write an item of a packed list, which has no tag of its own.
+   */
   readonly kind:
     "varint" | "double" | "packedVarint" | "packedDouble" | "text" | "bytes" | "record" | "open";
   readonly number: number;
   readonly value: unknown;
-  /** The byte size of a string, or the `RecordSizes` of a record. For `open`, it is set after the content is added. */
+  /**
+   * The byte size of a string, or the `RecordSizes` of a record. A chunk of kind `open` stores the size of the embedded
+   * message or list, which is filled in once its content has been added.
+   */
   size: number | RecordSizes;
 }
 
@@ -84,7 +90,10 @@ export class MessageEncoder {
     return size;
   }
 
-  /** Adds a value, or an item of a list. A zero is left out where it means the same as no value. */
+  /**
+   * Adds a field's value, or one item of a list. A zero or empty value is omitted from the encoding, unless it is a
+   * list item or the field has explicit presence.
+   */
   #value(planned: PlannedField, given: unknown): number {
     const { field, conversion } = planned;
     const { number } = field;

@@ -23,7 +23,10 @@ export type ConversionOf<Key extends keyof WireOf> = Conversion<WireOf[Key], Val
  * A limit on the length of a list. The decoder throws as soon as it reaches an excess item, before decoding that item.
  */
 export interface ListLimit extends ElementLimit {
-  /** The limit applies to the total of all lists in a message that share it, instead of to each list. */
+  /**
+   * If true, the limit applies to the combined length of all lists in a message that use this `ListLimit` object.
+   * Otherwise it applies to each list separately.
+   */
   readonly isTotal?: boolean;
 }
 
@@ -31,14 +34,18 @@ export interface ListLimit extends ElementLimit {
 export type ListLimits = Readonly<Record<string, ListLimit | undefined>>;
 
 export interface CodecRules {
-  /** A conversion for each converted field in the message, at any depth. */
+  /** The conversions for all fields marked `isConverted`, including the fields of embedded messages. */
   readonly conversions?: { readonly [Key in keyof WireOf]?: ConversionOf<Key> };
   readonly limits?: ListLimits;
   /**
-   * Decodes like the codecs of records and batches: invalid UTF-8 becomes U+FFFD instead of an error, a number above
-   * 2^53−1 is rejected immediately, and a member of a `oneof` replaces even an earlier occurrence of itself. Released
-   * versions decode `Work`, `Schedule` and `ConsumeTopic` in this way, and all other calls strictly. The generated
-   * decoders are lenient, so only a lenient codec uses them.
+   * If true, the decoder follows the same rules as the hand-written codecs for records and batches:
+   *
+   * - Invalid UTF-8 is replaced by U+FFFD instead of causing an error.
+   * - A number above 2^53−1 is rejected as soon as it is read.
+   * - If the same member of a `oneof` occurs twice, the second value replaces the first instead of being merged.
+   *
+   * Released versions apply these rules only to `Work`, `Schedule` and `ConsumeTopic`. The generated decoders always
+   * apply them, and are therefore used only if this option is set.
    */
   readonly isLenient?: boolean;
 }
@@ -70,7 +77,9 @@ export interface MessagePlan {
   /** The fields, indexed by field number. A `oneof` is represented by its members. */
   readonly byNumber: (PlannedField | undefined)[];
   readonly isLenient: boolean;
-  /** Generated code, which replaces the loops over `fields`. */
+  /**
+   * The decoder and encoder generated for this message type, if any. They are used instead of looping over `fields`.
+   */
   readonly decode: CompiledDecoder | undefined;
   readonly encode: CompiledEncoder | undefined;
 }

@@ -9,7 +9,7 @@ import { DECODERS, ENCODERS } from "./gen/compiled.ts";
 import type { CodecRules, Conversion, MessagePlan, PlannedField } from "./plan-types.ts";
 
 export function planOf(message: string, rules: CodecRules): MessagePlan {
-  // Plans are cached by name, because a message type can be recursive.
+  // Cache the plans by message name. Otherwise a message type that contains itself would cause infinite recursion.
   const plans = new Map<string, MessagePlan>();
   const planFor = (name: string, oneofPosition?: number): MessagePlan => {
     const known = plans.get(name);
