@@ -163,14 +163,15 @@ export class Admin {
   async deleteTopic(name: string, options: DeleteTopicOptions = {}): Promise<void> {
     this.#ports.warnings.ofOptions("deleteTopic()", options, { ...CALL_OPTIONS, force: true });
     checkName(name);
-    // Sent only for internal topics, because the routes of release 0.4.0 reject an unknown field.
+    // `spareInternal` guards internal topics against deletion. Omit it for other topics, because the HTTP API of
+    // release 0.4.0 rejects unknown fields.
     const guard = isInternalName(name) && options.force !== true && { spareInternal: true };
     await this.#ports.call("DeleteTopic", { name, ...guard }, options.signal);
   }
 
   /**
-   * Deletes all records of a topic, and returns each partition's new `lowest` offset. Settings and groups
-   * remain, and offsets continue.
+   * Deletes all records of a topic, and returns each partition's new `lowest` offset. The topic keeps its settings and
+   * consumer groups. New records continue from the previous end offset instead of restarting at 0.
    *
    * @throws `UNKNOWN_LOG` if the topic does not exist.
    * @example
@@ -477,7 +478,7 @@ export class Admin {
   }
 }
 
-/** `pageAfter` gets the last name of the previous page. */
+/** Yields the items of all pages. Fetches each page by calling `pageAfter` with the name of the preceding item. */
 async function* allPages<Item extends { readonly name: string }>(
   pageAfter: (name: string | undefined) => Promise<{ items: readonly Item[]; more: boolean }>,
 ): AsyncGenerator<Item, void, undefined> {
