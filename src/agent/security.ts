@@ -197,7 +197,7 @@ export class Security implements Disposable {
       return "its certificate was not signed by any CA in this server's CA files";
     }
     if ([certificate, ...chain].every((each) => allowsRole(each, "peer"))) return undefined;
-    return "its certificate or an intermediate lacks the extended key usage clientAuth or serverAuth";
+    return "its certificate or an intermediate CA certificate is missing the clientAuth or serverAuth extended key usage";
   }
 
   /**

@@ -141,21 +141,21 @@ export class FieldReader {
 
   u64(): number {
     const value = getU64(this.#bytes, this.#skip(8));
-    if (!Number.isSafeInteger(value)) throw this.malformed("has a number above 2^53");
+    if (!Number.isSafeInteger(value)) throw this.malformed("contains a number greater than 2^53");
     return value;
   }
 
   varint(): number {
     const reader = new VarintReader(this.#bytes, this.#at, this.#bytes.length);
     const value = reader.read();
-    if (Number.isNaN(value)) throw this.malformed("has an invalid number");
+    if (Number.isNaN(value)) throw this.malformed("contains an invalid number");
     this.#at = reader.at;
     return value;
   }
 
   text(): string {
     const text = this.nullableText();
-    if (text === null) throw this.malformed("has a null where a string is required");
+    if (text === null) throw this.malformed("contains a null where a string is required");
     return text;
   }
 
@@ -166,14 +166,14 @@ export class FieldReader {
     try {
       return length === 0 ? "" : decoder.decode(this.#bytes.subarray(at, at + length));
     } catch {
-      throw this.malformed("has a string that is not UTF-8");
+      throw this.malformed("contains a string that is not UTF-8");
     }
   }
 
   /** Invalid UTF-8 becomes U+FFFD, because a sender may have cut the text within a character. */
   shortText(bytesMax: number = SHORT_TEXT_BYTES_MAX): string {
     const length = this.u16();
-    if (length > bytesMax) throw this.malformed("has a string that is too long");
+    if (length > bytesMax) throw this.malformed("contains a string that is too long");
     const at = this.#skip(length);
     return getUtf8(this.#bytes, at, at + length);
   }

@@ -37,6 +37,6 @@ export async function endByError(read: (offset: number) => Promise<unknown>): Pr
   }
   throw new ProglogError(
     "INTERNAL",
-    "the server returned a record for the highest possible offset",
+    "cannot determine the end of the log: the server unexpectedly returned a record for the highest possible offset",
   );
 }

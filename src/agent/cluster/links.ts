@@ -166,7 +166,7 @@ export class Links {
     const { supportedLevel = level } = this.releaseOf(replicaId) ?? {};
     if (supportedLevel >= level) return;
     throw misconfigured(
-      `the log has feature level ${level}, but the version on ${name} supports only level ${supportedLevel}: upgrade proglog on ${name}`,
+      `the log is at feature level ${level}, but the proglog version on ${name} supports only level ${supportedLevel}: upgrade proglog on ${name}`,
     );
   }
 
@@ -230,7 +230,7 @@ export class Links {
   #tooOld({ from }: Hello): Rejected | undefined {
     const level = this.#replica?.levels.current ?? 0;
     if (from.featureLevelMax >= level) return undefined;
-    const text = `the log has feature level ${level}, but your version supports only level ${from.featureLevelMax}: upgrade proglog`;
+    const text = `the log is at feature level ${level}, but your version supports only level ${from.featureLevelMax}: upgrade proglog`;
     return { rejection: "featureLevel", text };
   }
 

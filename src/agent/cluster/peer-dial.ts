@@ -77,7 +77,7 @@ export function whyNotTrusted(
     return `the peer's certificate cannot be verified against this server's CA files (${String(socket.authorizationError)})`;
   }
   if (socket.alpnProtocol !== RAFT_ALPN) {
-    return "the other end does not support connections between servers";
+    return "the remote endpoint does not support proglog's server-to-server protocol";
   }
   const found = security.peerOf(socket);
   if (found === undefined) {

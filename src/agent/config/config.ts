@@ -126,7 +126,7 @@ function checkAmbiguous({ given, problems }: Gathered): string[] {
     const number = String(value);
     if (/[a-z]/.test(number)) continue;
     const example = isRetention === true ? `${number}d for days` : `${number}s for seconds`;
-    const text = `${source}: ${number} has no unit, so it means milliseconds: write ${example}, or ${number}ms`;
+    const text = `${source}: ${number} has no unit, so it means milliseconds: specify ${example}, or ${number}ms`;
     (withoutUnit === "refuse" ? problems : warnings).push(text);
   }
   return warnings;

@@ -98,7 +98,7 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
   }
   if (config.bootstrapExpect > 1 && config.startJoinAddrs.length === 0) {
     yield (
-      `--bootstrap-expect ${config.bootstrapExpect} needs --start-join-addrs: without it, this ` +
+      `--bootstrap-expect ${config.bootstrapExpect} requires --start-join-addrs: without it, this ` +
       "server cannot find the others"
     );
   }
@@ -128,7 +128,7 @@ function* externalProblems(config: AgentConfig): Generator<string> {
     const port = config[name];
     if (port !== 0 && config[advertised] === "") {
       yield (
-        `--${keyOf(name)} needs --${keyOf(advertised)}: without it, clients outside the network will not ` +
+        `--${keyOf(name)} requires --${keyOf(advertised)}: without it, clients outside the network will not ` +
         "receive an address that they can reach"
       );
     }
@@ -267,7 +267,7 @@ function* sharedWithGossip(config: AgentConfig): Generator<string> {
     if (name === "advertiseGossipAddr" || config[name] !== gossipAddr) continue;
     yield (
       `--${keyOf(name)} and ${setting} are both ${gossipAddr}: gossip needs a port of its own, so ` +
-      "use another one"
+      "change one of the two ports"
     );
   }
 }

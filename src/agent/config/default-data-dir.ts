@@ -56,7 +56,7 @@ export function warnOfLegacyDataDir(dataDir: string, observer: Observer): void {
     DATA_FILES.some((name) => fs.existsSync(path.join(legacy, name)))
   ) {
     const why = whyNotOurs(legacy) ?? `${durable} already contains data`;
-    const reason = `the log in the previous default directory is not used, because ${why}. To use it, set --data-dir`;
+    const reason = `the log in the previous default directory is being ignored, because ${why}. To use it, set --data-dir`;
     observer.log("warn", "data.other-ignored", { directory: legacy, reason });
   }
 }

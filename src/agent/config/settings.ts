@@ -204,14 +204,13 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   },
   bindAddr: {
     argument: "<host:port>",
-    description:
-      "address for gossip; the ports for clients and health checks listen on the same host",
+    description: "gossip address; the client and health check listeners bind to the same host",
     schema: values.address,
     fallback: () => "127.0.0.1:8401",
   },
   rpcPort: {
     argument: "<port>",
-    description: "port for gRPC, HTTP and the other servers; 0: any free port",
+    description: "port for gRPC, HTTP and server-to-server traffic; 0: any free port",
     schema: values.port,
     fallback: () => 8400,
   },
@@ -296,7 +295,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     schema: values.hosts,
     fallback: () => [],
     fallbackText:
-      "only the server's own names and addresses; also private host names unless bound to loopback",
+      "the server's own names and addresses, plus private host names unless it is bound to loopback",
   },
   insecure: flag(
     "allow plaintext on non-loopback addresses; any client that can connect has all permissions",
@@ -321,7 +320,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     "let all servers share one certificate; anyone with its key can impersonate any server",
   ),
   aclModelFile: file(
-    "Casbin model that evaluates --acl-policy-file",
+    "Casbin model used to evaluate --acl-policy-file",
     "built in: subject, object and action must be equal",
   ),
   aclPolicyFile: file(
@@ -370,21 +369,21 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => 3,
   },
   advertiseRpcAddr: optionalAddress(
-    "address of --rpc-port for clients and other servers",
+    "RPC address advertised to clients and other servers",
     LISTENING,
   ),
-  advertiseHttpAddr: optionalAddress("address of --http-port for clients", LISTENING),
-  advertiseGossipAddr: optionalAddress("gossip address for other servers", LISTENING),
+  advertiseHttpAddr: optionalAddress("--http-port address advertised to clients", LISTENING),
+  advertiseGossipAddr: optionalAddress("gossip address advertised to other servers", LISTENING),
   advertiseExternalAddr: optionalAddress(
-    "address of --external-port for clients outside the network",
+    "address advertised to --external-port clients outside the network",
     "none",
   ),
   advertiseKafkaAddr: optionalAddress(
-    "address of --kafka-port for Kafka clients",
+    "address advertised to Kafka clients on --kafka-port",
     "the gRPC host and the Kafka port",
   ),
   advertiseKafkaExternalAddr: optionalAddress(
-    "address of --kafka-external-port for Kafka clients outside the network",
+    "address advertised to --kafka-external-port clients outside the network",
     "none",
   ),
   startJoinAddrs: {
@@ -420,7 +419,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallbackText: "none",
   },
   fsync: choice(
-    "always: acknowledge a record after its fsync; relaxed: before it, for development only",
+    "always: fsync records before acknowledging them; relaxed: acknowledge first (development only)",
     ["always", "relaxed"],
     "always",
   ),
@@ -476,7 +475,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
       "older release; docs/upgrades.md lists the level of each release",
     schema: values.featureLevel,
     fallback: () => FEATURE_LEVEL_MAX,
-    fallbackText: "the highest level of this version",
+    fallbackText: "the highest level this version supports",
   },
   compactionInterval: {
     argument: "<duration>",

@@ -18,7 +18,7 @@ export function archiveSearchOf(
     if (state === "stopped" || archivedIndex === 0) {
       throw new ProglogError(
         "UNAVAILABLE",
-        problem ?? "this server has not claimed the archive yet",
+        problem ?? "this server has not started writing to the archive yet",
       );
     }
     await batches.search(directory.meta.clusterId, search);

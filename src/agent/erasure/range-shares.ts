@@ -51,7 +51,7 @@ export class RangeShares {
       quota.add(id === topicId || names.some((each) => isOwn(each)) ? OWN : "others", count);
     }
     if (quota.admits(OWN, more)) return;
-    const message = `this topic and its administrator's other topics share a quota of erased offset ranges. They already use ${quota.of(OWN)}, and ${more} more would exceed the quota. A range counts towards the quota as long as its records are stored: erase fewer, wider ranges, or wait until retention or compaction has removed records that were erased earlier`;
+    const message = `this topic and its administrator's other topics share a quota of erased offset ranges. Current usage is ${quota.of(OWN)}, and adding ${more} more would exceed the quota. A range counts towards the quota as long as its records are stored: erase fewer, wider ranges, or wait until retention or compaction has removed records that were erased earlier`;
     throw limitError("erased_ranges", message);
   }
 }

@@ -57,6 +57,7 @@ export class CommandSender {
 }
 
 function busy(): ProglogError {
-  const message = "too many commands are waiting for the leader: retry later, or call the leader";
+  const message =
+    "too many commands are waiting for the leader: retry later, or connect directly to the leader";
   return limitError("forwarded_commands", message, { notAppended: true });
 }

@@ -35,7 +35,7 @@ export function diskSpaceAdvice(
     // Do not suggest `--retention-total-bytes` if there is an archive. Another server may use tiered storage, and that
     // limit on the leader would also delete the old segments which that server keeps only in the archive.
     if (views.own.archive !== undefined) {
-      return "Enlarge the disk, or keep older records only in the archive with --local-bytes.";
+      return "Enlarge the disk, or set --local-bytes to offload older records to the archive.";
     }
     return mayReclaim
       ? "If this persists, enlarge the disk, or remove other files from it."

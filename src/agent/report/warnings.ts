@@ -66,8 +66,8 @@ const CLUSTER_WIDE_CODES: ReadonlySet<string> = new Set(["no-leader", "elections
 /** The files that a server reloads, keyed by the prefix of their metrics and log events. */
 const RELOADED: Readonly<Record<string, string>> = {
   policy: "ACL",
-  server_tls: "certificates for clients",
-  peer_tls: "certificates for other servers",
+  server_tls: "server TLS certificates",
+  peer_tls: "peer TLS certificates",
   kafka_users: "Kafka users file",
 };
 
@@ -255,21 +255,21 @@ function* diskWarnings(status: ClusterStatus, facts: ServerFacts, views: Views):
   if (orphanedFile !== undefined) {
     yield critical(
       "damage-hides-records",
-      `${orphanedFile} on ${name} contains intact records whose topic, partition or producer was created by a damaged entry. Merges and compaction are paused, so that these records are not deleted.`,
-      "Restore a backup from before the damage. Otherwise, merges and compaction will resume once retention deletes that file.",
+      `${orphanedFile} on ${name} contains intact records whose topic, partition or producer was defined in a log entry that is now damaged. Segment merges and compaction are paused, so that these records are not deleted.`,
+      "Restore a backup from before the damage. Otherwise, segment merges and compaction will resume once retention deletes that file.",
     );
   }
   if (facts.readings.sum("log_merge_proofs_failed_total") > 0) {
     yield critical(
       "merge-proof-failed",
       `${name} discarded a newly written segment or archive object that was missing a live record. No records were lost.`,
-      "The event log.merge-proof-failed or archive.merge-proof-failed names the first file and the offsets. Check the disk with proglog log verify; if that finds nothing, report a bug.",
+      "See the log.merge-proof-failed or archive.merge-proof-failed event for the first affected file and the offsets. Check the disk with proglog log verify; if that finds nothing, report a bug.",
     );
   }
   if (facts.config.fsync === "relaxed") {
     yield warning(
       "fsync-relaxed",
-      `${name} acknowledges records before they are on its disk, so a power failure can lose them.`,
+      `${name} acknowledges records before they are on its disk, so they can be lost in a power failure.`,
       "Remove --fsync relaxed, unless this is a test.",
     );
   }
@@ -300,7 +300,7 @@ function* listenerWarnings({ withoutListener }: ServerFacts): Warnings {
     if (missing.length === 0) continue;
     yield warning(
       "listeners-differ",
-      `Only some servers have --${flag}. It is missing on ${missing.join(", ")}, and clients of that port cannot work while such a server is the leader.`,
+      `Only some servers have --${flag} set. It is missing on ${missing.join(", ")}, so clients that use this port will fail whenever the leader is a server without it.`,
       "Configure the same listeners on all servers.",
     );
   }
@@ -320,11 +320,11 @@ function reclaimText(outlook: ReclaimOutlook | undefined): string {
   const deleted = `${size(bytes)} of deleted records`;
   if (obstacle === undefined) return `The server will reclaim ${deleted} when it needs the space.`;
   const reasons: Record<typeof obstacle, string> = {
-    "no-room": `rewriting their segments needs ${size(missingBytes, Math.ceil)} more free space`,
+    "no-room": `rewriting their segments requires ${size(missingBytes, Math.ceil)} more free space`,
     damaged: "their segments are damaged (see proglog log verify)",
-    held: "the archive or a backup has not copied them yet",
+    held: "they are still waiting to be archived or backed up",
     postponed: "their segments are in use, or the last attempt failed (see log.rewrite-failed)",
-    "whole-segments": "a log without topics frees only whole segments",
+    "whole-segments": "only whole segments can be deleted at the log's current feature level",
   };
   return `The server cannot reclaim ${deleted}, because ${reasons[obstacle]}.`;
 }
@@ -341,7 +341,7 @@ function* levelWarnings(status: ClusterStatus, { config, levelRejection }: Serve
   if (levelRejection === undefined || leader !== name) return;
   const cost =
     featureLevel < SPARSE_LEVEL
-      ? "removed records, idle producers or unsorted small batches continue to waste files, disk space and time"
+      ? "removed records, idle producers or unsorted small batches continue to take up extra files and disk space and to slow the server down"
       : "backlogs of small batches remain slow to read, idle producers continue to take up space, and produce() may not be idempotent";
   yield warning(
     "level-too-low",
@@ -356,7 +356,7 @@ function* tieringWarnings({ answeredBy: name, storage }: ClusterStatus, views: V
     yield critical(
       "cold-records-lost",
       `The archive has lost records from ${counted(lostSegments, "cold segment")} that ${name} does not store locally.`,
-      `Run proglog archive verify to identify the lost object, and restore it from a copy or an earlier version of the bucket. If you cannot, run proglog archive give-up. If verify does not report an object, an earlier restore skipped it, and this warning will remain until the start of the log moves past the lost records. ${KEEP_DISKS}`,
+      `Run proglog archive verify to identify the lost object, and restore it from a copy or an earlier version of the bucket. If you cannot, run proglog archive give-up. If verify does not report a lost object, the object was skipped by an earlier restore, and this warning will remain until the start of the log moves past the lost records. ${KEEP_DISKS}`,
     );
   }
   if (isAboveLimit(views.own)) {
@@ -483,7 +483,7 @@ function* fileWarnings(name: string, { readings, nowMs }: ServerFacts): Warnings
     yield critical(
       "certificate-untrusted",
       server === name
-        ? `${name} cannot verify its own certificate for connections between servers, so it may be unable to rejoin after a restart.`
+        ? `${name} cannot verify its own peer certificate, so it may be unable to rejoin after a restart.`
         : `${name} does not trust the certificate of ${server}, so the two servers cannot reconnect.`,
       "Before you restart any server, fix the certificate or the CA files. See the peer_tls.untrusted log event for the reason.",
     );
@@ -493,7 +493,7 @@ function* fileWarnings(name: string, { readings, nowMs }: ServerFacts): Warnings
     yield (files.endsWith("_tls") ? critical : warning)(
       "reload-failed",
       `${name} has rejected a change to its ${what} and is still using the previous version.`,
-      `The event ${files}.refused in its log names the file and the reason. The server cannot restart until that is fixed.`,
+      `See the ${files}.refused event in the server's log for the file and the reason. The server cannot restart until the file is fixed.`,
     );
   }
 }
@@ -552,7 +552,7 @@ function* archiveWarnings(
     yield warning(
       "archive-behind",
       `The archive is missing records from the last ${duration(lagMs)}.`,
-      "If it does not catch up, the connection to the store is too slow for the append rate.",
+      "If the archive does not catch up, the connection to the object store is too slow for the append rate.",
     );
   }
 }

@@ -220,5 +220,8 @@ class Thread implements JobRunner {
 }
 
 function threadEnded(jobName: string): ProglogError {
-  return new ProglogError("UNAVAILABLE", `the thread that ran ${jobName} has exited`);
+  return new ProglogError(
+    "UNAVAILABLE",
+    `the worker thread that was running ${jobName} has exited`,
+  );
 }

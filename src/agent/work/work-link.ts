@@ -43,7 +43,7 @@ const CHUNKED = 1;
 
 function busy(): ProglogError {
   const message =
-    "too many worker calls are waiting for the leader: retry later, or call the leader";
+    "too many worker calls are waiting for the leader: retry later, or connect directly to the leader";
   return limitError("consumer_calls", message, { notAppended: true });
 }
 
@@ -218,7 +218,7 @@ export class WorkReceiver {
     if (keptBytes > limits.forwardedWorkKeptBytesMax) {
       throw limitError(
         "read_memory",
-        "too many large records are waiting to be sent to this server: retry the call, or call the leader",
+        "too many large records are waiting to be sent to this server: retry the call, or connect directly to the leader",
       );
     }
     const cancelExpiry = this.#clock.after(baseLimits.forwardTimeoutMs, () =>

@@ -27,11 +27,11 @@ const ACCEPTS_SEVERAL_FIELD = 31;
 
 const SEVERAL: ElementLimit = {
   max: baseLimits.severalBatchesMax,
-  error: () => invalid(`a message has more than ${baseLimits.severalBatchesMax} requests`),
+  error: () => invalid(`the message contains more than ${baseLimits.severalBatchesMax} requests`),
 };
 const BATCHES: ElementLimit = {
   max: baseLimits.appendPartsMax,
-  error: () => invalid(`a message has more than ${baseLimits.appendPartsMax} batches`),
+  error: () => invalid(`the message contains more than ${baseLimits.appendPartsMax} batches`),
 };
 
 export interface ProduceBatchRequest extends RequestedTarget {

@@ -41,7 +41,7 @@ export function scanJson(bytes: Buffer, depthMax: number, name: string, marksMax
 /** Limits the number of values in a JSON document by counting its brackets and commas. */
 export function jsonLimit(name: string, max: number = limits.jsonMarksMax): ElementLimit {
   const error = (): ProglogError =>
-    invalid(`${name} has too many values, or a record with too many headers`);
+    invalid(`${name} contains too many values, or one of its records has too many headers`);
   return { max, error };
 }
 

@@ -11,7 +11,9 @@ import { lengthDelimitedSize, ProtoReader, ProtoWriter, varintFieldSize } from "
 const PARTS: ElementLimit = {
   max: limits.produceGroupMax,
   error: () =>
-    invalid(`the group has too many requests: at most ${limits.produceGroupMax} are allowed`),
+    invalid(
+      `the ProduceGroups message contains too many requests: at most ${limits.produceGroupMax} are allowed`,
+    ),
 };
 
 /** `Part` is a request or a result. */

@@ -93,7 +93,7 @@ export function checkChange(change: ScheduleChange): void {
   const bytes = recordBytes(record);
   const headers = record.headers?.length ?? 0;
   if (bytes > limits.delayedRecordBytesMax || headers > limits.delayedHeadersMax) {
-    const message = `a record with a delay or a dedupeId is limited to ${limits.delayedRecordBytesMax} bytes and ${limits.delayedHeadersMax} headers, but this record is ${bytes} bytes with a header count of ${headers}`;
+    const message = `a record with a delay or a dedupeId is limited to ${limits.delayedRecordBytesMax} bytes and ${limits.delayedHeadersMax} headers, but this record's size is ${bytes} bytes and its header count is ${headers}`;
     throw new ProglogError("RECORD_TOO_LARGE", message, { notAppended: true });
   }
   checkRecord(record);

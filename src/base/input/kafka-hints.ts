@@ -92,7 +92,7 @@ export const KAFKA_HINTS: KafkaHints = {
     {
       names: "remote.log.storage.system.enable log.local.retention.bytes",
       server: "local-bytes",
-      note: "which needs an archive",
+      note: "which requires an archive",
     },
     { names: "group.initial.rebalance.delay.ms", server: "kafka-group-delay" },
     { names: "group.min.session.timeout.ms", server: "kafka-session-timeout-min" },

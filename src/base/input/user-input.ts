@@ -31,7 +31,9 @@ const CONTROL = /\p{Cc}/u;
 export function pathAsMeant(typed: string, { home, exists }: FileLookups): string {
   // Do not include the value in the error message, because it may be a private key.
   if (typed.includes("-----BEGIN")) {
-    throw misconfigured("this is the text of a PEM file: pass its path instead");
+    throw misconfigured(
+      "the value looks like the contents of a PEM file: pass the file's path instead",
+    );
   }
   if (typed === "" || exists(typed)) return typed;
   const path = asMeant(typed);

@@ -70,7 +70,7 @@ export function validateBatchHeader(
   checkCounts(header);
   checkNumbers(header);
   // The log would mistake a header-only batch for one whose records were removed.
-  if (isEmptiedBatch(bytes)) throw corrupt("a batch has no bytes after its header");
+  if (isEmptiedBatch(bytes)) throw corrupt("a batch does not contain any data after its header");
   return header;
 }
 
@@ -110,7 +110,8 @@ function checkAttributes(attributes: number, isTransactional: boolean): void {
 
 function checkCounts(header: BatchHeader): void {
   const { recordCount, lastOffsetDelta } = header;
-  if (recordCount < 1) throw invalid(`a batch has ${recordCount} records; it needs at least one`);
+  if (recordCount < 1)
+    throw invalid(`a batch has ${recordCount} records; at least one is required`);
   if (recordCount !== lastOffsetDelta + 1) {
     throw corrupt(
       `a batch has ${recordCount} records, but the last offset delta is ${lastOffsetDelta}`,
@@ -133,7 +134,7 @@ function checkNumbers(header: BatchHeader): void {
   const stamped = producerId >= 0;
   if (stamped ? producerEpoch < 0 || baseSequence < 0 : producerId !== -1) {
     throw invalid(
-      `a batch has an invalid producer stamp (id ${producerId}, epoch ${producerEpoch}, sequence ${baseSequence})`,
+      `a batch has invalid producer metadata (id ${producerId}, epoch ${producerEpoch}, sequence ${baseSequence})`,
     );
   }
   if (!Number.isSafeInteger(producerId)) throw invalid("a batch has a producer id beyond 2^53");
