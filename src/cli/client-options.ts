@@ -165,7 +165,7 @@ export function topicOf(client: Client, { topic, partition }: TopicChoice, creat
 }
 
 export function partitionAlone(): ProglogError {
-  return invalid("--partition needs --topic");
+  return invalid("--partition requires --topic");
 }
 
 /** Rejects addresses that the client cannot use. */
@@ -255,7 +255,7 @@ export function byteSize(text: string): number {
 
 /** The values that `position` accepts, for help and errors. */
 export const POSITIONS =
-  "start, end, an offset, or a time like 2026-01-31 or 2026-01-31T12:00:00+02:00 (without a zone: UTC)";
+  "start, end, an offset, or a time like 2026-01-31 or 2026-01-31T12:00:00+02:00 (UTC by default)";
 
 /** Parses a position in a log. */
 export function position(text: string): Position {
@@ -269,9 +269,7 @@ export function position(text: string): Position {
 export function moment(text: string): number {
   const timeMs = parseMoment(text);
   if (timeMs !== undefined) return timeMs;
-  throw new InvalidArgumentError(
-    "Expected a time like 2026-01-31T12:00:00Z (without a zone: UTC).",
-  );
+  throw new InvalidArgumentError("Expected a time like 2026-01-31T12:00:00Z (UTC by default).");
 }
 
 const TLS_FLAGS: Readonly<Record<string, string>> = {
@@ -282,7 +280,7 @@ const TLS_FLAGS: Readonly<Record<string, string>> = {
   "--tls-server-name <name>":
     "name in the server's certificate, if it differs from the address (default: PROGLOG_TLS_SERVER_NAME)",
   "--username <name>":
-    "user, for servers that accept passwords; enables TLS (default: PROGLOG_USERNAME)",
+    "username for password authentication; enables TLS (default: PROGLOG_USERNAME)",
   "--password-file <file>":
     "file containing the password (default: the password in PROGLOG_PASSWORD)",
 };

@@ -27,14 +27,17 @@ export function addDelayOptions(command: Command): void {
   add("--at <time>", "append the records at this time (UTC unless a zone is specified)", [
     "cron",
   ]).argParser(moment);
-  add("--cron <fields>", 'append the record on this cron schedule, like "0 9 * * MON"; needs --id');
-  add("--time-zone <name>", "for --cron, like Europe/Berlin (default: UTC)");
+  add(
+    "--cron <fields>",
+    'append the record on this cron schedule, like "0 9 * * MON"; requires --id',
+  );
+  add("--time-zone <name>", "time zone for --cron, like Europe/Berlin (default: UTC)");
   add(
     "--overlap <rule>",
     "for --cron: skip an occurrence while a group has not finished the previous one",
   ).choices(["skip"]);
-  add("--id <text>", "replace the pending record with this id; proglog topic cancel removes it");
-  add("--dedupe-id <text>", "drop the record if this id was used within the window");
+  add("--id <text>", "id for proglog topic cancel; replaces any pending record with the same id");
+  add("--dedupe-id <text>", "drop the record if this id was used within --dedupe-window");
   add("--dedupe-window <duration>", "deduplication window for --dedupe-id (default: 1h)").argParser(
     withUnit,
   );
@@ -44,12 +47,13 @@ export function addDelayOptions(command: Command): void {
 export function scheduleOf(choice: DelayChoice): ScheduleOptions | undefined {
   const { delay: delayMs, at, cron, timeZone, id, dedupeId, dedupeWindow: dedupeMs } = choice;
   const time = delayMs ?? at ?? cron;
-  if (id !== undefined && time === undefined) throw invalid("--id needs --delay, --at or --cron");
-  if (timeZone !== undefined && cron === undefined) throw invalid("--time-zone needs --cron");
+  if (id !== undefined && time === undefined)
+    throw invalid("--id requires --delay, --at or --cron");
+  if (timeZone !== undefined && cron === undefined) throw invalid("--time-zone requires --cron");
   const { overlap } = choice;
-  if (overlap !== undefined && cron === undefined) throw invalid("--overlap needs --cron");
+  if (overlap !== undefined && cron === undefined) throw invalid("--overlap requires --cron");
   if (dedupeMs !== undefined && dedupeId === undefined) {
-    throw invalid("--dedupe-window needs --dedupe-id");
+    throw invalid("--dedupe-window requires --dedupe-id");
   }
   if ((time ?? dedupeId) === undefined) return undefined;
   return { delayMs, at, cron, timeZone, overlap, id, dedupeId, dedupeMs };

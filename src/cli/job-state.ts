@@ -26,7 +26,10 @@ export function addJobCommand(command: Command, run: Run): void {
       wholeNumber(0, UINT32_MAX),
     )
     .requiredOption("--offset <offset>", "offset of the record", wholeNumber(0))
-    .option("--wait", "wait until the job is finished, dead or unknown, for at most --timeout")
+    .option(
+      "--wait",
+      "wait up to --timeout for the job's state to become finished, dead or unknown",
+    )
     .addHelpText(
       "after",
       "\nThe state is waiting, active, retrying, finished, dead or unknown. The exit code is 0 for all of them.",

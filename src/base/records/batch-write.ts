@@ -265,7 +265,7 @@ function checkStamp(stamp: ProducerStamp): void {
     isWithin(sequence, INT32_MAX);
   if (fits) return;
   throw invalid(
-    `the producer stamp (id ${id}, epoch ${epoch}, sequence ${sequence}) is out of range`,
+    `the producer metadata (id ${id}, epoch ${epoch}, sequence ${sequence}) is out of range`,
   );
 }
 

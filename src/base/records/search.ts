@@ -144,7 +144,7 @@ export function searchQueryOf(given: Optional<SearchQuery>): SearchQuery {
     throw invalid('"text" has an unpaired surrogate: it was cut in the middle of a character');
   }
   if (typeof ignoreCase !== "boolean" || typeof newestFirst !== "boolean") {
-    throw invalid("the options for ignoring case and for newest-first order must be true or false");
+    throw invalid("the ignore-case and newest-first options must be true or false");
   }
   if (!isListOf(fields, (one) => SEARCH_FIELDS.includes(one as SearchField), 3)) {
     throw invalid(`"fields" must be an array of one or more of ${SEARCH_FIELDS.join(", ")}`);

@@ -38,10 +38,11 @@ const REMEDIES = {
     "Reuse Node clients, or have each write to fewer partitions: beyond this limit, produce() is not idempotent. Idle clients expire only at feature level 7 or higher.",
   transactional_ids:
     "Make the application reuse its transactional ids. Evicted ids are logged in the limit.reached event.",
-  open_transactions: "End transactions sooner: proglog transaction list shows the oldest.",
+  open_transactions:
+    "Commit or abort transactions sooner: proglog transaction list shows the oldest.",
   group_offsets: DELETE_GROUPS as string,
   group_members: "Stop consumers that are not needed, or delete groups with proglog group delete.",
-  group_size: "Split the group, or give it fewer members, fewer topics or less metadata.",
+  group_size: "Split the group, or reduce its member count, topic count or metadata size.",
   consumer_groups: DELETE_GROUPS as string,
   consumer_partitions: DELETE_GROUPS as string,
   consumer_letters:

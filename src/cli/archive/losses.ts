@@ -21,7 +21,7 @@ export function* lossLines(report: LossReport): Generator<string> {
   const states = ranges.filter(({ isInternal, kind }) => isInternal && kind === "lost");
   for (const topic of new Set(states.map((range) => range.topic))) {
     yield (
-      `${topic} stores ${internalContentOf(topic).what} and is unusable with records missing. ` +
+      `${topic} stores ${internalContentOf(topic).what} and is unusable because some of its records are missing. ` +
       `${guessed === undefined ? "Recover the lost archive object, or delete" : "Delete"} the whole topic: ` +
       `start the server and run "proglog topic delete ${topic} --force"`
     );
@@ -30,9 +30,9 @@ export function* lossLines(report: LossReport): Generator<string> {
     }
   }
   if (guessed === undefined) return;
-  yield "the last pack (archive object) is lost, so partitions with no later records will skip as many offsets as that pack could have held";
-  yield "any deletions and any changes to topics, schemas, groups or delayed records in the lost pack have been rolled back: apply them again";
-  yield "this cluster will not use the lost pack, even if you recover it later";
+  yield "the last archive object is lost, so partitions with no later records will skip as many offsets as that object could have held";
+  yield "any deletions and any changes to topics, schemas, groups or delayed records in the lost archive object have been rolled back: apply them again";
+  yield "this cluster will not use the lost archive object, even if you recover it later";
   for (const name of guessed.renamedTopics) {
     yield `a topic's name and settings were lost: its later records were restored to the topic ${name}`;
   }

@@ -21,7 +21,7 @@ const NOT_NOTICED =
 export function defineGiveUp(parent: Command, run: Run): void {
   const command = subcommandsOf<GiveUpOptions>(parent, run)(
     "give-up",
-    "list tiered records missing from the archive and all servers, and optionally give them up",
+    "list tiered records missing from the archive and all servers, and optionally accept their loss",
     giveUp,
   )
     .option(
@@ -32,8 +32,8 @@ export function defineGiveUp(parent: Command, run: Run): void {
     .option("--archive-is-gone", "proceed even if the leader cannot find its archive at all")
     .addHelpText(
       "after",
-      "\nWithout --confirm, nothing is changed. Afterwards, reads of these records fail with DATA_LOSS, even if\n" +
-        "their archive file is recovered. Archiving, eviction and backups then resume.",
+      "\nWithout --confirm, nothing is changed. Once you confirm, reads of these records will fail with DATA_LOSS, even if\n" +
+        "their archive file is recovered. Archiving, eviction and backups will then resume.",
     );
   // The default timeout is long, because the leader reads the surviving entries of each affected segment.
   const timeoutSeconds = apiLimits.erasureTimeoutMs / 1_000;
@@ -81,7 +81,7 @@ function* warningsOf(loss: Loss): Generator<string> {
     if (!isInternalName(topic)) continue;
     const { what } = internalContentOf(topic);
     yield givenUp
-      ? `${topic} stores ${what} and is unusable with records missing: run "proglog topic delete ${topic} --force", then recreate the ${what}`
+      ? `${topic} stores ${what} and is unusable because some of its records are missing: run "proglog topic delete ${topic} --force", then recreate the ${what}`
       : `${topic} stores ${what}, and you will have to delete all of them if you proceed. A server that has been in the cluster longer may still have the lost records: ` +
         'make it the leader with "proglog cluster transfer-leader", and run this command again';
   }

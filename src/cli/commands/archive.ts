@@ -133,7 +133,7 @@ function print(
     const why =
       kind === "backup"
         ? "the last backup is still running, or was interrupted"
-        : "the leader has not caught up";
+        : "the leader has not uploaded them yet";
     notice(context, `the newest entries are missing from the archive: ${why}`);
   } else if (end !== undefined && restorable.at(-1)?.last.index !== end.index) {
     notice(

@@ -67,13 +67,15 @@ export function define(command: Command, run: Run): void {
 async function backUp(context: Context, location: string, options: BackupOptions): Promise<void> {
   const isTar = storeKind(location) === "tar";
   if (isTar && options.retention !== undefined) {
-    throw invalid("--retention needs a directory or S3, because a tar file holds only one backup");
+    throw invalid(
+      "--retention requires a directory or S3 destination, because a tar file holds only one backup",
+    );
   }
   const isEncrypted =
     (options.archiveEncryption ?? "default") !== "default" || options.archiveKmsKey !== undefined;
   if (isEncrypted && storeKind(location) !== "s3") {
     const message =
-      "--archive-encryption and --archive-kms-key need s3://BUCKET/PREFIX: directories and tar files are not encrypted";
+      "--archive-encryption and --archive-kms-key require an s3://BUCKET/PREFIX destination: directories and tar files are not encrypted";
     throw invalid(message);
   }
   if (location === "-" && context.out.isTerminal) {

@@ -45,7 +45,10 @@ export function define(command: Command, run: Run): void {
     )
     .option("--size <bytes>", "value size per record, such as 100 or 1KiB", byteSize, 100)
     .option("--json", "print one JSON object for each line of the table")
-    .addHelpText("after", "\nThe records are appended to the log and are not deleted afterwards.")
+    .addHelpText(
+      "after",
+      "\nThe records are appended to the default topic and are not deleted afterwards.",
+    )
     .action((options: BenchOptions) => run(options, (context) => bench(context, options)));
 }
 

@@ -111,7 +111,9 @@ function folderOf({ env }: Context, { dir }: CertsOptions): string {
   const folder = dir === undefined ? pathVariable(env, "CONFIG_DIR") : typedPath(dir, "--dir");
   if (folder !== undefined && folder !== "") return folder;
   if (homedir() === "") {
-    throw misconfigured("this user has no home directory for the files: set --dir");
+    throw misconfigured(
+      "this user has no home directory in which to store the certificates: set --dir",
+    );
   }
   return path.join(homedir(), ".proglog");
 }

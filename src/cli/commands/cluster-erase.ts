@@ -34,7 +34,7 @@ export function defineErase(parent: Command, run: Run): void {
     },
   )
     .argument("[offset]", "offset of the record", wholeNumber(0))
-    .argument("[end]", "first offset after the records to erase", wholeNumber(1))
+    .argument("[end]", "end of the offset range to erase (exclusive)", wholeNumber(1))
     .option("-k, --key <text>", "erase this key in all partitions, including its dead letters")
     .addOption(new Option("--key-base64 <bytes>", "like --key, for a binary key").conflicts("key"))
     .hook("preAction", checkChoice)
@@ -42,7 +42,7 @@ export function defineErase(parent: Command, run: Run): void {
       "after",
       "\nThe records keep their offsets and timestamps. Their content becomes unreadable and is purged from the\n" +
         "servers' disks and the archive later, usually within ten minutes. `proglog topic list` and the\n" +
-        "metric proglog_log_pending_erasures show what is left. Mirrors, exports and tar files keep the content.\n" +
+        "metric proglog_log_pending_erasures show the progress. Mirrors, exports and tar files are not purged.\n" +
         "If the command fails, run it again.",
     );
   addPartitionOptions(command);

@@ -41,7 +41,7 @@ export function define(command: Command, run: Run): void {
     "after",
     "\n--address can be any server in the cluster; changes are forwarded to the leader.\n" +
       "With an ACL, these commands need the administer permission. For retention, delete-before and\n" +
-      "erase, administer on the topic is enough.",
+      "erase, that permission is required only on the topic.",
   );
   const addCommand = subcommandsOf<ClusterOptions>(command, run);
 
@@ -132,8 +132,8 @@ function defineRecover(command: Command, run: Run): void {
     )
     .addHelpText(
       "after",
-      "\nThis command changes the data directory of a stopped server and connects to no server. Run it on\n" +
-        "the machine of that server, and only if the cluster has permanently lost its quorum.",
+      "\nThis command changes the data directory of a stopped server and works offline. Run it on\n" +
+        "that server's machine, and only if the cluster has permanently lost its quorum.",
     )
     .option("--yes", "accept the loss of any acknowledged records that this server does not have")
     .option("--json", "print one JSON object")

@@ -5,10 +5,10 @@ import type { Run } from "../run.ts";
 
 export function define(command: Command, run: Run): void {
   command
-    .addArgument(new Argument("<shell>", "shell that runs the script").choices(SHELLS))
+    .addArgument(new Argument("<shell>", "shell to generate the script for").choices(SHELLS))
     .addHelpText(
       "after",
-      "\nTo load it in every shell, add this line:\n" +
+      "\nTo enable completion in every session, add this line:\n" +
         '  bash, in ~/.bashrc:                     eval "$(proglog completion bash)"\n' +
         '  zsh, in ~/.zshrc after compinit:        eval "$(proglog completion zsh)"\n' +
         "  fish, in ~/.config/fish/config.fish:    proglog completion fish | source",

@@ -86,7 +86,7 @@ export function define(command: Command, run: Run): void {
     .addOption(
       new Option(
         "--order <order>",
-        "with --group: ordering guarantee; must match the group's (default: partition)",
+        "with --group: ordering mode; must match the group's mode (default: partition)",
       ).choices(["partition", "key", "none"]),
     )
     .option(
@@ -100,7 +100,7 @@ export function define(command: Command, run: Run): void {
       wholeNumber(1),
     )
     .addOption(
-      new Option("--from <position>", `first record of each partition: ${POSITIONS}`)
+      new Option("--from <position>", `where to start in each partition: ${POSITIONS}`)
         .argParser(position)
         .default("start"),
     )
@@ -175,22 +175,23 @@ function conflictOfSearch(options: ConsumeOptions): string | undefined {
       "a group must process every record, so it cannot filter them: remove --search"
     );
   }
-  if (options.in !== undefined) return "--in needs --search";
-  return options.ignoreCase === true ? "--ignore-case needs --search" : undefined;
+  if (options.in !== undefined) return "--in requires --search";
+  return options.ignoreCase === true ? "--ignore-case requires --search" : undefined;
 }
 
 function conflictOfGroup(options: ConsumeOptions): string | undefined {
   const { group, order, partition, last, stale } = options;
   if (group === undefined && (options.ratePerSecond ?? options.groupConcurrency) !== undefined) {
-    return "--rate-per-second and --group-concurrency need --group";
+    return "--rate-per-second and --group-concurrency require --group";
   }
-  if (group === undefined) return order === undefined ? undefined : "--order needs --group";
+  if (group === undefined) return order === undefined ? undefined : "--order requires --group";
   if (typeof partition === "number") return "a group reads all partitions: remove --partition";
-  if (options.decode === true) return "a group gets records as they are stored: remove --decode";
+  if (options.decode === true)
+    return "records cannot be decoded when consuming with --group: remove --decode";
   if (last !== undefined) {
-    return "a group continues from its stored position: remove --last, or move it with proglog group reset";
+    return "a group continues from its stored position: remove --last, or change the position with proglog group reset";
   }
-  return stale === true ? "a group gets its records from the leader: remove --stale" : undefined;
+  return stale === true ? "a group always reads from the leader: remove --stale" : undefined;
 }
 
 /**
@@ -263,7 +264,7 @@ async function onePartition(
     await warnOfWait(context, log, from);
   }
   if (topic !== undefined && partition === undefined) {
-    const remedy = "--partition all reads the whole topic";
+    const remedy = "use --partition all to read the whole topic";
     await noticeOfPartitions(context, client, topic, remedy);
   }
   const at = (start: Position): Source => ({
@@ -329,7 +330,8 @@ async function noticeOfWait(context: Context, log: Source["log"]): Promise<void>
   // Ignore server errors here, because the read itself reports them.
   const offsets = await log.offsets({ signal: context.signal }).catch(() => []);
   if ([offsets].flat().some(({ stable }) => stable !== undefined)) {
-    const result = "waiting for it to end. --stale prints only the records before it";
+    const result =
+      "waiting for it to end. Use --stale to print only the records before the transaction";
     notice(context, `${log.name} has an open transaction: ${result}`);
   }
 }
@@ -352,7 +354,7 @@ async function explained(client: Client, caught: unknown, signal: AbortSignal): 
   const { servers } = await client.servers({ signal }).catch(() => ({ servers: undefined }));
   if (servers === undefined || servers.some(({ isLeader }) => isLeader)) return caught;
   const message =
-    "no leader is known, so the end of the log is unknown: --stale prints the records that the server has";
+    "no leader is known, so the end of the log is unknown: use --stale to read the server's local copy";
   const { code, details } = error;
   return new ProglogError(code, message, { cause: error, details });
 }

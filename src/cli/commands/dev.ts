@@ -66,7 +66,7 @@ export function define(command: Command, run: Run): void {
           });
           if (config.dataDir === throwAway) {
             context.terminal.say(
-              `the data in ${throwAway} is deleted on exit; to keep it, set --data-dir`,
+              `the data in ${throwAway} will be deleted on exit; to keep it, set --data-dir`,
             );
           }
           warnOfUnusedData(context, config.dataDir, count);

@@ -42,7 +42,7 @@ const GROUP_HEADINGS = [
 const RESET_HEADINGS = ["topic", "partition", "old offset", "new offset"];
 const ONLY_TOPIC = "the group's topic (optional if it has only one)";
 const NEEDS_UPGRADE =
-  "needs release 0.4 or later on all servers. Using it prevents a downgrade to 0.3.";
+  "requires release 0.4 or later on all servers. Using it prevents a downgrade to 0.3.";
 const ALL_LETTERS: readonly GroupRange[] = [{ from: 0, to: Number.MAX_SAFE_INTEGER }];
 
 interface GroupOptions extends ClientOptions, PartitionsChoice {
@@ -62,7 +62,7 @@ export function define(command: Command, run: Run): void {
     "after",
     "\n--address can be any server in the cluster; requests are forwarded to the leader.\n" +
       "With an ACL, these commands need the consume permission on each of the group's topics, or\n" +
-      "administer on the default topic. For list and describe, monitor is enough.",
+      "administer on the default topic. For list and describe, the monitor permission is enough.",
   );
   const addCommand = subcommandsOf<GroupOptions>(command, run);
   const addNamed: typeof addCommand = (...definition) =>
@@ -70,7 +70,7 @@ export function define(command: Command, run: Run): void {
 
   addCommand("list", "list proglog and Kafka consumer groups, with their lag", list).argument(
     "[prefix]",
-    "only groups whose names begin with this",
+    "list only groups with this name prefix",
   );
   addNamed(
     "describe",
@@ -124,7 +124,7 @@ export function define(command: Command, run: Run): void {
   withRecord(
     addNamed(
       "skip",
-      "move a key's first unfinished record to the DLQ, so that later ones continue",
+      "move a key's first unfinished record to the DLQ, to unblock its later records",
       skip,
     ),
     { isRequired: true },
@@ -155,7 +155,7 @@ function withRecord(command: Command, { isRequired }: { isRequired: boolean }): 
     .addOption(topicOption(ONLY_TOPIC))
     .option(
       "-p, --partition <number>",
-      "partition of the record (default: the only one)",
+      "partition of the record (optional if the topic has only one)",
       wholeNumber(0, UINT32_MAX),
     )
     .addOption(
@@ -212,7 +212,7 @@ async function whileSearching<T>({ terminal }: OperatorContext, ask: () => Promi
     } catch (error) {
       const reached = error instanceof ProglogError ? error.details["reached"] : undefined;
       if (reached === undefined || reached === last) throw error;
-      terminal.say(`the search by time has reached ${reached}`);
+      terminal.say(`still looking up offsets by timestamp; the search has reached ${reached}`);
       last = reached;
     }
   }
@@ -231,7 +231,7 @@ async function reset(
   const rows = partitions.map(({ partition, oldOffset, newOffset }) => [
     ...[topic, String(partition), shown(oldOffset), String(newOffset)],
   ]);
-  const newOrder = order === undefined ? "" : `\n\nthe order is now ${order}`;
+  const newOrder = order === undefined ? "" : `\n\nthe ordering mode is now ${order}`;
   context.print({ group, topic, partitions, order }, table([RESET_HEADINGS, ...rows]) + newOrder);
 }
 
@@ -365,7 +365,7 @@ async function list(context: OperatorContext, _options: GroupOptions, prefix = "
     after = page.groups.at(-1)?.name;
   }
   if (json) return;
-  const condition = prefix === "" ? "" : ` that begin with ${printable(prefix)}`;
+  const condition = prefix === "" ? "" : ` whose names begin with ${printable(prefix)}`;
   out.line(rows.length === 1 ? `there are no consumer groups${condition}` : table(rows));
 }
 

@@ -12,10 +12,10 @@ import type { CommonOptions, Context, Run } from "../run.ts";
 export function define(command: Command, run: Run): void {
   command
     .argument("<name>", "username in the ACL")
-    .option("--json", "print the line as a JSON object")
+    .option("--json", "print the credentials line as a JSON object")
     .addHelpText(
       "after",
-      "\nEnter the password at the prompt, or pipe it to standard input. Add the line to --kafka-users-file:\n" +
+      "\nEnter the password at the prompt, or pipe it to standard input. Add the output to --kafka-users-file:\n" +
         "  proglog kafka-user reports >> kafka-users",
     )
     .action((name: string, options: CommonOptions) =>

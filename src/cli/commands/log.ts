@@ -71,12 +71,12 @@ function defineExport(command: Command, run: Run): void {
     .addOption(
       new Option(
         "--from <position>",
-        `first record of each partition: ${POSITIONS} (default: start)`,
+        `where to start in each partition: ${POSITIONS} (default: start)`,
       ).argParser(position),
     )
     .addOption(exportFormatOption())
     .addOption(
-      addressOption("read a running cluster instead of a directory; RPC addresses of its servers"),
+      addressOption("RPC addresses of a running cluster to export from, instead of a directory"),
     )
     .addOption(timeoutOption())
     .option("--json", "print errors as JSON")
@@ -96,9 +96,9 @@ function defineImport(command: Command, run: Run): void {
     .description("append exported records from a file or from standard input")
     .option(
       "--data-dir <directory>",
-      "append to a new data directory, or that of a stopped standalone server",
+      "data directory to import into; must be new or belong to a stopped standalone server",
     )
-    .addOption(addressOption("append to a running cluster; RPC addresses of its servers"))
+    .addOption(addressOption("RPC addresses of a running cluster to import into"))
     .addOption(
       topicOption(
         "target topic, created if missing; for an --all-topics export, import only this topic (default: the exported topics, or the default topic)",

@@ -48,7 +48,7 @@ export function define(command: Command, run: Run): void {
   addTlsOptions(command);
   addTopicArgument(command);
   command
-    .addOption(partitionsOption("copy only this partition, counted from 0 (default: all)"))
+    .addOption(partitionsOption("copy only this partition, numbered from 0 (default: all)"))
     .requiredOption(
       "--from <host:port,…>",
       "RPC addresses of one or more servers in the source cluster",
@@ -133,7 +133,7 @@ async function mirrorPartition(
   const { topic = DEFAULT_TOPIC, shift: [shift = 0, ...others] = [], untilEnd = false } = options;
   if (others.length > 0) {
     throw invalid(
-      "--shift has several offsets, but only one partition is mirrored: specify one offset",
+      "--shift lists several offsets, but only one partition is being mirrored: specify one offset",
     );
   }
   const partition = typeof options.partition === "number" ? options.partition : 0;

@@ -273,7 +273,7 @@ function readerOf(context: Context, format: Format, keySeparator: string | undef
     const at = Buffer.from(line.buffer, line.byteOffset, line.length).indexOf(separator);
     if (at < 0) {
       warn(
-        `${where} has no key separator, so all of it is used as the value. This warning is not repeated`,
+        `${where} has no key separator, so the entire text will be used as the value. This warning will not be repeated`,
       );
       return { value: decode(line, where) };
     }

@@ -29,7 +29,10 @@ export function define(command: Command, run: Run): void {
     )
     .option("--records <number>", "number of records to append and read back", wholeNumber(1), 10)
     .option("--json", "print one JSON object for each server")
-    .addHelpText("after", "\nThe records are appended to the log and are not deleted afterwards.")
+    .addHelpText(
+      "after",
+      "\nThe records are appended to the default topic and are not deleted afterwards.",
+    )
     .action((options: SmokeOptions) => run(options, (context) => smoke(context, options)));
 }
 

@@ -191,7 +191,7 @@ export function define(command: Command, run: Run): void {
         `erased records: the data in ${ranges} may still be on disk or, with tiered storage, in the archive`,
       );
     }
-  }).argument("[prefix]", "only topics whose names begin with this prefix");
+  }).argument("[prefix]", "list only topics with this name prefix");
 }
 
 function addSettings(command: Command, partitions: string): void {

@@ -26,13 +26,13 @@ export function define(command: Command, run: Run): void {
   );
   const add = subcommandsOf<TransactionOptions>(command, run);
   add("list", "list open transactions, oldest first", list).addOption(
-    topicOption("only transactions with records in this topic"),
+    topicOption("list only transactions with records in this topic"),
   );
   add("abort", "abort an open transaction, and fence its producer", abort)
     .argument("<id>", "transactional id")
     .option(
       "--first-index <index>",
-      "abort only the transaction with this first index, not a later one",
+      "abort only if the transaction starts at this log index (see transaction list)",
       wholeNumber(1),
     );
 }

@@ -27,7 +27,7 @@ export function watchSchemas(
           "run proglog schema export on the source and proglog schema import on the target, and repeat this for each new schema version";
         notice(
           context,
-          `mirror does not copy schemas, ${risk}. The source has ${namesInWords(subjects)}: ${remedy}`,
+          `mirror does not copy schemas, ${risk}. The source has schemas registered under ${namesInWords(subjects)}: ${remedy}`,
         );
         return;
       }

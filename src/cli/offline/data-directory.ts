@@ -116,7 +116,7 @@ export interface TopicGap {
 function fateOf({ isGivenUp, isRemovedByLeader }: TopicGap): string {
   if (isGivenUp) return "were given up";
   return isRemovedByLeader
-    ? "are missing: the leader had removed them while this server was catching up"
+    ? "are missing: the leader removed them while this server was catching up"
     : "are lost";
 }
 

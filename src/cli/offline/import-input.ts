@@ -134,7 +134,7 @@ function firstItemBytes(bytes: Buffer): number {
   if (size > baseLimits.largeBatchBytesMax || size <= 12) {
     throw new ProglogError(
       "CORRUPT_BATCH",
-      `a batch has an impossible size, ${size} bytes: the input is not from log export --format batches`,
+      `a batch has an impossible size (${size} bytes): the input was not produced by log export --format batches`,
     );
   }
   return size;

@@ -106,7 +106,7 @@ export class ImportRouter {
     }
     if (this.#state === "nothing") {
       if (this.#choice.partition === ALL_PARTITIONS) throw malformed("it is empty");
-      notice(this.#context, "the input has no records");
+      notice(this.#context, "the input does not contain any records");
     }
     if (this.#renumbered.size === 0) return;
     const names = namesInWords([...this.#renumbered]);

@@ -256,6 +256,6 @@ function rejectShared({ directory, log }: OfflineLog, dataDir: string): void {
   if (others.length === 0) return;
   const names = others.map(({ name }) => name).toSorted();
   throw misconfigured(
-    `the log in ${dataDir} is shared with ${names.join(", ")}: use --address to import through one of the servers`,
+    `the log in ${dataDir} is replicated to ${names.join(", ")}: use --address to import through one of the servers`,
   );
 }

@@ -61,11 +61,11 @@ async function openSource(
   }
   if (directory !== undefined || address === undefined) {
     const text =
-      "the export needs exactly one source: specify either a data directory or --address";
+      "the export requires exactly one source: specify either a data directory or --address";
     throw misconfigured(text);
   }
   if (format === "batches") {
-    throw misconfigured("--format batches needs a data directory");
+    throw misconfigured("--format batches requires a data directory");
   }
   return new ClusterSource(context, connectTo(context, options));
 }
@@ -189,5 +189,5 @@ function whyLeftOut(name: string): string {
   if (name === SCHEMAS_TOPIC) return "copy the schemas with proglog schema export";
   return sourceIdOfDelayed(name) === undefined
     ? "consumer group offsets are valid only in the source cluster"
-    : "only backups and archives include pending records, schedules and dedupeIds";
+    : "only backups and archives include delayed records, schedules and dedupeIds";
 }
