@@ -69,7 +69,7 @@ export function memoryProblems(): string[] {
   }
   if (settingBytes < Infinity && settingBytes > limitBytes) {
     problems.push(
-      `memory-limit is ${inMiB(settingBytes)} MiB, but the container or machine has only ${limit}, which the server uses instead: lower or remove the setting`,
+      `memory-limit is ${inMiB(settingBytes)} MiB, but the container or machine has only ${limit}, so the server is using that as its limit: lower or remove the setting`,
     );
   }
   if (heapBytes > TOLERATED_HEAP_FRACTION * limitBytes) {

@@ -94,7 +94,9 @@ export function ResetDialog(
       to: positions[target],
       signal,
     });
-    toast(`The group was reset in ${plural(partitions.length, "partition")} of ${topic}.`);
+    toast(
+      `The group’s offsets were reset for ${plural(partitions.length, "partition")} of ${topic}.`,
+    );
   };
   const chooseTopic = (name: string): void => {
     setTopic(name);

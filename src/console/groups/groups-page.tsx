@@ -90,7 +90,7 @@ export function GroupsPage(): VNode {
             <Empty
               icon="search"
               title="No groups"
-              text={`No name contains “${printable(filter)}”.`}
+              text={`No group names contain “${printable(filter)}”.`}
             />
           ) : (
             <Empty

@@ -28,7 +28,7 @@ const LISTS = {
   },
   postponed: {
     title: "Postponed records",
-    note: "Their handlers asked for a later redelivery.",
+    note: "Handlers asked for these records to be redelivered later.",
   },
 } as const;
 

@@ -32,7 +32,7 @@ async function download(topic: string, items: readonly Item[]): Promise<void> {
   const bytes = oldestFirst.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   if (bytes > limits.downloadBytesMax) {
     throw invalid(
-      `these records exceed the download limit of ${formatBytes(limits.downloadBytesMax)}: show fewer, or use proglog log export`,
+      `these records exceed the download limit of ${formatBytes(limits.downloadBytesMax)}: display fewer records, or use proglog log export`,
     );
   }
   const lines: string[] = [];

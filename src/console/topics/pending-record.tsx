@@ -160,7 +160,7 @@ function ReleaseDialog({ topic, id, isSchedule, onClose }: DialogProps): VNode {
         The record with the id <code class="literal">{printable(id)}</code> will be appended to{" "}
         {topic}.
         {isSchedule &&
-          " If the schedule skips overlapping runs, that also applies to this run. Later runs will occur at the usual times."}
+          " If the schedule does not allow overlapping runs, this run will be skipped unless the previous one has finished. Later runs will occur at the usual times."}
       </p>
     </FormDialog>
   );

@@ -58,7 +58,7 @@ export function SubjectsPage(): VNode {
             <Empty
               icon="search"
               title="No schemas"
-              text={`No name contains “${printable(filter)}”.`}
+              text={`No subject names contain “${printable(filter)}”.`}
             />
           ) : (
             <Empty

@@ -270,7 +270,7 @@ export function Compaction({ topic }: { readonly topic: TopicInfo }): VNode | nu
   );
   if (rows.length === 0) return null;
   return (
-    <Card title="Compaction" note="Each round keeps only the latest record for each key.">
+    <Card title="Compaction" note="Compaction keeps only the latest record for each key.">
       <Table label="Compaction" columns={COMPACTION_COLUMNS} rows={rows} />
     </Card>
   );

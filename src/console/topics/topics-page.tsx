@@ -161,7 +161,7 @@ export function TopicsPage(): VNode {
                   ? `${plural(hidden, "internal topic")} hidden.`
                   : filter === ""
                     ? "You do not have access to any topic."
-                    : `No name contains “${printable(filter)}”.`
+                    : `No topic names contain “${printable(filter)}”.`
               }
             />
           ) : (

@@ -235,10 +235,10 @@ export class ConsumerSource implements GroupSource {
       (each) => each.redriven === redriven && each.offset === offset,
     );
     if (lane !== undefined && other === undefined) return lane.partition;
-    const where = lane === undefined ? "none" : "several";
+    const [verb, where] = lane === undefined ? ["does not have", "any"] : ["has", "several"];
     throw unsuitable(
       key.group,
-      `has a stuck key at offset ${offset} in ${where} of the ${count} partitions of ${topic}: see proglog group describe, and specify the partition with --partition`,
+      `${verb} a stuck key at offset ${offset} in ${where} of the ${count} partitions of ${topic}: see proglog group describe, and specify the partition with --partition`,
     );
   }
 

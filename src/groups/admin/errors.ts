@@ -74,7 +74,7 @@ export function notReading(name: string, topic: string, topics: readonly string[
 
 export function searchTooLong(topic: string, partition: number): ProglogError {
   const reached = `partition ${partition} of ${topic}`;
-  const text = `the timestamp search timed out at ${reached}, and no offset was changed: try again, or reset one partition at a time`;
+  const text = `the timestamp search timed out at ${reached}, so the group's offsets were not changed: try again, or reset one partition at a time`;
   return new ProglogError("DEADLINE_EXCEEDED", text, { notAppended: true, details: { reached } });
 }
 

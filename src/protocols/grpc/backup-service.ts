@@ -117,7 +117,7 @@ export class BackupService {
 function checkClient(level: number, clientLevelMax = 0): void {
   if (level < SPARSE_LEVEL || level <= clientLevelMax) return;
   throw unsupportedFormat(
-    `the log has feature level ${level}, which this "proglog backup" does not support: upgrade the CLI to the server's version or later`,
+    `the server's log uses feature level ${level}, which this version of "proglog backup" does not support: upgrade the CLI to the server's version or later`,
   );
 }
 

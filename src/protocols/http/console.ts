@@ -129,7 +129,7 @@ function nameIn(files: Files, path: string): string {
   const name = path.slice(HOME.length);
   if (files.has(name) && Object.hasOwn(TYPES, extname(name))) return name;
   if (!name.startsWith(ASSETS)) return PAGE;
-  const message = `the console has no file ${quote(path)}: reload the page, which may be from another version`;
+  const message = `the console file ${quote(path)} does not exist: your browser may be running another version of the console, so reload the page`;
   throw new ProglogError("UNKNOWN_METHOD", message);
 }
 

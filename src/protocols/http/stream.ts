@@ -288,7 +288,7 @@ export class HttpRecordStream implements TopicSink {
 export function checkEventIdCapacity(partitionsCount: number): void {
   if (partitionsCount <= limits.eventIdPartitionsMax) return;
   throw invalid(
-    `the topic has ${partitionsCount} partitions, but an event id holds at most ${limits.eventIdPartitionsMax} offsets: add event_ids=false or read NDJSON, and resume with "offset"`,
+    `the topic has ${partitionsCount} partitions, but a server-sent event id can contain at most ${limits.eventIdPartitionsMax} offsets: add event_ids=false or read NDJSON, and resume with "offset"`,
   );
 }
 

@@ -83,7 +83,7 @@ export class Frames {
     if (this.#received < Frames.LENGTH_BYTES) return undefined;
     const length = this.#declaredLength();
     if (length >= 0 && length <= bytesMax) return length;
-    throw invalid(`a request declares ${length} bytes; at most ${bytesMax} are allowed`);
+    throw invalid(`a request declares a size of ${length} bytes; at most ${bytesMax} are allowed`);
   }
 
   #declaredLength(): number {

@@ -155,7 +155,7 @@ export function configProblem(
   if (name !== "min.insync.replicas") return undefined;
   const count = Number(value);
   if (count >= 1 && count <= votersCount) return undefined;
-  return `min.insync.replicas must be from 1 to ${votersCount}, the number of voters`;
+  return `min.insync.replicas must be between 1 and the number of voters (${votersCount})`;
 }
 
 /**

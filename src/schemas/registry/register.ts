@@ -199,7 +199,7 @@ function versionFor(table: RegistryTable, wanted: Wanted, isImport: boolean): nu
   const next = (versions.at(-1)?.version ?? 0) + 1;
   const { version = next } = wanted;
   if (versions.length >= limits.versionsMax || version > limits.idMax) {
-    const message = `Subject '${name}' can have at most ${limits.versionsMax} versions, numbered below 2^31: permanently delete some versions`;
+    const message = `Subject '${name}' can have at most ${limits.versionsMax} versions, and version numbers must be below 2^31: permanently delete some versions`;
     throw registryError("notPermitted", message);
   }
   if (isImport ? versions.every((each) => each.version !== version) : version === next) {

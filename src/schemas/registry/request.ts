@@ -50,7 +50,7 @@ export function paged<Item>({ query }: Call, items: readonly Item[]): Item[] {
 
 export function checkSubjectName(name: string): void {
   if (name.length <= limits.subjectCharsMax && !/[\p{Cc}\p{Cs}]/u.test(name)) return;
-  const message = `Invalid subject: the name must have at most ${limits.subjectCharsMax} characters, and no control characters`;
+  const message = `Invalid subject: the name must not exceed ${limits.subjectCharsMax} characters or contain control characters`;
   throw registryError("invalidSubject", message);
 }
 

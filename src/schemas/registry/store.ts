@@ -191,7 +191,7 @@ export class RegistryStore {
       return record;
     });
     if (grownBytes <= 0 || table.bytes.admits(client, grownBytes)) return records;
-    const message = `this client has used its share of the registry's ${limits.rowsBytesMax} bytes: permanently delete unused schemas`;
+    const message = `this client has used up its share of the schema registry's storage (${limits.rowsBytesMax} bytes in total): permanently delete unused schemas`;
     throw this.#full("schemas", message, client);
   }
 

@@ -157,6 +157,6 @@ function wrongPassword(): ProglogError {
 }
 
 function busy(): ProglogError {
-  const message = "too many passwords are being checked: retry later";
+  const message = "too many login attempts are in progress: retry later";
   return new ProglogError("UNAVAILABLE", message, { notAppended: true });
 }

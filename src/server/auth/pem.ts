@@ -121,7 +121,7 @@ function readKey(name: string, text: string): KeyObject {
     if (text.includes("PRIVATE KEY-----")) {
       throw misconfigured(`${name} contains a private key that is damaged or truncated`, cause);
     }
-    throw misconfigured(`${name} has no private key: it contains ${contentOf(text)}`, cause);
+    throw misconfigured(`${name} does not contain a private key (found ${contentOf(text)})`, cause);
   }
 }
 

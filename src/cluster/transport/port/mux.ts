@@ -355,7 +355,9 @@ class Sniffing {
   };
 
   readonly #onEnd = (): void => {
-    this.#rejectConnection("the connection was closed before its protocol was known");
+    this.#rejectConnection(
+      "the connection was closed before the client's protocol could be detected",
+    );
   };
 
   #handOver(protocol: Protocol): void {

@@ -131,7 +131,7 @@ export class IpcClient implements AsyncDisposable {
       if (chunk === undefined) {
         throw new ProglogError(
           "UNAVAILABLE",
-          "no valid response: check that this is the RPC port of an agent",
+          "did not receive a valid response: check that you are connecting to an agent's RPC port",
         );
       }
       this.#bytes = Buffer.concat([this.#bytes, chunk]);

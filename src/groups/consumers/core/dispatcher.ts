@@ -464,7 +464,7 @@ function quotaExceeded(
 ): ProglogError {
   return limitError(
     `consumer_${what}`,
-    `the group "${name}" would exceed its owner's quota of ${what}: remove unused groups with proglog group delete, and delete the dead-letter topics that deleted groups have left behind`,
+    `the group "${name}" would exceed its owner's quota for ${what}: remove unused groups with proglog group delete, and delete the dead-letter topics that deleted groups have left behind`,
     { details: { retryable: "false" } },
   );
 }

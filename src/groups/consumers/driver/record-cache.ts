@@ -295,7 +295,10 @@ async function readFrom(
     return log.read(offset, 1);
   });
   if (first === undefined || batchEndOffset(first) <= offset) {
-    throw new ProglogError("UNAVAILABLE", `the log returned no record for offset ${offset}`);
+    throw new ProglogError(
+      "UNAVAILABLE",
+      `the record at offset ${offset} could not be read from the log`,
+    );
   }
   return [first, ...rest];
 }

@@ -114,14 +114,16 @@ function checkSettings({ settings, maxRecords, requestId }: WorkRequest): void {
 function checkStart(from: WorkSettings["from"]): void {
   if (from === undefined || from === "start" || from === "end") return;
   if (typeof from !== "object") {
-    throw rejected(`from must be "start", "end", a time or offsets, not ${quoted(String(from))}`);
+    throw rejected(
+      `"from" must be "start", "end", a time or a list of offsets, not ${quoted(String(from))}`,
+    );
   }
   if ("getTime" in from) {
-    if (!(from.getTime() >= 0)) throw rejected("from must be a valid time in 1970 or later");
+    if (!(from.getTime() >= 0)) throw rejected('"from" must be a valid time in 1970 or later');
     return;
   }
-  checkRange("the number of offsets in from", from.length, 1, baseLimits.topicPartitionsMax);
-  for (const offset of from) checkRange("an offset in from", offset, 0, ANY);
+  checkRange('the number of offsets in "from"', from.length, 1, baseLimits.topicPartitionsMax);
+  for (const offset of from) checkRange('each offset in "from"', offset, 0, ANY);
 }
 
 function checkResult(result: WorkResult): void {

@@ -208,7 +208,9 @@ export class ConsumerRound {
       );
     }
     if (request.runRecords > 1 && order === "none") {
-      return rejected(`run_records above 1 needs the order "key" or "partition", not "${order}"`);
+      return rejected(
+        `setting run_records above 1 requires the ordering mode "key" or "partition", not "${order}"`,
+      );
     }
     if (leasesWithControls(request, order) && !this.#groups.hasControls) {
       return new ProglogError("UNAVAILABLE", `the group "${name}" was just changed: try again`);

@@ -254,7 +254,7 @@ export class OperatorTable implements ConsumerTable {
     if (group.leaseCount + polls === 0) return;
     throw new ProglogError(
       "GROUP_IN_USE",
-      `the group "${group.name}" has ${group.leaseCount} leases and ${polls} waiting workers: stop its consumers first, and wait until their leases have ended`,
+      `the group "${group.name}" is still in use (active leases: ${group.leaseCount}, waiting workers: ${polls}): stop its consumers first, and wait until their leases have ended`,
       { details: { group: group.name } },
     );
   }
@@ -273,6 +273,6 @@ function laneAt(group: Group, { topic, partition, offset }: LanePosition): Lane 
     if (lane.hasHead && lane.from === offset) return lane;
   }
   throw rejected(
-    `offset ${offset} in partition ${partition} of "${topic}" is not a record that the group "${group.name}" is handling or waiting for: run proglog group describe to list those records`,
+    `the group "${group.name}" is not processing or waiting for the record at offset ${offset} in partition ${partition} of "${topic}": run proglog group describe to list its unfinished records`,
   );
 }

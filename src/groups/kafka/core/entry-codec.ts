@@ -174,7 +174,7 @@ export function decodeEntry(payload: Uint8Array): GroupEntry {
       reader.end();
       return { kind: "deleted", groupId };
     default:
-      throw reader.malformed("has an unknown kind");
+      throw reader.malformed(`is of unknown type ${kind}`);
   }
 }
 

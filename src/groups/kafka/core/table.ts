@@ -563,5 +563,5 @@ export function byText(a: string, b: string): number {
 }
 
 function outOfOrder(reader: FieldReader): Error {
-  return reader.malformed("is out of order");
+  return reader.malformed("contains entries that are out of order");
 }

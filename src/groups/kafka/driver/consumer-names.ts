@@ -114,7 +114,7 @@ export class ConsumerNames {
       group,
       subject: subject || undefined,
       reason:
-        "proglog consumers use this name, so the group is read-only for Kafka clients: use another group id, or change the group with proglog group",
+        "proglog consumers are using this group name, so the group is read-only for Kafka clients: use another group id, or manage the group with the proglog group commands",
     });
   }
 }

@@ -84,7 +84,10 @@ export async function describeConfigs(
       // An empty broker name asks for the cluster-wide dynamic settings, of which there are none.
       if (resourceType !== RESOURCE.broker || resourceName === "") return respond([]);
       if (resourceName === own) return respond(brokerConfigs(call, votersCount));
-      return reject(KAFKA_ERROR.invalidRequest, `this is server ${own}, not "${resourceName}"`);
+      return reject(
+        KAFKA_ERROR.invalidRequest,
+        `broker ${own} cannot describe the settings of broker "${resourceName}": send the request to that broker`,
+      );
     }
     if (!isAllowed(access, resourceName)) {
       return reject(KAFKA_ERROR.topicDenied, "the client is not permitted to access this topic");
@@ -271,7 +274,10 @@ function changedBy(
           : items.filter((item) => !given.has(item));
       changed.set(name, [...next].join(","));
     } else {
-      throw rejection(KAFKA_ERROR.invalidConfig, `${name} is not a list`);
+      throw rejection(
+        KAFKA_ERROR.invalidConfig,
+        `${name} is not a list setting, so you cannot append or subtract values`,
+      );
     }
   }
   return settingsOf(Array.from(changed, ([name, value]) => ({ name, value })));

@@ -124,7 +124,7 @@ function checkReplicationFactor(factor: number, votersCount: number): void {
   if (factor === DEFAULT || (factor >= 1 && factor <= votersCount)) return;
   throw rejection(
     KAFKA_ERROR.invalidReplicationFactor,
-    `the replication factor must be from 1 to ${votersCount}, the number of voters, not ${factor}`,
+    `the replication factor must be between 1 and the number of voters (${votersCount}), not ${factor}`,
   );
 }
 

@@ -182,7 +182,7 @@ function bytesToText({ json }: AvroType, bytes: Buffer): string {
   const scale = (json["scale"] ?? 0) as number;
   const isDecimal = json["logicalType"] === "decimal" && Number.isInteger(scale) && scale >= 0;
   if (!isDecimal) return bytes.toString("base64");
-  if (Math.max(scale, bytes.length) > DECIMAL_SIZE_MAX) reject("a decimal is too long");
+  if (Math.max(scale, bytes.length) > DECIMAL_SIZE_MAX) reject("a decimal has too many digits");
   const value = BigInt.asIntN(8 * bytes.length, BigInt(`0x0${bytes.toString("hex")}`));
   const digits = String(value < 0 ? -value : value).padStart(scale + 1, "0");
   const text = scale === 0 ? digits : `${digits.slice(0, -scale)}.${digits.slice(-scale)}`;

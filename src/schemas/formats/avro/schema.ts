@@ -109,7 +109,7 @@ function parseType(given: unknown, scope: Scope, depth: number): AvroType {
   }
   const json = isObject(given) ? given : { type: given };
   const { type } = json;
-  if (typeof type !== "string") reject(`"type" must name a type, but is ${printJson(type)}`);
+  if (typeof type !== "string") reject(`"type" must be a type name, not ${printJson(type)}`);
   if (PRIMITIVE.test(type)) return typeOf(type as Primitive, json);
   if (json === given && (type === "array" || type === "map")) {
     const member = json[memberKey(type)] ?? reject(`the ${type} has no "${memberKey(type)}"`);
@@ -119,7 +119,7 @@ function parseType(given: unknown, scope: Scope, depth: number): AvroType {
     return parseNamed(type === "error" ? "record" : (type as Kind), json, scope, depth);
   }
   const known = scope.named.get(fullName(type, scope.namespace)) ?? scope.named.get(type);
-  return known ?? reject(`the type "${type}" is not defined here or in a reference`);
+  return known ?? reject(`the type "${type}" is not defined in this schema or its references`);
 }
 
 function parseNamed(kind: Kind, json: JsonObject, outer: Scope, depth: number): AvroType {
@@ -172,7 +172,7 @@ function checkName(name: unknown, { aliases = [] }: JsonObject = {}): string {
   if (typeof name !== "string" || !NAME.test(name)) {
     reject(`${printJson(name)} is not a valid name`);
   }
-  if (!isStrings(aliases)) reject(`the aliases of "${name}" are not a list of names`);
+  if (!isStrings(aliases)) reject(`the aliases of "${name}" must be an array of strings`);
   return name;
 }
 

@@ -62,7 +62,7 @@ class Comparison {
     const values = writer.const ?? writer.enum;
     if (values !== undefined) {
       const lost = values.filter((text) => takes(writer, text) && !takes(reader, text));
-      return lost.map((text) => reasonAt(path, `the reader does not accept ${text}`));
+      return lost.map((text) => reasonAt(path, `the reader schema does not accept ${text}`));
     }
     const key = writer.anyOf === undefined ? "oneOf" : "anyOf";
     const { [key]: branches, ...rest } = writer;
@@ -95,16 +95,25 @@ class Comparison {
         (own) => own.source === pattern.source || (!isStrict && isRespelled(own, pattern)),
       );
     if (type === "string" && reader.patterns?.every(isKept) === false) {
-      yield reasonAt(path, `the reader's "pattern" may reject values that the writer allows`);
+      yield reasonAt(
+        path,
+        `"pattern" in the reader schema may reject values that the writer schema allows`,
+      );
     }
     for (const key of narrowedKeys(reader, writer, type)) {
-      yield reasonAt(path, `the reader's "${key}" may reject values that the writer allows`);
+      yield reasonAt(
+        path,
+        `"${key}" in the reader schema may reject values that the writer schema allows`,
+      );
     }
     if (
       reader.not &&
       (!writer.not || new Comparison(new Set(), "none").of(writer.not, reader.not).length > 0)
     ) {
-      yield reasonAt(path, `the reader's "not" may reject values that the writer allows`);
+      yield reasonAt(
+        path,
+        `"not" in the reader schema may reject values that the writer schema allows`,
+      );
     }
     if (type === "object") yield* this.#compareObjects(reader, writer, path);
     if (type !== "array") return;
@@ -130,7 +139,9 @@ class Comparison {
     if (candidates.length === 0) {
       const { tag } = union;
       if (tag !== undefined && union.lacks(constants.get(tag))) {
-        return [reasonAt([...path, tag], `the reader does not accept ${constants.get(tag)}`)];
+        return [
+          reasonAt([...path, tag], `the reader schema does not accept ${constants.get(tag)}`),
+        ];
       }
       const sameKindBranches = union.candidates(kind);
       candidates = sameKindBranches.length > 0 ? sameKindBranches : branches;

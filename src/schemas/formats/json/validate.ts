@@ -227,7 +227,9 @@ function* arrayChecks(rules: Rules): Generator<Check> {
       const found = [...value.keys()].filter((at) => check(value[at]) === undefined);
       for (const at of found) seen?.add(at);
       const fits = found.length >= minContains && found.length <= maxContains;
-      return fits ? undefined : fail(`has ${found.length} items that match "contains"`);
+      return fits
+        ? undefined
+        : fail(`has the wrong number of items matching "contains" (found ${found.length})`);
     };
   }
   if (rules.uniqueItems === true) {

@@ -39,7 +39,7 @@ export function parseProtobuf(root: Schema): ProtoSchema {
     const text =
       schema?.text ??
       builtInFile(name) ??
-      reject(`the import "${name}" is not among the references`);
+      reject(`the imported file "${name}" is not listed in the schema's references`);
     const parsed = readFile(text);
     parsed.file.name = name;
     checkUnique("import", parsed.file.dependency);

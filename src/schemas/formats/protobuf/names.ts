@@ -75,5 +75,5 @@ export class Names {
 }
 
 export function rejectUndefined(name: string): never {
-  reject(`"${name}" is not defined here or in an import`);
+  reject(`"${name}" is not defined in this file or its imports`);
 }

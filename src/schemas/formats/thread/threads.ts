@@ -210,7 +210,7 @@ export class Thread {
       spentMs += Math.min(nowMs - (lastMs ?? nowMs), TICK_MS);
       lastMs = nowMs;
       if (spentMs < deadlineMs) return;
-      void this.end(new TooCostly(`the check takes more than ${deadlineMs} ms`));
+      void this.end(new TooCostly(`the schema check took more than ${deadlineMs} ms`));
     }, TICK_MS);
     try {
       return (await this.#nextResponse()) as ReturnType<Jobs[Name]>;

@@ -111,11 +111,13 @@ function timeOf(change: ScheduleChange, nowMs: number): number {
   // record would be delivered immediately.
   if (change.atMs !== undefined && atMs > nowMs / 2_000 && atMs < nowMs / 500) {
     throw rejected(
-      `at is ${atMs}, which looks like a time in seconds: use milliseconds since 1970`,
+      `the delivery time ("at") is ${atMs}, which looks like a time in seconds: use milliseconds since 1970`,
     );
   }
   if (atMs <= nowMs + baseLimits.recordDelayMsMax) return atMs;
-  throw rejected(`at is ${new Date(atMs).toISOString()}, which is more than 366 days from now`);
+  throw rejected(
+    `the delivery time ("at") is ${new Date(atMs).toISOString()}, which is more than 366 days from now`,
+  );
 }
 
 /**
