@@ -35,7 +35,7 @@ export interface PendingOptions extends ClientOptions {
 /** `scheduleCount` is absent if the leader runs release 0.4.0. */
 export type Pending = DelayedRecords & { readonly scheduleCount?: number };
 
-const ID = "record or schedule id, as shown by proglog topic pending";
+const ID = "delayed record or schedule id, as shown by proglog topic pending";
 
 /** `addNamed` adds a subcommand whose first argument is a topic. */
 export function addPendingCommands(addNamed: AddCommand<PendingOptions>): void {
@@ -51,7 +51,11 @@ export function addPendingCommands(addNamed: AddCommand<PendingOptions>): void {
       list(context, options, name, true),
     ),
   );
-  addNamed("reschedule", "move a delayed record, or the next occurrence of a schedule", reschedule)
+  addNamed(
+    "reschedule",
+    "change when a delayed record or a schedule's next occurrence is due",
+    reschedule,
+  )
     .argument("<id>", ID)
     .addOption(
       new Option("--delay <duration>", "from now, like 90s or 7d")

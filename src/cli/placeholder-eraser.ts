@@ -30,7 +30,7 @@ export function placeholderEraser(context: Context, target: ClusterClient): Plac
           canErase = false;
           notice(
             context,
-            `from offset ${from} on, erased records are copied as empty ones, because erasing them in the target failed: ${message}`,
+            `starting at offset ${from}, erased records will be copied as empty records, because they could not be erased in the target: ${message}`,
           );
           return;
         }

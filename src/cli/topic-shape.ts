@@ -182,7 +182,7 @@ export function noticeOfSettings(context: Context, original: TopicShape, copy: T
   const names = new Set([...Object.keys(wanted), ...Object.keys(present)]);
   const others = [...names].filter((name) => wanted[name] !== present[name]);
   if (others.length === 0) return;
-  const text = `the target ${copy.name} will keep its own settings, which differ from the source's in ${others.sort().join(", ")}`;
+  const text = `the target ${copy.name} will keep its own settings; these settings differ from the source topic's: ${others.sort().join(", ")}`;
   notice(context, text);
 }
 

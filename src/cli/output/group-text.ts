@@ -128,7 +128,7 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
     advice.push(["Resume the group:", command("group resume", `--topic ${topic}`, name)]);
   }
   if (workers.length === 0 && lagRecords > 0) {
-    advice.push([`No worker has asked for records of ${topic} recently. Start one.`]);
+    advice.push([`No worker has requested records from ${topic} recently. Start one.`]);
   }
   const stuck = lanes.find(
     (lane) =>

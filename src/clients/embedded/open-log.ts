@@ -99,7 +99,7 @@ export async function openLog(
 ): Promise<EmbeddedLog> {
   if (typeof directory !== "string") {
     throw invalid(
-      `openLog() needs the path of a directory, as in openLog("./data"), not ${describeType(directory)}`,
+      `openLog() expects a directory path, as in openLog("./data"), not ${describeType(directory)}`,
     );
   }
   warnings.ofOptions("openLog()", options, OPTIONS);
@@ -132,7 +132,7 @@ export async function openLog(
     });
     if (!producers.areAllTransient) {
       await log.close();
-      const message = "this log has idempotent producers; only a server can write to it";
+      const message = "this log is used by idempotent producers, so only a server can write to it";
       throw new ProglogError("CONFIGURATION", message);
     }
     if (!isOwn(log, replicaId)) {

@@ -93,7 +93,7 @@ export class EmbeddedTopics {
     const count = this.#writer.log.committedTopics.table.named(topic)?.partitions.length ?? 1;
     if (count === 1) return;
     warnings.once(
-      `the topic "${topic}" has ${count} partitions, and this program uses only partition 0. ` +
+      `the topic "${topic}" has ${count} partitions, but this program uses only partition 0. ` +
         `Select each partition with log.topic("${topic}", { partition }), or pass { partition: 0 } to silence this warning.`,
       `partitions of ${topic}`,
     );

@@ -91,7 +91,7 @@ export class EmbeddedWriter {
       );
     }
     if (records.length === 0) {
-      throw new ProglogError("INVALID_ARGUMENT", "an append needs at least one record");
+      throw new ProglogError("INVALID_ARGUMENT", "an append must contain at least one record");
     }
     const encoded = records.map((record) => {
       fieldWarnings.ofFields(record, "log.topic");

@@ -113,7 +113,7 @@ export class BackupReader {
     signal: AbortSignal | undefined,
   ): Promise<BackupResponse & { kind: Kind }> {
     const session = this.#session;
-    if (session === undefined) throw new ProglogError("CLOSED", "the backup is closed");
+    if (session === undefined) throw new ProglogError("CLOSED", "the backup stream is closed");
     let silence: ProglogError | undefined;
     const timer = setTimeout(() => {
       const message = `${serverOf(session.call)} did not respond within ${this.#timeoutMs / 1000} s`;
@@ -124,7 +124,8 @@ export class BackupReader {
     try {
       throwIfAborted(signal);
       const next = await session.messages.next();
-      if (next.done === true) throw new ProglogError("UNAVAILABLE", "the server ended the backup");
+      if (next.done === true)
+        throw new ProglogError("UNAVAILABLE", "the server closed the backup stream unexpectedly");
       const response = decodeServerResponse(decodeBackupResponse, next.value);
       if (kinds.includes(response.kind as Kind)) return response as BackupResponse & { kind: Kind };
       throw new ProglogError("INTERNAL", `the server sent an unexpected ${response.kind} message`);

@@ -85,7 +85,7 @@ export class Patience {
     const advice =
       this.#call === "clear()"
         ? "A handler that is still running can affect the next test: end each test with idle()"
-        : "To wait until timeoutMs and then reject, use startTestServer({ strict: true })";
+        : "To keep waiting and fail once timeoutMs has elapsed, use startTestServer({ strict: true })";
     process.emitWarning(
       `${this.#call} has stopped waiting: ${listed(stalled)}. ${advice}`,
       "ProglogWarning",

@@ -52,9 +52,9 @@ export async function awaitRecords(
   const found =
     readVersion === ""
       ? `the topic does not exist. ${describeTopics(topics, topic.name)}`
-      : `it has ${records.length}${shown}`;
+      : `the topic contains ${records.length}${shown}`;
   const wanted = `${count} ${count === 1 ? "record" : "records"}`;
-  const message = `records() has waited ${timeoutMs} ms for ${wanted} in "${topic.name}", but ${found}`;
+  const message = `records() waited ${timeoutMs} ms for ${wanted} in "${topic.name}", but ${found}`;
   throw new ProglogError("DEADLINE_EXCEEDED", message);
 }
 

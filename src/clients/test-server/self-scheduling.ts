@@ -66,7 +66,7 @@ export class SelfScheduling {
 
 function causeIn(topic: string): string {
   return (
-    `A job keeps scheduling records in "${topic}" with an "at" that is due immediately, because Date.now() is behind ` +
+    `A job keeps scheduling records in "${topic}" with an "at" time that has already passed, because Date.now() is behind ` +
     "the server's time: use startTestServer({ fakeDate: true }), delayMs, or server.now()"
   );
 }

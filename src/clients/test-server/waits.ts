@@ -299,10 +299,11 @@ export class Waits {
       const isFull = !this.#hasFreeSlot({ group, topic, hasPolls: true });
       const reason = isFull
         ? "has no free slot, because its earlier handlers have not returned"
-        : "has not reached the server";
+        : "has not contacted the server yet";
       yield () => `a worker of the group "${group}" on the topic "${topic}" ${reason}`;
     }
-    if (activity.releaseAtMs <= nowMs) yield () => "delayed records are due";
+    if (activity.releaseAtMs <= nowMs)
+      yield () => "delayed records are due but have not been appended yet";
     if (activity.isBusy) yield () => "the leader is committing worker requests";
     yield* this.#absentGroups(activity, wait);
   }

@@ -137,7 +137,10 @@ export class Queries {
 
   respond(query: IncomingQuery, payload: Uint8Array): void {
     if (this.#context.now > query.deadlineTick) {
-      throw new ProglogError("DEADLINE_EXCEEDED", "the query has ended");
+      throw new ProglogError(
+        "DEADLINE_EXCEEDED",
+        "cannot respond to the gossip query because its deadline has passed",
+      );
     }
     if (this.#respondedTo.has(query)) {
       throw invalid("a response to this query was already sent");

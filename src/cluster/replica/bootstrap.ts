@@ -45,7 +45,9 @@ export type BootstrapPlan =
 export function planBootstrap(own: Waiting, others: readonly Waiting[]): BootstrapPlan {
   const there = others.find(({ hasState }) => hasState);
   if (there !== undefined) {
-    return wait(`${there.member.name} belongs to a cluster; waiting to be added to it`);
+    return wait(
+      `${there.member.name} already belongs to a cluster; this server is waiting to be added to that cluster`,
+    );
   }
   const { expect } = own;
   const other = others.find((each) => each.expect !== 0 && each.expect !== expect);

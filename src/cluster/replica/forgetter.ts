@@ -158,7 +158,8 @@ export class Forgetter {
     const verify = (): void => {
       unchanged = ranges.filter((range) => log.topics.erasures.has(range));
       if (unchanged.length === ranges.length) return;
-      const message = "an erasure range changed while the entry that forgets it was pending";
+      const message =
+        "a range of erased offsets changed while it was being removed from the list of tracked erasures";
       throw new ProglogError("UNAVAILABLE", message, { notAppended: true });
     };
     const payload = encodeRemovals([], [], ranges);
@@ -190,7 +191,7 @@ function withReason(
   if (waitsFor === undefined) return rejection;
   const until =
     waitsFor === "archive"
-      ? "the archive has erased them; check the archive status"
+      ? "the records have also been erased from the archive; check the archive status"
       : `the log reaches feature level ${SPARSE_LEVEL} (${levelRejection?.message ?? "this server is no longer the leader"})`;
   const { code, details, notAppended } = rejection;
   const message = `${rejection.message}. The records in ${waiting} ranges have been removed, but those ranges count toward the limit until ${until}`;

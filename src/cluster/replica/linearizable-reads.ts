@@ -144,6 +144,7 @@ export class ReadRounds {
 }
 
 function notConfirmed(): ProglogError {
-  const message = "no leader confirmed the current end of the log in time; retry later";
+  const message =
+    "the linearizable read timed out waiting for a leader to confirm the current end of the log; retry later";
   return new ProglogError("UNAVAILABLE", message);
 }

@@ -73,7 +73,7 @@ export class Members {
     if (!isComplete) {
       throw new ProglogError(
         "UNAVAILABLE",
-        `${member.name} has not confirmed that it has all entries. It may be waiting for the archive, or copying entries that the archive has lost: see its log`,
+        `${member.name} has not confirmed that it has all log entries. It may be waiting for the archive, or copying entries that are missing from the archive: check that server's log output`,
       );
     }
     const old = this.#namesakes(member);

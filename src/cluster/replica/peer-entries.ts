@@ -215,7 +215,8 @@ export class PeerEntries {
       const grownBytes = 2 * this.#expectedBytes + limits.repairBytesPerSecondMin;
       this.#expectedBytes = Math.min(grownBytes, baseLimits.largeEntryBytesMax);
     }
-    const message = "the other servers have not yet sent entries that the archive has lost";
+    const message =
+      "some log entries are missing from the archive, and the other servers have not sent their copies yet";
     return new ProglogError("UNAVAILABLE", message);
   }
 
@@ -311,7 +312,10 @@ export class PeerEntries {
       // After a restart, this replica can have entries without knowing that they are committed. Fail temporarily in
       // that case, because an empty response would wrongly report the entries as missing.
       if (consensus.agreedIndex < first && first <= Math.min(toIndex, log.lastIndex)) {
-        throw new ProglogError("UNAVAILABLE", `entry ${first} is not known to be committed`);
+        throw new ProglogError(
+          "UNAVAILABLE",
+          `this server does not know yet whether log entry ${first} is committed`,
+        );
       }
       try {
         return await this.#read(first, toIndex);

@@ -332,7 +332,7 @@ export class Repair {
     if (first !== undefined && (takesSkips || !isSkip(first))) return;
     throw new ProglogError(
       "DATA_LOSS",
-      `entry ${fromIndex} is damaged, and could not be fetched from the repair source`,
+      `entry ${fromIndex} is damaged, and the server or archive used for this repair attempt could not supply an intact copy`,
     );
   }
 

@@ -167,7 +167,7 @@ export function checkOptions(
   known: Readonly<Record<string, true>>,
 ): void {
   if (typeof options !== "object" || options === null) {
-    throw rejected(`${call} needs an object with the options ${Object.keys(known).join(", ")}`);
+    throw rejected(`${call} expects an object with the options ${Object.keys(known).join(", ")}`);
   }
   const problem = unknownOptions(call, options, known);
   if (problem !== undefined) throw rejected(problem);

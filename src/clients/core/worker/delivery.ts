@@ -198,7 +198,7 @@ class DeliveredRecord implements Delivery {
   #running(method: string): Handling {
     if (!this.#handling.hasReturned) return this.#handling;
     throw rejected(
-      `${method}() was called after the handler for ${describeRecord(this)} had returned: await all work in the handler`,
+      `${method}() was called after the handler for ${describeRecord(this)} had returned: await all asynchronous work before the handler returns`,
     );
   }
 }

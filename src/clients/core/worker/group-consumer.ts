@@ -152,7 +152,9 @@ export class GroupConsumer implements Consumer {
     const group = this.#group;
     const subject = `the consumer "${group}" of "${topic}"`;
     if (this.#started !== undefined) {
-      throw rejected(`${subject} is already running: call consumer() again for another worker`);
+      throw rejected(
+        `${subject} is already running: call consumer() again to start another worker`,
+      );
     }
     const { concurrency = limits.concurrencyDefault, onError = this.#options.onError } = options;
     const settings = settingsOf(this.#options, kind);

@@ -254,7 +254,7 @@ export class Worker {
     const message =
       error.code === "LEASE_LOST"
         ? `the lease on offset ${offset} was lost, so the record may be handled again, unless an operator has skipped it. If handlers block the event loop for a long time, raise leaseMs`
-        : `the record at offset ${offset} has failed: ${error.message}`;
+        : `the record at offset ${offset} has failed because its outputs could not be appended: ${error.message}`;
     const reason = new ProglogError(error.code, message, { cause: error, details: error.details });
     const isNews = held === undefined ? !isRepeated : !held.isLost;
     if (held !== undefined) {

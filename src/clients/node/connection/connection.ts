@@ -278,7 +278,7 @@ export class Connection {
       return new ProglogError(error.code, message, { cause: caught, details: error.details });
     }
     if (error.code === "DEADLINE_EXCEEDED" && NEVER_SENT.test(error.message)) {
-      const message = `no server was reached in time: ${error.message}`;
+      const message = `the call timed out before a server could be reached: ${error.message}`;
       return new ProglogError(error.code, message, { cause: caught, notAppended: true });
     }
     const [, seconds, address] = NO_RESPONSE.exec(error.message) ?? [];

@@ -156,7 +156,7 @@ export function readBatches(
   });
 }
 
-export const MAY_BE_HELD = ": an open transaction may be holding it back";
+export const MAY_BE_HELD = ": an open transaction may be blocking the read";
 
 /** The error codes that a server returns if a requested batch was deleted by retention or is damaged. */
 const GONE: readonly ErrorCode[] = ["OFFSET_OUT_OF_RANGE", "DATA_LOSS"];

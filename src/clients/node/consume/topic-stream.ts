@@ -210,7 +210,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
   }
 
   overdue(silentMs: number): string {
-    if (this.follow) return `the new records for ${silentMs} ms`;
+    if (this.follow) return `any new records for ${silentMs} ms`;
     const { partition, cursor } = this.#partitions.find(isUnfinished) as Partition;
     return `offset ${cursor.next} of partition ${partition} for ${silentMs} ms${MAY_BE_HELD}`;
   }

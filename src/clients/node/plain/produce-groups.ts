@@ -226,7 +226,11 @@ export class ProduceGroups {
     this.#respondedAtMs = performance.now();
     group.forEach((attempt, at) => {
       const outcome =
-        parts[at] ?? new ProglogError("INTERNAL", "the server's response has too few results");
+        parts[at] ??
+        new ProglogError(
+          "INTERNAL",
+          "the server's response does not contain a result for this append",
+        );
       this.#settle(attempt, outcome);
       // Use a new stream for later calls, because another server may be the leader now.
       if (outcome instanceof ProglogError && maySucceedLater(outcome)) this.#leave(stream);

@@ -142,7 +142,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     const bufferBytesMax = options.bufferBytesMax ?? limits.producerBufferBytesMax;
     if (!(batchBytesMax > 0 && batchBytesMax <= baseLimits.batchBytesMax && bufferBytesMax > 0)) {
       throw invalid(
-        `batchBytesMax must be from 1 to ${baseLimits.batchBytesMax} and bufferBytesMax at least 1, not ${batchBytesMax} and ${bufferBytesMax}`,
+        `batchBytesMax must be from 1 to ${baseLimits.batchBytesMax} (got ${batchBytesMax}), and bufferBytesMax must be at least 1 (got ${bufferBytesMax})`,
       );
     }
     const delivery: DeliveryOptions = {
@@ -386,7 +386,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     if (this.#waiting.length >= limits.producerWaitingMax) {
       throw new ProglogError(
         "RESOURCE_EXHAUSTED",
-        `${this.#waiting.length} send() calls are already waiting for space in the buffer: await each call before the next`,
+        `${this.#waiting.length} send() calls are already waiting for space in the buffer: await each call before making the next one`,
       );
     }
     return new Promise<Sent<A>>((resolve, reject) => {

@@ -140,7 +140,7 @@ function requestFor(names: readonly string[]): ListTopicsRequest {
 function warnIfSeveral(topic: string, count: number): void {
   if (count === 1) return;
   warnings.once(
-    `the topic "${topic}" has ${count} partitions, and this client uses only partition 0. ` +
+    `the topic "${topic}" has ${count} partitions, but this client uses only partition 0. ` +
       `To use all partitions, call client.topic("${topic}", { partition: "all" }); ` +
       "to silence this warning, pass { partition: 0 }.",
     topic,

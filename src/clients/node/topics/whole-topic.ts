@@ -97,7 +97,7 @@ export class WholeTopic {
     if ((options as ProduceOptions).expectedOffset !== undefined) {
       throw rejected('"expectedOffset" needs one partition, not "all"');
     }
-    warnings.ofAppendOptions("produce() of a whole topic", options, PRODUCE_OPTIONS);
+    warnings.ofAppendOptions("produce() on a whole topic", options, PRODUCE_OPTIONS);
     const record = unshared(checkAppend(input, undefined, this.#calls.recordBytesMax), input);
     const { signal } = options;
     const { log, create } = this.#target;
@@ -165,7 +165,7 @@ export class WholeTopic {
    * partition, but not across partitions. With `follow`, new partitions are read from their start.
    */
   records(options: TopicRecordsOptions = {}): TopicStream {
-    warnings.ofOptions("records() of a whole topic", options, TOPIC_RECORDS_OPTIONS);
+    warnings.ofOptions("records() on a whole topic", options, TOPIC_RECORDS_OPTIONS);
     return new TopicStream(this.#calls, this.name, options);
   }
 

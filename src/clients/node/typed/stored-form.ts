@@ -392,7 +392,7 @@ export class StoredForm {
   #warnOfStripped(paths: readonly Path[]): void {
     for (const path of paths) this.#named.add(path.at(-1));
     fieldWarnings.once(
-      `fields that the schema strips are stored, although typed reads do not show them: ${[...new Set(paths.map(nameOf))].join(", ")}. ` +
+      `these fields will be stored, but typed reads will not return them because the schema strips them: ${[...new Set(paths.map(nameOf))].join(", ")}. ` +
         'Pass { unknownFields: "drop" } to json() or registerSchema() to leave them out, or "keep" to store them without this warning.',
     );
   }

@@ -552,7 +552,9 @@ export class Appends {
       this.#abandon(leadershipLost());
       return;
     }
-    this.#rejections.fail(leaderChanged("leadership was lost before the request was decided"));
+    this.#rejections.fail(
+      leaderChanged("leadership was lost before the request could be accepted or rejected"),
+    );
     this.#hold();
     this.#rejectAll(this.notLeader());
   }

@@ -57,7 +57,7 @@ export function compactionEntry(
   topics: TopicTable,
 ): { readonly type: EntryType; readonly payload: Uint8Array } {
   const { step } = content;
-  if (content.term !== term) throw stale("the round began in an earlier term");
+  if (content.term !== term) throw stale("a leader election has taken place since the round began");
   if (step.kind === "batches") {
     const copy = topics.unfinishedCopy;
     if (copy?.topicId !== step.copyId) throw stale("the compacted copy was deleted");

@@ -81,7 +81,10 @@ export class Comparisons {
     let cancel = (): void => undefined;
     const limit = new Promise<never>((_, reject) => {
       cancel = this.#deps.clock.after(limits.comparisonMsMax, () => {
-        const error = new ProglogError("UNAVAILABLE", "the comparison timed out");
+        const error = new ProglogError(
+          "UNAVAILABLE",
+          "timed out comparing the retried batch with the stored batch",
+        );
         late.abort(error);
         reject(error);
       });

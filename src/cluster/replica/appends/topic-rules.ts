@@ -348,7 +348,7 @@ export function levelRejection(
 function needsPartitions({ topic, partition }: AppendTarget): ProglogError {
   return new ProglogError(
     "UNKNOWN_LOG",
-    `there is no topic "${topic}", and an append creates only partition 0: to use partition ${partition}, create the topic with enough partitions first`,
+    `there is no topic "${topic}", and auto-creating it would create only partition 0: to use partition ${partition}, create the topic with enough partitions first`,
     { details: { topic, partition: String(partition) }, notAppended: true },
   );
 }

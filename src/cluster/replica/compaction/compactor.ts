@@ -186,7 +186,8 @@ export class Compactor {
     const step = { kind: "cancel", topicId, partition, copyId: copy.topicId } as const;
     try {
       await appends.propose({ kind: "compaction", term: consensus.term, step }, {});
-      const reason = "an earlier round left its compacted copy unfinished";
+      const reason =
+        "an earlier compaction of this partition was interrupted, so its incomplete output was deleted";
       observer.log("info", "compaction.cancelled", fieldsOf(copy.origin, { reason }));
     } catch (error) {
       // The next call of `look` retries.

@@ -230,7 +230,10 @@ export class RunningCompactionRound {
     const rejection = levelRejection() ?? log.space.admission();
     if (rejection !== undefined) throw rejection;
     if (log.committedTopics.table.isIncomplete) {
-      throw new ProglogError("DATA_LOSS", "entries are damaged on this server's disk");
+      throw new ProglogError(
+        "DATA_LOSS",
+        "compaction cannot run because log entries are damaged on this server's disk",
+      );
     }
     const marked = await this.#markDecodable();
     const { tally, extent } = marked;
@@ -577,7 +580,10 @@ export class RunningCompactionRound {
     const { removals, table } = this.#deps.log.committedTopics;
     const hasChanged = removals !== this.#removals && basisOf(table, this.of) !== this.#plan.basis;
     if (hasChanged || this.#isClosed || !this.#leads) {
-      throw new ProglogError("CANCELLED", "the compaction round is obsolete");
+      throw new ProglogError(
+        "CANCELLED",
+        "compaction was cancelled because the partition changed, leadership was lost, or shutdown began",
+      );
     }
     this.#removals = removals;
     if (this.#isCutOff) {
@@ -614,7 +620,7 @@ function endedEarly(offset: number, cause: ProglogError): ProglogError {
 function tooManyRecords(recordsMax: number): ProglogError {
   return new ProglogError(
     "RESOURCE_EXHAUSTED",
-    `the first ${recordsMax} records must all be kept, and a compaction round cannot process more than that: use more partitions`,
+    `compaction can scan at most ${recordsMax} records at a time, and none of the partition's first ${recordsMax} records can be removed: use more partitions`,
   );
 }
 
@@ -623,5 +629,8 @@ function tooManyRecords(recordsMax: number): ProglogError {
  * the first read, so continuing would remove the wrong records.
  */
 function otherRecords(): ProglogError {
-  return new ProglogError("DATA_LOSS", "a second read of the partition returned different records");
+  return new ProglogError(
+    "DATA_LOSS",
+    "compaction was aborted because rereading the partition returned different records than the initial scan",
+  );
 }

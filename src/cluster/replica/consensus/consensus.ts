@@ -387,7 +387,7 @@ export class Consensus {
     if (!this.isEstablished) {
       throw new ProglogError(
         "NOT_LEADER",
-        "this server is not the leader; membership changes go to the leader",
+        "this server is not the leader; membership changes must be sent to the leader",
       );
     }
     const result = this.#core.proposeConfiguration(change);

@@ -404,7 +404,7 @@ export class ProducerTable implements SideState {
     const searches = this.#searches.get(producer.owner) ?? 0;
     if (searches >= SEARCHES_PER_ROUND_MAX) {
       const text =
-        "too many batches come from producers whose sequence numbers are not tracked for the partition; retry later";
+        "this client is sending too many batches from producers with no known sequence number in the partition; retry later";
       return { kind: "refuse", error: exhausted(text) };
     }
     this.#searches.set(producer.owner, searches + 1);
@@ -740,7 +740,7 @@ function exhausted(message: string): ProglogError {
  */
 function transientExhausted(): ProglogError {
   const message =
-    "the servers are tracking too many partitions for the produce() calls of Node clients; append without a producer, or retry later";
+    "the cluster has reached its limit on the per-partition state used to deduplicate produce() calls from Node clients; append without a producer, or retry later";
   const details = { sublimit: "transient_batches" satisfies SharedLimit };
   return limitError("producer_batches", message, { details, notAppended: true });
 }

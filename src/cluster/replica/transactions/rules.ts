@@ -455,12 +455,12 @@ function nameOf({ transactionalId }: Pick<TransactionRow, "transactionalId">): s
 }
 
 function fenced(row: TransactionRow, { id, epoch }: ProducerIdentity): ProglogError {
-  const message = `producer ${id} with epoch ${epoch} is not the current producer of ${nameOf(row)}: another producer has started with this transactional id, or its transaction has ended`;
+  const message = `producer ${id} with epoch ${epoch} is not the current producer for the transactional id ${nameOf(row)}: another producer has started with this id, or the transaction has ended`;
   return rejection("fenced", message);
 }
 
 function notOpen(row: TransactionRow): ProglogError {
-  return rejection("invalid-state", `${nameOf(row)} has no open transaction`);
+  return rejection("invalid-state", `the transactional id ${nameOf(row)} has no open transaction`);
 }
 
 function invalidTopic(name: string): ProglogError {

@@ -86,7 +86,8 @@ export class GuardedRemovals {
     const { appends, losses } = this.#deps;
     const verify = (): void => {
       if (removals.every((removal) => this.#keeping(removal) === undefined)) return;
-      const message = "retention.unfinished=keep was set on a topic while the removal was pending";
+      const message =
+        "retention.unfinished=keep was set on a topic while its records were waiting to be deleted";
       throw new ProglogError("UNAVAILABLE", message, { notAppended: true });
     };
     const logLosses = losses.prepare(removals);

@@ -227,7 +227,7 @@ class PartialPushPull {
     if (reader.state === "more") {
       const isTooLong = bytes.length - this.#at > limits.gossipRowBytesMax;
       return isTooLong
-        ? rejected("push/pull row too long")
+        ? rejected("an entry in the push/pull message is too long")
         : this.#reparseBudget.more(reader.at - this.#at);
     }
     const fields = new StructFields(value);

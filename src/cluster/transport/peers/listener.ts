@@ -169,7 +169,7 @@ export class PeerListener implements AsyncDisposable {
     // closed it.
     const isEarlier = (other: Hello): boolean =>
       other.from.replicaId === hello.from.replicaId && other.channel === hello.channel;
-    this.cut(isEarlier, "the peer has connected again");
+    this.cut(isEarlier, "replaced by a newer connection from the same peer");
     this.#options.onHello?.(hello);
     return { response: { kind: "welcome", protocol: chosenProtocol(hello), from: own }, ends };
   }
