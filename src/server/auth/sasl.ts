@@ -76,7 +76,7 @@ export class Passwords {
   async #inSlot<T>(work: () => Promise<T>, name: string): Promise<T> {
     if (!this.#slots.mayWait(name, limits.passwordChecksWaitingMax)) {
       reportLimit(this.#observer, "password_checks", this.#users.value.find(name)?.name);
-      throw new ProglogError("UNAVAILABLE", "too many passwords are being checked");
+      throw new ProglogError("UNAVAILABLE", "too many logins are waiting for a password check");
     }
     return this.#slots.run(work, name);
   }

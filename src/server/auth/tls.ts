@@ -38,7 +38,7 @@ const USAGES: Readonly<Record<TlsRole, readonly string[]>> = {
 const WRONG_USAGE: Readonly<Record<TlsRole, string>> = {
   server: "servers: create one with proglog certs issue --kind server --name <host>",
   peer:
-    "both ends of a connection: for --peer-tls-cert-file, create one for each server with " +
+    "both server and client authentication: for --peer-tls-cert-file, create one for each server with " +
     "proglog certs issue --kind peer --name <node name> --cluster-name <cluster name> --host <address>",
 };
 

@@ -85,7 +85,7 @@ export async function readRecord<T>(
   }
   // Omit the `offset` detail, because clients would then get the generic out-of-range message.
   const details = { lowest: String(log.lowestOffset), next: String(end) };
-  const message = `there is no record at or after offset ${offset}: the remaining offsets are a gap, left for example by a transaction marker or by compaction`;
+  const message = `there is no record at or after offset ${offset}: the remaining offsets are a gap, such as one left by a transaction or by compaction`;
   throw new ProglogError("OFFSET_OUT_OF_RANGE", message, { details });
 }
 

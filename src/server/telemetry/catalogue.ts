@@ -72,7 +72,7 @@ export const DEFINITIONS: readonly Definition[] = [
   {
     name: "log_group_entries",
     kind: "histogram",
-    help: "Entries that shared one write and one fsync.",
+    help: "Number of log entries per write and fsync.",
     bounds: COUNT_BOUNDS,
   },
   counter("log_scrub_bytes_total", "Bytes re-read in the background to find damage."),
@@ -90,7 +90,7 @@ export const DEFINITIONS: readonly Definition[] = [
     "log_reclaimed_bytes_total",
     "Bytes reclaimed by rewriting segments to drop removed records.",
   ),
-  counter("log_merges_total", "Segment merges, which omit removed records."),
+  counter("log_merges_total", "Segment merges. Each merge drops removed records."),
   counter("log_sorted_bytes_total", "Bytes written to sort segments by partition."),
   counter(
     "log_merge_proofs_failed_total",
@@ -115,7 +115,7 @@ export const DEFINITIONS: readonly Definition[] = [
     "Times that this server stepped down because replication stalled.",
   ),
   gauge("replicas", "Cluster members known to this server.", ["role"]),
-  gauge("commit_index", "The last log entry that this server knows to be committed."),
+  gauge("commit_index", "Index of the last log entry that this server knows to be committed."),
   gauge("last_index", "Index of the last log entry on this server, durable or not."),
   gauge("damaged", "1 while this replica lacks data that it acknowledged earlier, else 0."),
   gauge(
@@ -134,7 +134,7 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("producers", "Registered idempotent producers."),
   gauge(
     "table_used_ratio",
-    "Utilization of a size-limited metadata table, from 0 to 1. For groups, the utilization of the largest principal's share.",
+    "Utilization of a size-limited metadata table, from 0 to 1. For consumer groups, the highest quota utilization of any principal.",
     ["table"],
   ),
   counter("limit_reached_total", "Rejections and drops caused by a shared limit.", ["limit"]),
@@ -151,7 +151,7 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("archive_uploads_total", "Objects that were uploaded to the archive.", ["object"]),
   counter("archive_uploaded_bytes_total", "Bytes uploaded to the archive.", ["object"]),
   counter("archive_failures_total", "Failed attempts to read or write the archive.", ["task"]),
-  counter("backup_sent_bytes_total", "Bytes that this server has sent to backups."),
+  counter("backup_sent_bytes_total", "Bytes of backup data sent by this server."),
   counter("archive_gaps_total", "Ranges of entries that were deleted before they were archived."),
   gauge("tiering_limit_bytes", "The local-bytes setting; 0 if the whole log stays on the disk."),
   gauge("tiering_local_bytes", "Bytes of the log that are on the disk."),
@@ -177,7 +177,11 @@ export const DEFINITIONS: readonly Definition[] = [
     GROUP,
   ),
   gauge("consumer_group_leased_records", "On the leader: records leased to workers.", GROUP),
-  gauge("consumer_group_waiting_lanes", "On the leader: stuck keys and postponed keys.", GROUP),
+  gauge(
+    "consumer_group_waiting_lanes",
+    "On the leader: keys blocked by a failed or postponed record.",
+    GROUP,
+  ),
   gauge(
     "consumer_group_postponed_lanes",
     "On the leader: keys whose first record was postponed by a handler.",
@@ -200,7 +204,7 @@ export const DEFINITIONS: readonly Definition[] = [
   ),
   gauge(
     "retention_held_seconds",
-    "On the leader: the age of the oldest unfinished record that a topic keeps beyond a retention limit. The group label is empty if the topic has no consumer groups.",
+    "On the leader: the age of the oldest unfinished record being kept past its topic's retention limit. The group label is empty if the topic has no consumer groups.",
     GROUP,
   ),
   gauge("consumer_state_damaged", "On the leader: 1 while the consumer state cannot be read."),
@@ -208,7 +212,7 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("delayed_records", "On the leader: approximate number of pending delayed records."),
   gauge(
     "delay_overdue_seconds",
-    "On the leader: how long the earliest pending record has been due.",
+    "On the leader: how overdue the earliest pending delayed record is.",
   ),
   counter("delay_failures_total", "On the leader: failures to read or release delayed records."),
 
@@ -216,15 +220,15 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("compaction_dirty_bytes", "Bytes in compacted topics that are waiting for compaction."),
   gauge(
     "compaction_oldest_due_seconds",
-    "On the leader: how long the oldest due compaction round has been waiting.",
+    "On the leader: how long the most overdue compaction has been waiting.",
   ),
   gauge(
     "compaction_round_cancellations",
-    "On the leader: how many times a pending compaction round was cancelled; the maximum across all partitions.",
+    "On the leader: the highest number of times that any partition's pending compaction has been cancelled.",
   ),
   gauge(
     "compaction_deferred_topics",
-    "On the leader: topics whose compaction allowance delays compaction beyond max.compaction.lag.ms.",
+    "On the leader: topics whose compaction is being delayed beyond max.compaction.lag.ms by throttling.",
   ),
   counter("compaction_rounds_total", "On the leader: compaction rounds, by outcome.", ["outcome"]),
   counter("compaction_removed_records_total", "On the leader: records removed by compaction."),
@@ -249,7 +253,7 @@ export const DEFINITIONS: readonly Definition[] = [
   // Access control.
   counter(
     "access_denied_total",
-    "Calls that were denied: no permission, or no client certificate.",
+    "Calls denied because of a missing permission or client certificate.",
   ),
   counter("access_revoked_total", "Streams terminated because their permission was revoked."),
   gauge(
@@ -265,7 +269,7 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("connections_cut_total", "Connections that were closed because they exceeded a limit."),
   ...["policy", "server_tls", "peer_tls", "kafka_users"].flatMap((name) => [
     counter(`${name}_reloads_total`, "Reloads of changed files."),
-    counter(`${name}_reload_failures_total`, "Reloads that found invalid files."),
+    counter(`${name}_reload_failures_total`, "Reloads that failed because of invalid files."),
     gauge(
       `${name}_reload_failed`,
       "1 while the files are invalid and the previous version remains in use.",
@@ -336,7 +340,7 @@ export const DEFINITIONS: readonly Definition[] = [
   ),
   gauge(
     "memory_limit_bytes",
-    "The lowest of memory-limit, the container's limit and the machine's memory.",
+    "The smallest of the memory-limit setting, the container's limit and the machine's memory.",
   ),
   gauge("heap_used_bytes", "JavaScript heap in use."),
   counter("cpu_seconds_total", "CPU time used, by all threads."),

@@ -56,7 +56,9 @@ function checkOfField(model: PolicyModel, field: string): FieldCheck {
 function checkOfUnusedField(_model: PolicyModel, field: string): FieldCheck {
   if (!field.endsWith("_eft")) return acceptAll;
   return (effect) =>
-    effect === "deny" ? "is a deny rule, but only p lines are evaluated" : undefined;
+    effect === "deny"
+      ? "is a deny rule that would be ignored, because only rules of type p are evaluated"
+      : undefined;
 }
 
 const acceptAll: FieldCheck = () => undefined;

@@ -49,7 +49,7 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
     while (fields.length > checks.length && fields.at(-1) === "") fields.pop();
     if (fields.length !== checks.length) {
       reject(
-        `has ${fields.length} fields after the first, but the model requires ${checks.length}`,
+        `has ${fields.length} fields after the rule type, but the model requires ${checks.length}`,
       );
     }
     if (!fields.every((field) => /^[ -~]+$/.test(field) && !/["\\]/.test(field))) {

@@ -331,7 +331,7 @@ export class CallAccess {
       !this.#isSourceDenied(ALONE[action], topic);
     if (actions.some(isLeft)) return undefined;
     return denied(
-      `${caller.subject} does not have ${actions.join(" or ")} permission on ${topic}, which holds dead letters from a topic that the ACL denies access to`,
+      `${caller.subject} does not have ${actions.join(" or ")} permission on ${topic}: it is a dead-letter topic, and the ACL denies access to its source topic`,
     );
   }
 

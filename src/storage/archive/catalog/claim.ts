@@ -280,7 +280,7 @@ async function compare(
   // the advice must not lead the operator to delete either.
   const advice = isTakeOver
     ? `Nothing was changed. If the server was behind when it was recovered, ${stepsIfBehind(store, listing.head, reliance)}`
-    : "Another server with this cluster's id has written there, perhaps from a copy of a data directory, or this log is an older copy. " +
+    : "Either another server with this cluster's id has written to the archive, perhaps from a copied data directory, or this server's log is an outdated copy. " +
       `The log and the archive may each contain records that the other does not, so keep the data directory. ${beforeLeaving(reliance)}To continue with this log, use another location`;
   const diverged = (why: string): ProglogError =>
     new ProglogError(
@@ -439,7 +439,7 @@ async function epochOfRemains(
   throw rejection(
     "tail objects (recent uploads) with entries that are not in this log",
     isOnlyCopy
-      ? "The archive's packs were the only copy of the older records: put all objects back, or set --archive to their location"
-      : "The tail objects cannot be restored without the archive's packs. Delete them, or use another location",
+      ? "The missing packs (archived log data) held the only copy of the older records: restore all of the archive's objects, or set --archive to their location"
+      : "The tail objects cannot be restored without the archive's packs (older log data). Delete the tail objects, or use another location",
   );
 }

@@ -179,7 +179,7 @@ export function encodeHead(head: Head): Uint8Array {
   if (SUMMARY_BYTES + rest.length <= limits.headBytesMax) return concatBytes([bytes, rest]);
   throw new ProglogError(
     "RESOURCE_EXHAUSTED",
-    `the archive's catalog cannot hold ${head.erasures.length} pending erasures: resolve the error that is preventing packs from being rewritten${head.isOnlyCopy ? "" : ", or use a new archive"}`,
+    `the archive's catalog cannot hold ${head.erasures.length} pending erasures: resolve the error that is preventing archive objects from being rewritten${head.isOnlyCopy ? "" : ", or use a new archive"}`,
   );
 }
 

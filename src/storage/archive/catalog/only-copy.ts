@@ -69,9 +69,9 @@ export function wrongArchive(
   const what = `this server's older records exist only in the archive ${archiveId}, but ${store.location} contains ${found}. `;
   if (head?.owner === NO_OWNER) {
     return misconfigured(
-      `${what}That archive's catalog was rebuilt, which assigns a new id if the object "${ID_KEY}" is also lost. If its packs belong to this cluster, ` +
+      `${what}That archive's catalog was rebuilt, and a rebuild assigns a new id if the object "${ID_KEY}" is missing. If the archived data belongs to this cluster, ` +
         `store an object "${ID_KEY}" with the text ${archiveId} there, then ${rebuildSteps(store, { hasHead: true })}. ` +
-        'If the packs belong to another cluster, set --archive to the previous location. If the previous archive is permanently lost, use an empty location, and run "proglog archive give-up"',
+        'If the data belongs to another cluster, set --archive to the previous location. If the previous archive is permanently lost, use an empty location, and run "proglog archive give-up"',
     );
   }
   return misconfigured(
@@ -95,7 +95,7 @@ export function checkReliance(
   if (wrong !== undefined) throw wrong;
   if (head === undefined || !reliance.isCold(head.packsEnd, Infinity)) return;
   throw misconfigured(
-    `the catalog of ${store.location} only lists packs up to index ${head.packsEnd - 1}, but this server has already evicted later entries from its disk. ` +
+    `the catalog of ${store.location} only covers entries up to index ${head.packsEnd - 1}, but this server has already evicted later entries from its disk. ` +
       `If the catalog object "head" is an outdated copy, ${rebuildSteps(store, { hasHead: true })}`,
   );
 }
@@ -129,9 +129,9 @@ export function stepsIfBehind(
   const download =
     reliance?.archiveId === undefined
       ? ""
-      : "first run it with this archive and --local-bytes 0 until no cold bytes remain (this downloads all records, so they must fit on the disk). Then ";
+      : "first run it with this archive and --local-bytes 0 until it has downloaded all its records (no cold bytes remain), which requires enough disk space. Then ";
   return (
-    `continue with the archive's records: run ${commandText("restore", store, flags)}, and start the server there. ` +
+    `continue with the archive's records: run ${commandText("restore", store, flags)}, and start the server on the new directory. ` +
     "Keep the current directory, because it holds the only copy of the records appended after the recovery. " +
     `To continue with the recovered server's log instead, ${download}start it with a different --archive`
   );

@@ -142,7 +142,7 @@ function viewOf(
 function tailMissing({ location }: ListableStore, index: number): ProglogError {
   return new ProglogError(
     "DATA_LOSS",
-    `the tail object with entry ${index} is missing from the archive ${location}: put it back if you have a copy`,
+    `the tail object (recent upload) containing entry ${index} is missing from the archive ${location}: restore it if you have a copy`,
   );
 }
 
@@ -211,7 +211,7 @@ async function requireEmpty(store: ListableStore, { signal }: CallOptions): Prom
       // cases look the same here, so the message leaves it to the operator to decide.
       const ifLost =
         key !== HEAD_KEY && firstIndexOfPack(key) > 1
-          ? `. The oldest remaining pack is ${key}. A rebuild cannot recover older packs: if the servers need a lost pack, see proglog archive give-up --help`
+          ? `. The oldest remaining pack (archived log data) is ${key}. A rebuild cannot recover older packs: if the servers need a lost pack, see proglog archive give-up --help`
           : "";
       throw headless(`To rebuild it, ${rebuildSteps(store, { hasHead: false })}${ifLost}`);
     }

@@ -243,7 +243,7 @@ export class ColdPacks implements ColdSource {
         if (row === undefined) {
           throw new ProglogError(
             "DATA_LOSS",
-            `no pack in ${store.location} contains entry ${next}`,
+            `no pack (archived log data) in ${store.location} contains entry ${next}`,
           );
         }
         const byteRange = await unlessAborted(this.#indexes.find(row, next, toIndex), signal);
@@ -379,7 +379,7 @@ export class ColdPacks implements ColdSource {
     const key = await this.#findPack((first) => this.#options.reliance.isCold(first, Infinity));
     if (key === undefined) return absent(wrong);
     return misconfigured(
-      `${store.location} is missing its catalog object "${HEAD_KEY}", but contains packs, such as ${printable(key)}, that may be the only copy of older records. ` +
+      `${store.location} is missing its catalog object "${HEAD_KEY}", but contains packs (archived log data), such as ${printable(key)}, that may be the only copy of older records. ` +
         `Do not delete anything there. To rebuild the catalog, ${rebuildSteps(store, { hasHead: false })}. ` +
         'If other packs are lost too, run "proglog archive give-up" afterwards',
     );

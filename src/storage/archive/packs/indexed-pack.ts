@@ -242,7 +242,7 @@ export class IndexedPack {
 
   async #frames(from: number, to: number): Promise<Uint8Array> {
     const read = await openSorted(this.#access, this.#row);
-    if (read === undefined) throw this.#damaged("its directory of runs is invalid");
+    if (read === undefined) throw this.#damaged("the index of its sorted data is invalid");
     return read({ from, to });
   }
 

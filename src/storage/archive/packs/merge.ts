@@ -139,7 +139,7 @@ async function mergeInto(
   const decoder = new FrameReader(first.before, (why) => {
     return new ProglogError(
       "DATA_LOSS",
-      `the packs from ${keyOf(first)} onwards have invalid indexes: ${why}`,
+      `the archive objects from ${keyOf(first)} onwards have invalid indexes: ${why}`,
     );
   });
   const coverage = new Coverage();

@@ -122,7 +122,7 @@ export async function* sortedAgain(
       position += part.length;
       if (buffer === undefined || position < end) continue;
       if (wholeFramesBytes(buffer) < buffer.length || sortInPlace(buffer) !== "sorted") {
-        const message = "the entries of a pack changed during its upload";
+        const message = "log entries changed while they were being uploaded to the archive";
         throw new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
       }
       yield buffer;

@@ -138,7 +138,7 @@ export async function archivedStart(
 ): Promise<PrefixMarker> {
   const start = await archivedStateAt?.(fromIndex);
   if (start !== undefined) return start;
-  const message = `the log state before entry ${fromIndex} is unknown: that entry's segment has been merged, and the archive has no readable pack that ends there. Restore the missing pack from a copy, or use another location`;
+  const message = `the log state before entry ${fromIndex} is unknown: that entry's segment has been merged, and the archive has no readable object that ends just before the entry. Restore the missing object from a copy, or use another location`;
   throw new ProglogError("DATA_LOSS", message, { details: { state_index: String(nextIndex) } });
 }
 

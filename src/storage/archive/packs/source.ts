@@ -304,7 +304,7 @@ export class PackSource implements BackupSource {
     const merged = (): ProglogError =>
       new ProglogError(
         "UNAVAILABLE",
-        `the segment containing entry ${fromIndex} has been merged, so tail uploads (of the newest entries) are paused until that entry is archived in a pack`,
+        `the segment containing entry ${fromIndex} has been merged, so uploads of the newest entries are paused until the merged data has been archived`,
       );
     if (before.offsetMin !== undefined) throw merged();
     if (inThread !== undefined) {
@@ -463,7 +463,7 @@ export class PackSource implements BackupSource {
     let logBytes = 0;
     let checksum = 0;
     const changed = (): ProglogError => {
-      const message = `records in the entries from ${read.fromIndex} onwards were removed or erased during their upload`;
+      const message = `records at or after log index ${read.fromIndex} were removed or erased while they were being uploaded`;
       return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
     };
     for await (const steps of this.#reads(read)) {

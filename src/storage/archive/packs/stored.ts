@@ -82,7 +82,7 @@ async function open(
 ): Promise<ChunkReader> {
   const object = await store.get(key, { range, signal });
   if (object === undefined) {
-    const message = `${key} is missing from the archive ${store.location}: put it back if you have a copy`;
+    const message = `${key} is missing from the archive ${store.location}: restore it if you have a copy`;
     throw new ProglogError("DATA_LOSS", message, { details: { key, missing: "true" } });
   }
   const reader = new ChunkReader(object.chunks, () => damagedObject(store, key, "it is truncated"));
@@ -138,7 +138,11 @@ function sideOf(
 ): PrefixMarker {
   const side = decodeSide(bytes);
   if (side !== undefined && isSameCursor(cursorOfMarker(side), row[end])) return markerOf(side);
-  throw damagedObject(store, keyOf(row), `the stored log state ${end} its entries is invalid`);
+  throw damagedObject(
+    store,
+    keyOf(row),
+    `its snapshot of the log state ${end} its entries is invalid`,
+  );
 }
 
 /**

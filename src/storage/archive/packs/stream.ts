@@ -158,5 +158,8 @@ async function nextLength(reader: ChunkReader, lengthMax: number): Promise<numbe
 }
 
 function invalid(why: string): ProglogError {
-  return new ProglogError("UNAVAILABLE", `a pack from the server is invalid: ${why}`);
+  return new ProglogError(
+    "UNAVAILABLE",
+    `the backup data received from the server is invalid: ${why}`,
+  );
 }

@@ -125,7 +125,7 @@ async function readPlain(
     if (facts.hasEmptied || facts.erasures.count > 0) {
       throw new ProglogError(
         "UNAVAILABLE",
-        "the entries to upload are affected by a record removal or erasure",
+        "the log entries being uploaded contain removed records or an erasure",
       );
     }
     if (facts.logBytes >= bytesMax) break;
@@ -174,7 +174,7 @@ async function* framesOf(
   how: How,
 ): AsyncGenerator<Uint8Array> {
   const changed = (cause?: unknown): ProglogError => {
-    const message = `the entries from ${entries.fromIndex} onwards have changed in the log's files`;
+    const message = `log entries from index ${entries.fromIndex} onwards have changed on disk`;
     return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE, cause });
   };
   let leftBytes = sizeBytes - before.length - after.length;

@@ -37,7 +37,7 @@ export interface LaterErasuresOptions extends ReadOptions {
 export async function appendLaterErasures(options: LaterErasuresOptions): Promise<void> {
   const { log, nowMs, observer } = options;
   const warn = ({ code, message }: ProglogError): void => {
-    const reason = `${message}. The restore continues, but consumers may receive erased records as empty records`;
+    const reason = `${message}. The restore will continue, but consumers may receive erased records as empty records`;
     observer?.log("warn", "archive.failed", { task: "restore", code, reason });
   };
   // Clamp each range to the end of the restored partition. New records will reuse the later offsets, and must not be
@@ -95,7 +95,7 @@ async function erasuresAfter(
       if (isWarned || !(await lacksErasures(reading, link, next))) return;
       isWarned = true;
       const message =
-        "some erasures after the target are no longer recorded, because their entries were merged";
+        "some erasures made after the restore target are no longer recorded, because that part of the log has been merged";
       warn(new ProglogError("DATA_LOSS", message));
     };
     // Damage after the target does not prevent a restore.

@@ -114,7 +114,7 @@ async function planIn(
   const around = chain.with(isCertain ? index : index + 1)?.row;
   if (around !== undefined && (isCertain ? hidesStateAfter(around, index) : isSparse(around))) {
     throw await rejected(
-      "the entries from that time were merged, and only the records that were still live at the merge are archived",
+      "the entries from that time were merged, and the archive no longer contains the records that were removed before the merge",
     );
   }
   const link = isCertain && Number.isInteger(index) ? chain.with(index) : undefined;
@@ -174,7 +174,7 @@ export async function givenUpIn(options: ReadOptions, plan: RestorePlan): Promis
 /** Returns message text that explains why the archive has not reached `goalIndex`, and what the operator should do. */
 export function whyIncomplete({ kind, goalIndex }: ArchiveView["head"]): string {
   return kind === "backup"
-    ? `its last run ended before index ${goalIndex}; run the backup again`
+    ? `the last backup stopped before reaching index ${goalIndex}; run the backup again`
     : `its first upload has not reached index ${goalIndex}; wait for the source cluster to finish the upload`;
 }
 

@@ -102,7 +102,7 @@ export function lastWithState({ packs, faults }: Losses): Row | undefined {
   const first = packs[0] as Row;
   if (first.before.index === 1) return undefined;
   const { message, details } = (faults.get(first) as Fault).error;
-  const text = `${message}. No later pack is intact, and nothing can be restored without one`;
+  const text = `${message}. No later pack (archived log data) is intact, so nothing can be restored`;
   throw new ProglogError("DATA_LOSS", text, { details });
 }
 

@@ -120,5 +120,9 @@ export function checkState(
     Buffer.compare(encodeLogStart(control.logStart), encodeLogStart(side.logStart)) === 0 &&
     Buffer.compare(topics.encode(), stored) === 0;
   if (isSame) return;
-  throw damagedObject(store, keyOf(row), "its stored state does not match the entries before it");
+  throw damagedObject(
+    store,
+    keyOf(row),
+    "its stored log state does not match the preceding entries",
+  );
 }

@@ -50,7 +50,7 @@ export async function checkConditions(
   const unsafe = (what: string): ProglogError =>
     misconfigured(
       `${store.location} ${what}, so two writers could destroy the archive. ` +
-        "Use a store with conditional writes, or a newer version of this one. " +
+        "Upgrade the object store, or use one that supports conditional writes. " +
         "On Ceph, use an unversioned bucket: versioned buckets can ignore conditions",
     );
   // List first, because some servers create a missing bucket on the first write, which would hide a misspelt name.

@@ -63,7 +63,7 @@ export function openStore(location: string, options: StoreOptions): ObjectStore 
   }
   if (location === "-") {
     throw misconfigured(
-      "a backup cannot be read from standard input, because its list of objects is at its end. " +
+      "a backup cannot be read from standard input, because its list of objects is at the end of the file. " +
         "Save it as FILE.tar, or unpack it with `tar -x -C DIRECTORY`, and pass that path",
     );
   }

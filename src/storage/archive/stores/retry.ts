@@ -157,7 +157,7 @@ async function* continued(download: Download): AsyncGenerator<Uint8Array> {
   try {
     for (let step = await repeat(next); step !== "ended"; step = await repeat(next)) {
       if (step === "changed") {
-        const message = `${key} in ${store.location} was replaced or deleted during its download`;
+        const message = `${key} in ${store.location} was replaced or deleted while it was being downloaded`;
         throw new ProglogError("UNAVAILABLE", message);
       }
       from += step.length;

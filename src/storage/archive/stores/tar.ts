@@ -130,7 +130,7 @@ export class TarReader implements ObjectStore {
   }
 
   #rejectChange(): Promise<never> {
-    const message = `the tar file ${this.location} cannot be changed. Unpack it into a directory, and use that`;
+    const message = `the tar file ${this.location} cannot be changed. Unpack it into a directory, and use the directory instead`;
     return Promise.reject(misconfigured(message));
   }
 

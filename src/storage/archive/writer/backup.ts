@@ -239,8 +239,8 @@ class BackupRun {
       onRewritten: (_, replacedCount) => (this.#counts.rewrittenPacks += replacedCount),
       onUnproven: (inputs, { missing: { topicId, partition, from, to } }) => {
         const message =
-          `a new copy of the packs from ${keyOf(inputs[0] as Row)} onwards was missing offsets ${from} to ${to - 1} of partition ${partition} of topic ${topicId}, so the original packs were kept. ` +
-          "All new entries were backed up. Run archive verify, and report this as a bug if that finds no damage";
+          `the rewritten version of the backup objects from ${keyOf(inputs[0] as Row)} onwards was missing offsets ${from} to ${to - 1} of partition ${partition} of topic ${topicId}, so the originals were kept. ` +
+          "All new entries were backed up. Run proglog archive verify. If it does not find any damage, report this as a bug";
         throw new ProglogError("DATA_LOSS", message);
       },
       onExpired: (count) => (this.#counts.expiredPacks += count),

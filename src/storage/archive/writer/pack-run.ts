@@ -22,9 +22,9 @@ export interface Gap {
 
 /** The two causes of a gap, as they are logged. */
 export const LOST_REASON =
-  "the pack containing these entries is lost, and they have already been deleted from the log. The archive cannot be restored to a point in this range";
+  "the archive object containing these entries is lost, and the entries have already been deleted from the log. The archive cannot be restored to a point in this range";
 export const GAP_REASON: string =
-  "these entries were deleted from the log before they were archived in a pack. The archive cannot be restored to a point in this range. " +
+  "these entries were deleted from the log before they were archived in a pack (a long-term archive object). The archive cannot be restored to a point in this range. " +
   "If the entries included erasures, the erased records may remain in older packs until those packs expire";
 
 /**

@@ -271,7 +271,7 @@ export function damageOf(
     : head.isOnlyCopy
       ? [
           "reads and restores",
-          'wait for the repair if another server has the entries. Otherwise run "proglog archive give-up"',
+          'wait for an automatic repair if another server has the entries. Otherwise run "proglog archive give-up"',
         ]
       : ["restores", "use another location"];
   return new ProglogError(

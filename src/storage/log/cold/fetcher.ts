@@ -401,7 +401,7 @@ export class Fetcher {
         const message =
           frozenRangeOf(error) === undefined
             ? "the records are only in the archive, which cannot be read at the moment: try again"
-            : "the records are only in the archive, and the object store has frozen their pack in an offline storage class (InvalidObjectState). They are not lost: try again after an operator has restored the pack";
+            : "the records are only in the archive, and the object containing them is frozen in an offline storage class (InvalidObjectState). They are not lost: try again after an operator has restored the object";
         throw new ProglogError("UNAVAILABLE", message, { cause: error });
       }
       chunk.to = Math.min(chunk.to, indexAfter(last));

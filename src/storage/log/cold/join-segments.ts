@@ -38,7 +38,7 @@ export async function stageCold(
     if (!isDiskFull(cause)) {
       throw isDiskError(cause) ? directoryError(where.directory, cause) : cause;
     }
-    const message = `there is not enough disk space in ${where.directory} for the indexes of the archive's packs: use a larger disk`;
+    const message = `there is not enough disk space in ${where.directory} for the indexes of the archived data: use a larger disk`;
     throw new ProglogError("RESOURCE_EXHAUSTED", message, { cause });
   }
 }

@@ -426,7 +426,7 @@ export function behindArchive(removalIndex?: number): ProglogError {
   }
   const message =
     "some of these records have been removed from the archive. If this server is catching up, try again. " +
-    "If another cluster has taken over the archive, it has deleted them: connect to that cluster instead";
+    "If another cluster has taken over the archive, that cluster has deleted the records: connect to it instead";
   const details = removalIndex === undefined ? {} : { removal_index: String(removalIndex) };
   return new ProglogError("UNAVAILABLE", message, { details });
 }

@@ -201,7 +201,7 @@ export class LogEntries {
       }
       throw damagedFile(
         first.path("log"),
-        "is a sparse segment, and no intact .side file follows it",
+        "is a sparse (merged) segment, and none of the later segments has an intact .side metadata file",
       );
     });
   }

@@ -408,7 +408,7 @@ async function rejectLogsWithoutMeta(disk: Disk, directory: string): Promise<voi
     if (!LOG_NAME.test(log)) continue;
     const files = await disk.list(join(directory, LOGS, log)).catch(unlessAbsent);
     if (files?.some((name) => LOG_FILE.test(name)) === true) {
-      throw unsupported(directory, `it holds the log "${log}", but no ${META_FILE}`);
+      throw unsupported(directory, `it contains the log "${log}", but ${META_FILE} is missing`);
     }
   }
 }

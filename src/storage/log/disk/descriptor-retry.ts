@@ -76,7 +76,7 @@ class DescriptorRetries {
     this.#loggedAt = now;
     const remedy = isOutOfDescriptors(error)
       ? "raise the open file limit (ulimit -n, LimitNOFILE)"
-      : "give this machine more memory";
+      : "add more memory to this machine";
     const { message } = error as Error;
     this.#options.observer?.log("warn", "log.waits-for-system", { error: message, remedy });
   }

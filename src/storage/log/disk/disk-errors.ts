@@ -130,7 +130,7 @@ export function recordsLost(from: number, to: number, what: string, more?: objec
 /** The error for records that are missing from the archive and from all other replicas. */
 export function lostInArchive(from: number, to: number): ProglogError {
   const what =
-    "were only in the archive, where their pack is missing or damaged: restore the pack if you have a copy, " +
+    "were only in the archive, and the object containing them is missing or damaged: restore the object if you have a copy, " +
     'or run "proglog archive give-up"';
   return recordsLost(from, to, what, { cold: "true" });
 }

@@ -72,7 +72,7 @@ export function encodeCompaction(step: CompactionStep): Uint8Array {
 export function decodeCompaction(payload: Uint8Array): CompactionStep {
   const reader = new FieldReader(payload, malformed);
   const kind = KINDS[reader.u32()];
-  if (kind === undefined) throw malformed("has an unknown kind");
+  if (kind === undefined) throw malformed("is of an unknown type");
   const partition = reader.u32();
   const topicId = reader.u64();
   const copyId = reader.u64();

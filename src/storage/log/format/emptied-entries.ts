@@ -155,5 +155,5 @@ function inflated(payload: Uint8Array): Uint8Array {
 }
 
 function malformed(): ProglogError {
-  return unsupportedFormat("a run of emptied entries is malformed");
+  return unsupportedFormat("a block of placeholder entries for removed records is malformed");
 }

@@ -278,7 +278,7 @@ export function readFrame(bytes: Uint8Array, at: number, total: number): Entry {
 export function checkFeatureLevel(level: number): void {
   if (level <= FEATURE_LEVEL_MAX) return;
   throw unsupportedFormat(
-    `the log has feature level ${level}, and this version of proglog supports levels up to ${FEATURE_LEVEL_MAX}: ` +
+    `the log uses feature level ${level}, but this version of proglog only supports levels up to ${FEATURE_LEVEL_MAX}: ` +
       "use the version that wrote it, or a newer one",
   );
 }

@@ -66,7 +66,7 @@ export function decodeMeta(bytes: Uint8Array, path: string): Meta {
     );
   }
   if (formatVersion !== FORMAT_VERSION && !isCold) {
-    const found = `it has format ${String(formatVersion)}`;
+    const found = `it uses format ${String(formatVersion)}`;
     throw unsupported(
       path,
       `${found}, but this version of proglog supports only format ${FORMAT_VERSION}, or format ${COLD_FORMAT_VERSION} with a coldArchive field`,

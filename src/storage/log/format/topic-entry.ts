@@ -221,10 +221,11 @@ export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
   let at = start;
   while (at < payload.length) {
     const batchAt = at + PART_HEAD_BYTES;
-    if (batchAt > payload.length) throw unsupportedFormat("a topic records entry is truncated");
+    if (batchAt > payload.length)
+      throw unsupportedFormat("a log entry containing topic records is truncated");
     const end = batchAt + getU32(payload, at + 12);
     if (end > payload.length || end - batchAt < BATCH_OVERHEAD_BYTES) {
-      throw unsupportedFormat("a topic records entry has a batch with an invalid size");
+      throw unsupportedFormat("a log entry contains a record batch with an invalid size");
     }
     const topicId = safe(getU64(payload, at));
     const partition = getU32(payload, at + 8);
@@ -350,7 +351,7 @@ export function decodeSettings(bytes: Uint8Array): TopicSettings {
   }
   const isObject = typeof value === "object" && value !== null && !Array.isArray(value);
   if (!isObject || Object.values(value as object).some((each) => typeof each !== "string")) {
-    throw unsupportedFormat("the settings of a topic are malformed");
+    throw unsupportedFormat("a topic's stored settings are malformed");
   }
   return settingsFromStore(value as TopicSettings);
 }
@@ -417,7 +418,8 @@ export function decodeRemovals(payload: Uint8Array): {
   readonly erasures: readonly Erasure[];
   readonly forgotten: readonly Erasure[];
 } {
-  if (payload.length % REMOVAL_BYTES !== 0) throw unsupportedFormat("a removal entry is truncated");
+  if (payload.length % REMOVAL_BYTES !== 0)
+    throw unsupportedFormat("a log entry that removes records is truncated");
   const removals: Removal[] = [];
   const erasures: Erasure[] = [];
   const forgotten: Erasure[] = [];
@@ -434,7 +436,7 @@ export function decodeRemovals(payload: Uint8Array): {
     } else if (kind === REMOVAL_KIND.forgotten) {
       forgotten.push({ topicId, partition, from: first, to: second });
     } else {
-      throw unsupportedFormat("a removal entry has an unknown kind");
+      throw unsupportedFormat("a log entry specifies an unknown type of record removal");
     }
   }
   return { removals, erasures, forgotten };

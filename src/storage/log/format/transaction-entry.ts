@@ -139,7 +139,7 @@ export function decodeTransaction(payload: Uint8Array): TransactionChange {
   const kind = KINDS[reader.u8()];
   const flags = reader.u8();
   if (kind === undefined || (flags & ~KNOWN_FLAGS[kind]) !== 0) {
-    throw malformed("has an unknown kind or flag");
+    throw malformed("has an unknown type or flag");
   }
   const producer = readProducer(reader);
   const previous = (flags & FLAGS.previous) === 0 ? undefined : readProducer(reader);

@@ -350,7 +350,7 @@ export class Reader {
     if (hasLost) {
       throw new ProglogError(
         "DATA_LOSS",
-        `entries ${next} to ${gapEnd - 1} are missing or damaged in the archive. Run "proglog archive verify" to identify the affected pack. Restore the pack if you have a copy, or run "proglog archive give-up"`,
+        `entries ${next} to ${gapEnd - 1} are missing or damaged in the archive. Run "proglog archive verify" to identify the affected object. Restore the object if you have a copy, or run "proglog archive give-up"`,
       );
     }
     throw this.#cold.beforeArchive(segment);

@@ -207,7 +207,7 @@ export class TransactionFilter {
 
 function unknownResult({ from, to }: OffsetRange, isCold: boolean): ProglogError {
   const why = isCold
-    ? "a pack in the archive is missing or damaged"
+    ? "an object in the archive is missing or damaged"
     : "entries are damaged on this server's disk";
   const what = `belong to a transaction whose outcome is unknown, because ${why}`;
   return recordsLost(from, to, what, isCold ? { cold: "true" } : {});

@@ -76,5 +76,5 @@ async function endsIn(segment: Segment, range: DamagedRange): Promise<LostEnd[] 
 function checkedEnd(batch: Uint8Array): number {
   const { from, to } = offsetsOf(batch);
   if (Number.isSafeInteger(to) && to > from && to - from <= limits.lostOffsetsPerEntry) return to;
-  throw new ProglogError("DATA_LOSS", "the offsets of the batch are damaged");
+  throw new ProglogError("DATA_LOSS", "the batch's offsets are damaged");
 }

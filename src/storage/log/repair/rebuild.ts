@@ -106,7 +106,7 @@ export class Rebuild {
     // with a fence. Without that fence, recovery would assume that the file is incomplete.
     if (this.#sealed && this.#file.writtenBytes !== sizeBytes) await this.#file.writeFences(end);
     const proven = await this.#file.prove(this.#cut ?? end);
-    if (proven === undefined) throw lost(this.#segment, "the copy is incomplete");
+    if (proven === undefined) throw lost(this.#segment, "the rebuilt file is incomplete");
     return proven;
   }
 
@@ -170,7 +170,10 @@ export class Rebuild {
       }
       for (const received of entries) {
         if (isSkip(received) && !takesSkips) {
-          throw lost(this.#segment, "the source has already merged entries that this server needs");
+          throw lost(
+            this.#segment,
+            "the source server has already merged entries that this server needs",
+          );
         }
         const entry = clipped(received, cursor, end);
         if (!continues(entry, cursor) || indexAfter(entry) > end.index) {

@@ -49,7 +49,7 @@ export class ProofFailed extends ProglogError {
   constructor(missing: PartitionRange, wasRead: boolean) {
     const { topicId, partition, from, to } = missing;
     const message =
-      `a new copy of log data was missing offsets ${from} to ${to - 1} of partition ${partition} of topic ${topicId}, so it was discarded. ` +
+      `a rewritten segment or archive object was missing offsets ${from} to ${to - 1} of partition ${partition} of topic ${topicId}, so it was discarded. ` +
       (wasRead ? "The original is unchanged: report this as a bug" : "Try again");
     super("UNAVAILABLE", message, { details: NOT_RETRYABLE });
     this.missing = missing;

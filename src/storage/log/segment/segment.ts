@@ -744,7 +744,7 @@ export function notLocal(segment: Segment, toOffset?: number): ProglogError {
   const advice = segment.needsFile
     ? "they are being fetched; try again"
     : "read them through a running server";
-  const message = `the entries ${segment.firstIndex} to ${segment.end.index - 1} are only in the archive: ${advice}`;
+  const message = `entries ${segment.firstIndex} to ${segment.end.index - 1} are only in the archive: ${advice}`;
   const details = { cold: "true", ...(toOffset !== undefined && { to_offset: String(toOffset) }) };
   return new ProglogError("UNAVAILABLE", message, { details });
 }

@@ -169,7 +169,7 @@ export class LostSegments {
     if (found !== undefined && server !== owners.delayOf(segment, "peer-copy")?.server) {
       const reason =
         `entries that were lost from the archive still exist on the server ${server}. They cannot be copied, ` +
-        `because no server has the rest of their segment: keep ${server}'s disk until the pack is restored, or run "proglog archive give-up"`;
+        `because no server has the rest of their segment: keep ${server}'s disk until the archive object is restored, or run "proglog archive give-up"`;
       observer.log("warn", "log.last-copy-found", { fromIndex: found.entries[0].index, reason });
     }
     owners.delay(segment, "peer-copy", limits.lostPollMs, { server });
@@ -242,7 +242,7 @@ export class LostSegments {
 }
 
 function withoutLeader(what: string): ProglogError {
-  const message = `the archive has lost ${what}, and the other servers cannot be checked for a copy until a leader is elected`;
+  const message = `the archive is missing ${what}, and the other servers cannot be checked for a copy until a leader is elected`;
   return new ProglogError("UNAVAILABLE", message);
 }
 

@@ -20,14 +20,17 @@ export function checkCompaction(step: CompactionStep, topics: TopicTable): void 
   if (step.kind === "begin") {
     const { lowestOffset } = partition;
     if (step.offset !== lowestOffset) {
-      throw invalidStep(step, `the lowest offset is ${lowestOffset}`);
+      throw invalidStep(step, `the partition's lowest offset is ${lowestOffset}`);
     }
     checkCapacity(partition, topics);
     return;
   }
   const copy = topics.unfinishedCopy;
   if (copy?.topicId !== step.copyId || copy.origin !== partition) {
-    throw invalidStep(step, `the partition has no unfinished copy with the id ${step.copyId}`);
+    throw invalidStep(
+      step,
+      `the partition has no unfinished compacted copy with id ${step.copyId}`,
+    );
   }
   if (step.kind === "switch") checkEnd(step, copy);
 }
@@ -35,14 +38,21 @@ export function checkCompaction(step: CompactionStep, topics: TopicTable): void 
 function checkEnd(step: CompactionSwitch, { origin, lowestOffset, nextOffset }: Copy): void {
   const { offset } = step;
   if (offset !== nextOffset) {
-    throw invalidStep(step, `the copy ends at ${nextOffset}, not ${offset}`);
+    throw invalidStep(step, `the compacted copy ends at offset ${nextOffset}, not ${offset}`);
   }
-  if (offset === lowestOffset) throw invalidStep(step, "the copy does not cover any offsets");
+  if (offset === lowestOffset)
+    throw invalidStep(step, "the compacted copy does not cover any offsets");
   if (offset < origin.ownLowestOffset) {
-    throw invalidStep(step, `the current copy ends at ${origin.ownLowestOffset}, after ${offset}`);
+    throw invalidStep(
+      step,
+      `the new compacted copy ends at offset ${offset}, but the existing one extends to offset ${origin.ownLowestOffset}`,
+    );
   }
   if (offset > origin.stableOffset) {
-    throw invalidStep(step, `the stable offset is ${origin.stableOffset}, below ${offset}`);
+    throw invalidStep(
+      step,
+      `the compacted copy ends at offset ${offset}, beyond the last stable offset (${origin.stableOffset})`,
+    );
   }
 }
 
@@ -60,6 +70,6 @@ function checkCapacity(partition: Partition, { encodedBytes }: TopicTable): void
 }
 
 function invalidStep({ kind, topicId, partition }: CompactionStep, why: string): ProglogError {
-  const message = `the compaction of partition ${partition} of topic ${topicId} cannot ${kind}: ${why}`;
+  const message = `the compaction step "${kind}" was rejected for partition ${partition} of topic ${topicId}: ${why}`;
   return rejected(message);
 }

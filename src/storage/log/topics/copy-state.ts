@@ -75,5 +75,5 @@ export function decodeCopyState(bytes: Uint8Array): {
 }
 
 function malformed(why: string): ProglogError {
-  return unsupportedFormat(`a compacted copy in the topic table ${why}`);
+  return unsupportedFormat(`the metadata for a compacted partition ${why}`);
 }

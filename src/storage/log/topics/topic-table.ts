@@ -731,7 +731,7 @@ export class TopicTable implements SideState {
     const { origin: id, state } = decodeCopyState(texts.subarray(at + TOPIC_BYTES, at + length));
     const origin = this.#byId.get(id.topicId)?.partitions[id.partition];
     if (origin === undefined || topic.partitionCount !== 1) {
-      throw malformed("contains an invalid compacted copy");
+      throw malformed("contains invalid metadata for a compacted partition");
     }
     this.#addCopy(new Copy(topic, origin, state));
   }

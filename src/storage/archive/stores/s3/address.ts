@@ -28,8 +28,8 @@ export function parseAddress(
   const [bucket = "", ...parts] = location.slice("s3://".length).replace(/\/$/, "").split("/");
   if (!/^[A-Za-z\d][\w.-]{1,253}[A-Za-z\d]$/.test(bucket)) {
     throw misconfigured(
-      "the name after s3:// is not a valid bucket name. Use s3://BUCKET/PREFIX; keys belong in " +
-        "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the server in AWS_ENDPOINT_URL",
+      "the name after s3:// is not a valid bucket name. Use s3://BUCKET/PREFIX, and specify the credentials in " +
+        "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY and the server's URL in AWS_ENDPOINT_URL",
     );
   }
   // URL normalisation drops such parts, so the objects would not be stored under the prefix that listings use.

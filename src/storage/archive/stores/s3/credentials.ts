@@ -87,6 +87,6 @@ function amazonsProvider(): CredentialProvider {
   if (providers !== undefined) return renewingProvider(providers);
   throw misconfigured(
     "--archive-credentials aws needs a package that is not installed alongside proglog: " +
-      "run `npm install @aws-sdk/credential-provider-node` in its project, or with -g if proglog is installed globally",
+      "run `npm install @aws-sdk/credential-provider-node` in the project that uses proglog, or add -g if proglog is installed globally",
   );
 }

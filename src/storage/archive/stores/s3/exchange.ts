@@ -225,7 +225,7 @@ class S3Exchange {
       return new ProglogError("UNAVAILABLE", `the connection to ${server} failed: ${reason}`);
     }
     return misconfigured(
-      `TLS with ${server} failed: ${reason}. Check the endpoint; ` +
+      `the TLS connection to ${server} failed: ${reason}. Check the endpoint; ` +
         "for a private CA, set NODE_EXTRA_CA_CERTS",
     );
   }
