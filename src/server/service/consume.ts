@@ -89,7 +89,7 @@ export async function readRecord<T>(
   // Leave `offset` out of `details`. If it were present, clients would get the generic out-of-range message instead of
   // the explanation below.
   const details = { lowest: String(log.lowestOffset), next: String(end) };
-  const message = `there is no record at or after offset ${offset}: the remaining offsets are a gap, left for example by a transaction marker or by compaction`;
+  const message = `there is no record at or after offset ${offset}: the remaining offsets are a gap, such as one left by a transaction or by compaction`;
   throw new ProglogError("OFFSET_OUT_OF_RANGE", message, { details });
 }
 
