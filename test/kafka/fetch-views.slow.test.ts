@@ -7,6 +7,7 @@ import { ClusterClient } from "../../src/clients/node/index.ts";
 import { startWithLongFetches } from "../../src/clients/test-server/testing/long-fetches.ts";
 import { DELETE_RECORDS } from "../../src/protocols/kafka/messages/index.ts";
 import { SharedWindows } from "../../src/storage/log/read/shared-windows.ts";
+import { disableFetchDeadline } from "../support/fetch-deadline.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { until } from "../support/until.ts";
 import { BY_ID, BY_NAME, pluck, produce, RawConsumer, topicIdOf } from "./raw-consumer.ts";
@@ -91,6 +92,7 @@ for (const seed of SEEDS) {
   test(`all views agree after random operations (seed ${seed}, version ${version})`, async (t) => {
     // A read may end with a cached window. The read-ahead of one view would then give the next view more records.
     t.mock.method(SharedWindows.prototype, "isWorthLoading", () => false);
+    disableFetchDeadline(t);
     const random = seededRandom(seed);
     const plain = { name: "plain", partitions: 2, settings: { "erased.records": "skip" } };
     await using server = await startWithLongFetches({

@@ -22,6 +22,7 @@ import { takeFrames } from "../../src/protocols/kafka/testing/take-frames.ts";
 import { WireReader, WireWriter } from "../../src/protocols/kafka/wire.ts";
 import { startWithLongFetches } from "../../src/clients/test-server/testing/long-fetches.ts";
 import type { TestServer } from "../../src/clients/test-server/index.ts";
+import { duringWait, WAITING } from "./raw-consumer.ts";
 
 interface Answer {
   readonly id: number;
@@ -240,15 +241,18 @@ test("a server that closes answers a waiting fetch", async () => {
   await client.closed;
 });
 
-test("the consumer of a deleted topic gets an error, and keeps its connection", async () => {
+test("the consumer of a deleted topic gets an error, and keeps its connection", async (t) => {
   await using server = await startWithLongFetches();
   await using cluster = new ClusterClient(server.address);
   using client = await RawClient.open(server);
   await cluster.ask("CreateTopic", { name: "orders", partitions: 1, settings: {} });
   await server.client().topic("orders").produce({ value: "a" });
-  client.send(FETCH, 12, fetchFrom(1, { maxWaitMs: 500 }, "orders"));
-  await cluster.ask("DeleteTopic", { name: "orders" });
-  assert.equal(fetched(await client.answer(FETCH, 12)).errorCode, 3);
+  const response = await duringWait(
+    t,
+    () => client.ask(FETCH, 12, fetchFrom(1, WAITING, "orders")),
+    () => cluster.ask("DeleteTopic", { name: "orders" }),
+  );
+  assert.equal(fetched(response).errorCode, 3);
   assert.equal((await client.ask(METADATA, 9, { topics: null })).brokers.length, 1);
 });
 

@@ -12,6 +12,7 @@ import {
   PRODUCE,
 } from "../../src/protocols/kafka/messages/index.ts";
 import { processKafkaMemory } from "../../src/protocols/kafka/request-memory.ts";
+import { disableFetchDeadline } from "../support/fetch-deadline.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { watchReadAhead } from "../support/read-ahead.ts";
 import { startServer } from "../support/server.ts";
@@ -79,6 +80,7 @@ test("a consumer gets every batch, and none that was removed after it was read a
 });
 
 test("a response leaves out a partition if only a part of what was read ahead would fit", async (t) => {
+  disableFetchDeadline(t);
   const prefetched = watchReadAhead(t);
   const agent = await startServer(t, { kafkaPort: "auto" });
   using client = await KafkaClient.open(agent.kafkaAddress ?? "");

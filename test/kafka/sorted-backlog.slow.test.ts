@@ -13,6 +13,7 @@ import {
 } from "../../src/protocols/kafka/messages/index.ts";
 import { TailCache } from "../../src/storage/log/read/tail-cache.ts";
 import { Segment } from "../../src/storage/log/segment/segment.ts";
+import { disableFetchDeadline } from "../support/fetch-deadline.ts";
 import { watchFreedBuffers } from "../support/freed-buffers.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { startServer } from "../support/server.ts";
@@ -45,6 +46,7 @@ test("a consumer gets every record of sorted segments, whose buffers are read ah
   }
   await until(() => swaps.calls.filter(({ arguments: [file] }) => file.sorted).length === 2);
 
+  disableFetchDeadline(t);
   t.mock.method(TailCache.prototype, "read", () => undefined);
   const freed = watchFreedBuffers(t);
   const takes = t.mock.method(ReadAhead.prototype, "take").mock;
