@@ -1,20 +1,11 @@
 import assert from "node:assert/strict";
-import { createServer } from "node:net";
-import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { startMember, until } from "../../test/support/memberships.ts";
 import { makeFolder } from "../../test/support/program.ts";
 import { PROFILES } from "#cluster/gossip";
 import { FREE_PORTS, runCli, startCli, startServer } from "../../test/support/server.ts";
-
-async function freePort(): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return port;
-}
+import { freePort } from "../../test/system/support/ports.ts";
 
 test("members lists both servers, and members event reaches them", async (t) => {
   const serfRpcAddr = `127.0.0.1:${await freePort()}`;

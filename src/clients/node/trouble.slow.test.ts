@@ -13,6 +13,7 @@ import * as limits from "./limits.ts";
 import { RetryBudget } from "./retry.ts";
 import { FakeCluster } from "./testing/fake-cluster.ts";
 import { FakeLogServer } from "./testing/fake-log-server.ts";
+import { useSteadyTime } from "./testing/steady-time.ts";
 
 const FAST = { attemptsMax: 3, delayMsMin: 1, delayMsMax: 20 };
 const PATIENT = { attemptsMax: 10_000, delayMsMin: 10, delayMsMax: 50 };
@@ -27,7 +28,8 @@ async function withServer(
 }
 
 describe("a server that accepts requests but never commits", () => {
-  test("a call fails after its time limit, with an unknown outcome", async () => {
+  test("a call fails after its time limit, with an unknown outcome", async (t) => {
+    useSteadyTime(t);
     await using server = await FakeLogServer.start();
     await using client = connect(server.address, { retry: FAST, timeoutMs: 2_000 });
     server.holds = true;
@@ -43,8 +45,9 @@ describe("a server that accepts requests but never commits", () => {
     );
   });
 
-  test("a producer fails after its time limit, and names the records with an unknown outcome", () =>
-    withServer(
+  test("a producer fails after its time limit, and names the records with an unknown outcome", (t) => {
+    useSteadyTime(t);
+    return withServer(
       async (server, client) => {
         server.onBatch = () => undefined;
         const producer = client.producer({ deliveryTimeoutMs: 1_500 });
@@ -54,7 +57,8 @@ describe("a server that accepts requests but never commits", () => {
         assert.equal(server.next, 0);
       },
       { timeoutMs: 200 },
-    ));
+    );
+  });
 });
 
 describe("records that are too large, or deleted", () => {

@@ -393,16 +393,19 @@ test("draining cancels the remaining calls after its time limit", async () => {
   await rejected;
 });
 
-test("a cancelled unary call leaves nothing behind except its append", async () => {
+test("a cancelled unary call leaves nothing behind except its append", async (t) => {
   const log = await ServedLog.start({ holdsCommits: true });
   await using server = await LogServer.start(log);
   const client = server.client();
   const proposed = new Promise((resolve) => (log.onAppend = resolve));
   // Connects first, so that the time limit applies to the call only.
   await client.unary("GetServers", Buffer.alloc(0));
+  t.mock.timers.enable({ apis: ["Date", "setTimeout"], now: Date.now() });
   const options = { deadline: Date.now() + 500 };
   const produced = client.unary("Produce", produceRequest("x"), options);
   await Promise.race([proposed, produced]);
+  t.mock.timers.tick(500);
+  t.mock.timers.reset();
   await assert.rejects(produced, { code: "DEADLINE_EXCEEDED", notAppended: false });
   await log.commit();
   assert.equal(log.highWatermark, 1);

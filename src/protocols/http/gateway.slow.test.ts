@@ -30,9 +30,20 @@ async function talk(socket: Socket, request: string): Promise<string> {
 /** A port that passes its connections to a gateway that does not listen itself. */
 class Port implements AsyncDisposable {
   readonly #server: Server;
+  #waitsForRequest = false;
 
   private constructor(gateway: HttpGateway) {
-    this.#server = createServer((socket) => gateway.server.emit("connection", socket));
+    this.#server = createServer((socket) => {
+      if (!this.#waitsForRequest) {
+        gateway.server.emit("connection", socket);
+        return;
+      }
+      socket.once("data", (request) => {
+        socket.pause().unshift(request);
+        gateway.server.emit("connection", socket);
+        socket.resume();
+      });
+    });
   }
 
   static async before(gateway: HttpGateway): Promise<Port> {
@@ -46,6 +57,14 @@ class Port implements AsyncDisposable {
     const socket = connect((this.#server.address() as AddressInfo).port, "127.0.0.1");
     await once(socket, "connect");
     return socket;
+  }
+
+  /** The gateway gets the connection together with the request, so that no timeout can expire between them. */
+  async talk(request: string): Promise<string> {
+    this.#waitsForRequest = true;
+    const response = await talk(await this.open(), request);
+    this.#waitsForRequest = false;
+    return response;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -387,14 +406,13 @@ describe("connections of the gateway", () => {
       limits: { headersTimeoutMs: 250, requestTimeoutMs: 500, timeoutsCheckIntervalMs: 5 },
     });
     await using port = await Port.before(gateway);
-    const served = await talk(
-      await port.open(),
+    const served = await port.talk(
       "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
     );
     assert.match(served, /^HTTP\/1.1 200/);
-    assert.match(await talk(await port.open(), "GET /healthz HTT"), /^HTTP\/1.1 408/);
+    assert.match(await port.talk("GET /healthz HTT"), /^HTTP\/1.1 408/);
     const slow = "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n{";
-    assert.match(await talk(await port.open(), slow), /^(HTTP\/1.1 408|$)/);
+    assert.match(await port.talk(slow), /^(HTTP\/1.1 408|$)/);
     const waiting = await port.open();
     await gateway.close();
     assert.equal(await readAll(waiting), "");

@@ -12,6 +12,7 @@ import { createAuthority, issueCertificate } from "#server/auth";
 import { ProglogError } from "#base";
 import { type Client, connect, type ConnectOptions } from "../index.ts";
 import { FakeLogServer } from "../testing/fake-log-server.ts";
+import { useSteadyTime } from "../testing/steady-time.ts";
 
 const FAST = { attemptsMax: 3, delayMsMin: 1, delayMsMax: 20 };
 
@@ -107,11 +108,15 @@ describe("no server is reachable", () => {
     await failsEverywhere("dns:missing.invalid:1", {}, /missing\.invalid:1/);
   });
 
-  test("the caller aborts: the error says why, and that nothing was appended", async () => {
+  test("the caller aborts: the error says why, and that nothing was appended", async (t) => {
+    useSteadyTime(t);
     await using stranger = new Stranger((socket) => socket.destroy());
     const retry = { attemptsMax: 9, delayMsMin: 60_000, delayMsMax: 60_000 };
     await using client = connect(await stranger.listen(), { retry, timeoutMs: 600_000 });
-    const signal = AbortSignal.timeout(1_000);
+    // `AbortSignal.timeout` would use the real clock.
+    const timeout = new AbortController();
+    setTimeout(() => timeout.abort(new DOMException("timed out", "TimeoutError")), 1_000);
+    const { signal } = timeout;
     await assert.rejects(client.produce({ value: null }, { signal }), (error: ProglogError) => {
       assert.deepEqual([error.code, error.notAppended], ["DEADLINE_EXCEEDED", true]);
       assert.match(error.message, /no server can be reached/);
@@ -225,12 +230,12 @@ describe("no server is reachable", () => {
 
 describe("a change of the system clock", () => {
   test("does not change the time limit of a call", async (t) => {
+    useSteadyTime(t);
     await using server = await FakeLogServer.start();
     await using client = connect(server.address, { retry: FAST });
     await using hasty = connect(server.address, { timeoutMs: 1_000, retry: FAST });
     await client.produce({ value: null });
     await hasty.read(0);
-    t.mock.timers.enable({ apis: ["Date"], now: Date.now() });
     const refusing = (hours: number, times: number): void => {
       server.onCall = (name) => {
         if (name !== "Produce" || times-- <= 0) return;

@@ -25,6 +25,7 @@ import type { FakeLogServer } from "../testing/fake-log-server.ts";
 import { SERVERS_INTERVAL_OPTION } from "./balancer.ts";
 import { CONNECT_TIMEOUT_OPTION } from "./server-connection.ts";
 import { until } from "../../../../test/support/until.ts";
+import { useSteadyTime } from "../testing/steady-time.ts";
 
 const FAST = { attemptsMax: 3, delayMsMin: 1, delayMsMax: 20 };
 const EMPTY = Buffer.alloc(0);
@@ -269,7 +270,8 @@ describe("the client in a cluster", () => {
   });
 
   for (const count of [2, 3, 4]) {
-    test(`a following reader leaves a healthy one of ${count} servers only if it lacks new records`, async () => {
+    test(`a following reader leaves a healthy one of ${count} servers only if it lacks new records`, async (t) => {
+      useSteadyTime(t);
       await using cluster = await FakeCluster.start(count);
       await using client = connect(cluster.address, { timeoutMs: 50 });
       await using records = client.records({ from: 0, follow: true });
@@ -293,7 +295,8 @@ describe("the client in a cluster", () => {
     await waiting;
   });
 
-  test("fails if servers name each other as the leader, and says that nothing was appended", async () => {
+  test("fails if servers name each other as the leader, and says that nothing was appended", async (t) => {
+    useSteadyTime(t);
     await using cluster = await FakeCluster.start(2);
     cluster.elect(undefined);
     const [first, second] = cluster.servers as [FakeLogServer, FakeLogServer];

@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import { until } from "../../../../test/support/cluster.ts";
 import { connect } from "../index.ts";
 import { FakeCluster } from "../testing/fake-cluster.ts";
+import { useSteadyTimeInSuite } from "../testing/steady-time.ts";
 
 /** A failed attempt would end a read, and no silence is long enough to ask the leader. */
 const ONE_ATTEMPT = {
@@ -11,6 +12,8 @@ const ONE_ATTEMPT = {
 };
 
 describe("health checks of the client", { concurrency: true }, () => {
+  useSteadyTimeInSuite();
+
   for (const count of [2, 3]) {
     test(`no read goes to a follower of ${count} servers that is not ready, until it is`, async () => {
       await using cluster = await FakeCluster.start(count);

@@ -20,6 +20,7 @@ import {
 } from "#base";
 import { type Client, connect, type RecordsOptions, type RecordStream } from "../index.ts";
 import { FakeLogServer } from "../testing/fake-log-server.ts";
+import { useSteadyTime } from "../testing/steady-time.ts";
 
 const FAST = { attemptsMax: 3, delayMsMin: 1, delayMsMax: 5 };
 const text = (value: Uint8Array | null): string => Buffer.from(value ?? []).toString();
@@ -168,7 +169,8 @@ test("a stream continues after a batch whose records were erased while it was in
     assert.ok(messages > 2);
   }));
 
-test("if a server does not receive new records, reading continues on another server", async () => {
+test("if a server does not receive new records, reading continues on another server", async (t) => {
+  useSteadyTime(t);
   await using server = await FakeLogServer.start();
   await using client = connect(server.address, { retry: FAST, timeoutMs: 500 });
   server.add("a", "b");
@@ -194,7 +196,8 @@ test("an infinite time limit is accepted", async () => {
   assert.deepEqual(await read(client, {}), ["a", "b", "c"]);
 });
 
-test("reading to the end fails after the time limit if there is no leader", async () => {
+test("reading to the end fails after the time limit if there is no leader", async (t) => {
+  useSteadyTime(t);
   await using server = await FakeLogServer.start();
   await using client = connect(server.address, { retry: FAST, timeoutMs: 500 });
   server.add("a");

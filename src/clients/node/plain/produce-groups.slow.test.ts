@@ -12,6 +12,7 @@ import type { CallObserver } from "#base";
 import { type Client, connect, type ConnectOptions } from "../index.ts";
 import * as limits from "../limits.ts";
 import { untilTurn } from "../../../../test/support/until.ts";
+import { useSteadyTime } from "../testing/steady-time.ts";
 
 const RETRY = { attemptsMax: 3, delayMsMin: 1, delayMsMax: 5 };
 
@@ -133,7 +134,8 @@ describe("calls of produce that are made together", () => {
     assert.equal(proposed, 5);
   });
 
-  test("end by their own signal and time limit with an older server", async () => {
+  test("end by their own signal and time limit with an older server", async (t) => {
+    useSteadyTime(t);
     const log = await olderLog({ holdsCommits: true });
     await using started = await start(log, { timeoutMs: 300 });
     const { client } = started;
