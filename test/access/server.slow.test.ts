@@ -460,7 +460,7 @@ describe("the port with TLS", () => {
     const bad: readonly [Partial<AgentConfig>, RegExp][] = [
       [
         { serverTlsKeyFile: files.serverTlsCertFile },
-        /server\.pem has no private key: it contains a PEM block of type "CERTIFICATE"/,
+        /server\.pem does not contain a private key \(found a PEM block of type "CERTIFICATE"\)/,
       ],
       [{ serverTlsCertFile: join(folder, "none.pem") }, /none\.pem/],
       [{ aclPolicyFile: files.aclModelFile }, /^--acl-policy-file .+: line 2 of the policy/],

@@ -472,7 +472,7 @@ for (const lost of ["schemas", "delays", "consumers", "groups"] as const) {
       await until(() => second.replica.isLeading);
 
       if (lost === "schemas") {
-        await assert.rejects(use(second, "new"), /pack is missing/);
+        await assert.rejects(use(second, "new"), /object containing them is missing/);
       } else if (lost === "consumers") {
         await assert.rejects(use(second, "new"), /transfer-leader/);
       } else if (lost === "groups") {
@@ -480,7 +480,10 @@ for (const lost of ["schemas", "delays", "consumers", "groups"] as const) {
       } else {
         // This stores a new floor, which must not pass the unread records.
         await use(second, "new");
-        await assert.rejects(client.delayed("orders"), /delayed records .* pack is missing/);
+        await assert.rejects(
+          client.delayed("orders"),
+          /delayed records .* object containing them is missing/,
+        );
       }
 
       await operator.ask("TransferLeadership", { to: "first" });

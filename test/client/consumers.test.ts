@@ -138,7 +138,7 @@ describe("consumers", () => {
       ["--delay 5", /--delay.*must include a unit/],
       ["--at soon", /--at.*Expected a time/],
       ["--cron often --id x", /cron/],
-      ["--id x", /--id needs --delay/],
+      ["--id x", /--id requires --delay/],
       ["--value b --delay 1h --id x", /apply to a single record/],
     ] as const) {
       assert.match((await cli(`produce later --value a ${flags}`)).stderr, reason);
@@ -267,7 +267,7 @@ describe("consumers", () => {
       ["-g g --last 1", /remove --last/],
       ["-g g --stale", /remove --stale/],
       ["-g a.b", /is not a valid group name/],
-      ["--order key", /needs --group/],
+      ["--order key", /requires --group/],
       ["missing -g g", /no topic "missing"/],
     ] as const) {
       const { code, stderr } = await cli(`consume ${line}`);

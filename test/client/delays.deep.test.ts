@@ -171,7 +171,7 @@ for (const [kind, client] of [
       [{ delayMs: -1 }, /delayMs must/],
       [{ delayMs: "5" }, /delayMs must/],
       [{ at: new Date(NaN) }, /"at" option must/],
-      [{ at: Date.now() + 400 * DAY_MS }, /at is .* 366 days/],
+      [{ at: Date.now() + 400 * DAY_MS }, /\("at"\) is .* 366 days/],
       [{ at: 1, delayMs: 1 }, /mutually exclusive/],
       [{ cron: "* * * * *" }, /cron requires an id/],
       [{ delayMs: 1, overlap: "skip" }, /overlap .* can only be used with cron/],

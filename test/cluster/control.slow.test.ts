@@ -130,7 +130,10 @@ describe("a cluster and its operator", () => {
     const args = ["consume", "--address", left.rpcAddress, "--timeout", "1"];
     const { code, stderr } = await runCli(args);
     assert.equal(code, 1);
-    assert.match(stderr, /^proglog: no leader is known, .*: --stale prints the records that /);
+    assert.match(
+      stderr,
+      /^proglog: no leader is known, .*: use --stale to read the server's local copy/,
+    );
     assert.equal((await runCli([...args, "--stale"])).stdout, "kept\n");
   });
 

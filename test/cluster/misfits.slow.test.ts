@@ -113,7 +113,10 @@ test("three servers, and others that conflict with them", async (t) => {
       input,
     });
     assert.deepEqual([code, stdout], [78, ""]);
-    assert.match(stderr, /is shared with a, c: use --address to import through one of the servers/);
+    assert.match(
+      stderr,
+      /is replicated to a, c: use --address to import through one of the servers/,
+    );
     assert.equal((await runCli(["log", "dump", dataDir])).stdout, before.stdout);
   });
 });

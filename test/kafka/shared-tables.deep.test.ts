@@ -77,7 +77,8 @@ async function producerOf(client: KafkaClient, name: string) {
       partitionData = [];
       for (const each of answer.responses.flatMap(({ partitionResponses }) => partitionResponses)) {
         const { index, errorCode, baseOffset, errorMessage } = each;
-        if (errorMessage?.includes("comparison timed out")) partitionData.push({ index, records });
+        const timedOut = errorMessage?.includes("timed out comparing the retried batch");
+        if (timedOut) partitionData.push({ index, records });
         else outcomes.add(`${errorCode} at ${baseOffset}`);
       }
     }

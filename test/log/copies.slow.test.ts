@@ -151,7 +151,7 @@ for (const [name, end] of Object.entries(ENDS_OF_A_ROUND)) {
     const step = await rig.fill();
     await end(rig, copyId);
     assert.equal(log.topics.copyWithId(copyId), undefined);
-    assert.throws(() => checkCompaction(step, log.topics), /no unfinished copy/);
+    assert.throws(() => checkCompaction(step, log.topics), /no unfinished compacted copy/);
     rig.put(ENTRY_TYPE.compaction, encodeCompaction(step));
     await rig.commit();
     await rig.check();
@@ -200,9 +200,9 @@ test("steps that do not fit the table are refused", async () => {
   const copyId = await rig.begin();
   refuses({ kind: "begin", topicId: copyId, partition: 0, offset: 0 }, /does not exist/);
   const step = await rig.fill({ end: 3 });
-  refuses({ ...step, offset: 6 }, /copy ends at 3, not 6/);
-  refuses(step, /current copy ends at 5/);
-  refuses({ ...step, partition: 0 }, /no unfinished copy/);
+  refuses({ ...step, offset: 6 }, /copy ends at offset 3, not 6/);
+  refuses(step, /existing one extends to offset 5/);
+  refuses({ ...step, partition: 0 }, /no unfinished compacted copy/);
   log.topics.lost([]);
   refuses({ kind: "cancel", ...PLACE, copyId }, /damaged/);
 });

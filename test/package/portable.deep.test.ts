@@ -110,7 +110,7 @@ test("the packed file", async (t) => {
     const env = FREE_PORT_VARIABLES;
     const dev = await startProgram(t, NODE, [MAIN, "dev", "--replicas", "3"], { cwd, env });
     runProgram(NODE, [MAIN, "smoke", "--address", dev.grpc], { cwd });
-    const [, data = "none"] = /the data in (.+) is deleted/.exec(dev.stderr()) ?? [];
+    const [, data = "none"] = /the data in (.+) will be deleted/.exec(dev.stderr()) ?? [];
     assert.ok(existsSync(data), dev.stderr());
     assert.equal(await dev.end("SIGINT"), 0, dev.stderr());
     assert.ok(!existsSync(data));

@@ -579,7 +579,7 @@ test("the leader refuses entries of a round that a change or another term has ma
   const batches = { kind: "batches", copyId: 1, offset: 0, payload: new Uint8Array(0) } as const;
   for (const [fields, message] of [
     [{ step: begin, term, basis: "other" }, /has changed/],
-    [{ step: begin, term: term - 1 }, /earlier term/],
+    [{ step: begin, term: term - 1 }, /election has taken place since the round began/],
     [{ step: batches, term }, /was deleted/],
   ] as const) {
     await assert.rejects(rig.cluster.wait(appends.propose({ kind: "compaction", ...fields }, {})), {

@@ -51,7 +51,7 @@ test("other builds of Node", needsLinux, async (t) => {
       const main = windowsPath(join(project, "node_modules/proglog/dist/cli/main.js"));
       const dev = await wine.node([main, "dev"], FREE_PORT_VARIABLES);
       await until(() => dev.output().includes(" ready: "), dev.output);
-      const [, data = "none"] = /the data in (.+) is deleted/.exec(dev.output()) ?? [];
+      const [, data = "none"] = /the data in (.+) will be deleted/.exec(dev.output()) ?? [];
       assert.ok(existsSync(wine.onDriveC(data)), dev.output());
       dev.child.kill("SIGINT");
       assert.equal(await dev.exitCode, 0, dev.output());
