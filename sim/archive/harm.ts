@@ -35,7 +35,9 @@ export function harm(
 /** Whether the message of an error is about one of these objects. */
 export function isAbout(harms: readonly Harm[], message: string): boolean {
   // Nothing has the key of a missing tail object.
-  const index = Number(/the tail object with entry (\d+) is missing/.exec(message)?.[1]);
+  const index = Number(
+    /the tail object \(recent upload\) containing entry (\d+) is missing/.exec(message)?.[1],
+  );
   return harms.some(
     ({ key, row }) =>
       message.includes(key) ||

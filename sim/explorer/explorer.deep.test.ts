@@ -56,7 +56,7 @@ describe("the pair explorer", () => {
     const trace = (await traceOf(schedule ?? assert.fail())).join("\n");
     assert.match(
       trace,
-      /archive put .*log\.segments-merged.*# backup rejects: [^\n]* during their upload/s,
+      /archive put .*log\.segments-merged.*# backup rejects: [^\n]* while they were being uploaded/s,
     );
     assert.doesNotMatch(trace, /# violation/);
   });

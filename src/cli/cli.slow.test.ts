@@ -351,7 +351,7 @@ test("client settings may have quotes and spaces, and errors never quote a priva
     [flag, "--tls-key-file"],
     [variable, "PROGLOG_TLS_KEY_FILE"],
   ] as const) {
-    const message = `proglog: ${name}: this is the text of a PEM file: pass its path instead\n`;
+    const message = `proglog: ${name}: the value looks like the contents of a PEM file: pass the file's path instead\n`;
     assert.deepEqual([code, stderr], [78, message]);
   }
   const home = await runCli(["servers"], { env: { PROGLOG_TLS_CA_FILE: '"~/no such file"' } });

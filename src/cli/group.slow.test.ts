@@ -38,7 +38,7 @@ test("the commands about groups, from the list to the deletion", async () => {
   );
   assert.match(
     await run("list", "other"),
-    /^there are no consumer groups that begin with other\n$/,
+    /^there are no consumer groups whose names begin with other\n$/,
   );
   assert.match(
     await run("describe", "readers"),

@@ -51,7 +51,7 @@ test("a missing topic is created only on request, and its name is checked", asyn
   const invalid = await runCli(["consume", "--topic", "a/b", ...address]);
   assert.equal(invalid.code, 2, invalid.stderr);
   const alone = await runCli(["cluster", "delete-before", "1", "--partition", "2", ...address]);
-  assert.match(alone.stderr, /--partition needs --topic/);
+  assert.match(alone.stderr, /--partition requires --topic/);
 });
 
 test("commands that destroy say where, and refuse an offset for several partitions", async () => {

@@ -191,7 +191,10 @@ test("a server whose copy has written to the archive is told to keep its directo
   const original = await servers.start("a", {}, heard);
   await heard.told("archive.diverged");
   await append(original, "real");
-  assert.match(original.archiveStatus()?.problem ?? "", /from a copy .* keep the data directory/);
+  assert.match(
+    original.archiveStatus()?.problem ?? "",
+    /from a copied data directory.* keep the data directory/,
+  );
   await original.close();
 
   // Now the running server is the one that loses.

@@ -319,7 +319,10 @@ test("a frozen pack is never lost, also beside a lost one", async (t) => {
   const reads = result.log.records.partition(result.log.topics.partition(ORDERS) ?? assert.fail());
   const read = (offset: number) =>
     withFetches(() => reads.readBatches(offset, { maxBytes: 1, limitOffset: 60 }));
-  await assert.rejects(read(to - 1), { code: "UNAVAILABLE", message: /has frozen their pack/ });
+  await assert.rejects(read(to - 1), {
+    code: "UNAVAILABLE",
+    message: /the object containing them is frozen/,
+  });
   assert.equal((await read(to)).length, 1);
 });
 

@@ -153,7 +153,7 @@ describe("typed values", () => {
     assert.match(message, /^--data-dir: "\$HOME\/log" contains \$HOME, which only a shell expands/);
     assert.match(
       message,
-      /\n--server-tls-cert-file: this is the text of a PEM file: pass its path instead$/,
+      /\n--server-tls-cert-file: the value looks like the contents of a PEM file: pass the file's path instead$/,
     );
   });
 });
@@ -276,7 +276,7 @@ test("sizes, durations, switches, lists and addresses accept their usual spellin
 
 test("--bootstrap-expect needs --start-join-addrs and excludes --bootstrap", async () => {
   const env = { PROGLOG_BOOTSTRAP_EXPECT: "3" };
-  assert.match(await refusal(loadConfig({ env })), /needs --start-join-addrs/);
+  assert.match(await refusal(loadConfig({ env })), /requires --start-join-addrs/);
   const flags = { startJoinAddrs: "127.0.0.1:1", bootstrap: true };
   assert.match(await refusal(loadConfig({ env, flags })), /set only one of these flags/);
   const config = await loadConfig({ env, flags: { startJoinAddrs: "127.0.0.1:1" } });
@@ -509,7 +509,7 @@ describe("numbers that could delete data by surprise", () => {
     for (const number of ["1", "999", "030", "1.5"]) {
       assert.equal(
         await refusal(loadConfig({ flags: { archiveRetention: number } })),
-        `--archive-retention: ${number} has no unit, so it means milliseconds: write ${number}d for days, or ${number}ms`,
+        `--archive-retention: ${number} has no unit, so it means milliseconds: specify ${number}d for days, or ${number}ms`,
       );
     }
     const env = { PROGLOG_ARCHIVE_RETENTION: ' "14" ' };
@@ -527,7 +527,7 @@ describe("numbers that could delete data by surprise", () => {
     const { config, warnings } = await warned(flags);
     assert.equal(config.compactionInterval, 30);
     assert.deepEqual(warnings, [
-      "--compaction-interval: 30 has no unit, so it means milliseconds: write 30s for seconds, or 30ms",
+      "--compaction-interval: 30 has no unit, so it means milliseconds: specify 30s for seconds, or 30ms",
     ]);
     assert.deepEqual((await warned({ compactionInterval: "30ms" })).warnings, []);
   });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RangeShares } from "./range-shares.ts";
 
-const FULL = { code: "RESOURCE_EXHAUSTED", message: /already use 37500,/ };
+const FULL = { code: "RESOURCE_EXHAUSTED", message: /Current usage is 37500,/ };
 
 test("the topics of one administrator have one share, also their dead letters and deleted ones", () => {
   const names = new Map([

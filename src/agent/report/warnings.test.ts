@@ -215,8 +215,12 @@ describe("warnings", () => {
       [{ bytes: 0 }, /no deleted records/, true],
       [undefined, /is searching/, false],
       [{ bytes }, /will reclaim 82 MiB/, false],
-      [{ bytes, obstacle: "no-room", missingBytes: 2.1 * MiB }, /82 MiB.* needs 3 MiB more/, false],
-      [{ bytes, obstacle: "held" }, /82 MiB.* not copied/, false],
+      [
+        { bytes, obstacle: "no-room", missingBytes: 2.1 * MiB },
+        /82 MiB.* requires 3 MiB more/,
+        false,
+      ],
+      [{ bytes, obstacle: "held" }, /82 MiB.* waiting to be archived/, false],
       [{ bytes, obstacle: "postponed" }, /82 MiB.* last attempt failed/, false],
       [{ bytes, obstacle: "damaged" }, /82 MiB.* damaged/, true],
       [{ bytes, obstacle: "whole-segments" }, /82 MiB.* whole segments/, true],
@@ -261,7 +265,7 @@ describe("warnings", () => {
         [{ ...tiered(20), ...FOLLOWS }, undefined, /the leader's status/],
         [{ ...tiered(20), ...FOLLOWS }, HEALTHY, /the leader has no archive/],
         [{ ...HEALTHY, ...FOLLOWS }, tiered(7), /--local-bytes to match the leader/],
-        [{ ...HEALTHY, archive: ARCHIVE }, undefined, /only in the archive with --local-bytes/],
+        [{ ...HEALTHY, archive: ARCHIVE }, undefined, /set --local-bytes to offload older records/],
       ];
       for (const [code, freeBytes] of [
         ["disk-full", 0],

@@ -57,7 +57,10 @@ describe("a path", () => {
       refusal(/^"a\\nb" contains a control character$/),
     );
     const secret = "-----BEGIN PRIVATE KEY-----\nMIGHAgEA";
-    assert.throws(() => pathAsMeant(secret, lookups), refusal(/^this is the text of a PEM file/));
+    assert.throws(
+      () => pathAsMeant(secret, lookups),
+      refusal(/^the value looks like the contents of a PEM file/),
+    );
     for (const home of [() => "", () => assert.fail("none")]) {
       assert.throws(() => pathAsMeant("~/a", { ...lookups, home }), refusal(/no home directory/));
     }

@@ -128,7 +128,7 @@ test("each rule of the header has its own error message", () => {
     ["INVALID_ARGUMENT", /unknown attributes/, changed(attributes(0x40))],
     ["INVALID_ARGUMENT", /timestamp outside/, changed((view) => view.setInt32(27, huge))],
     ["INVALID_ARGUMENT", /timestamp outside/, changed((view) => view.setInt32(35, huge))],
-    ["INVALID_ARGUMENT", /producer stamp/, changed((view) => view.setInt16(51, -1))],
+    ["INVALID_ARGUMENT", /producer metadata/, changed((view) => view.setInt16(51, -1))],
     ["INVALID_ARGUMENT", /producer id/, changed((view) => view.setInt32(43, huge))],
     ["UNSUPPORTED_COMPRESSION", /gzip/, changed(attributes(1))],
     ["UNSUPPORTED_COMPRESSION", /snappy/, changed(attributes(2))],

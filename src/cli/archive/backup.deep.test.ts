@@ -49,7 +49,7 @@ describe("backups of a cluster", () => {
     s3.replyWith(errorReply(404, "NoSuchBucket"));
     const args = ["archive", "status", "s3://bucket/a"];
     const untrusted = await runCli(args, { env: s3.env });
-    assert.match(untrusted.stderr, /TLS with .* failed: .*NODE_EXTRA_CA_CERTS/);
+    assert.match(untrusted.stderr, /TLS connection to .* failed: .*NODE_EXTRA_CA_CERTS/);
     assert.deepEqual([untrusted.code, s3.requests.length], [78, 0]);
     // Node reads the variable only at its start.
     const caFile = join(makeFolder(t), "ca.pem");

@@ -327,7 +327,7 @@ describe("backup and restore", () => {
     await fails(78, /standard input/, "restore", "-", "--data-dir", at("data"));
     await fails(
       1,
-      /--retention needs a directory or S3/,
+      /--retention requires a directory or S3/,
       "backup",
       at("a.tar"),
       "--retention",

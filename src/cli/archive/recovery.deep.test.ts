@@ -55,7 +55,7 @@ test("a recovered server that was behind its archive", async (t) => {
   const status = (await runCli(["cluster", "status", "--address", recovered.rpcAddress])).stderr;
   await recovered.close();
   const [restore = "", ...others] = [refusal, status].map((text) => {
-    assert.match(text, /--local-bytes 0 until no cold bytes remain.* a different --archive/);
+    assert.match(text, /--local-bytes 0 until .*\(no cold bytes remain\).* a different --archive/);
     return /"proglog (restore [^"]+)"/.exec(text)?.[1] ?? assert.fail(text);
   });
   assert.deepEqual(others, [restore]);

@@ -201,7 +201,7 @@ describe("certs", () => {
     writeFileSync(join(dir, "ca-key.pem"), "no key");
     assert.match(
       (await issue("--name", "late")).stderr,
-      /ca-key\.pem has no private key: it contains no PEM block/,
+      /ca-key\.pem does not contain a private key \(found no PEM block/,
     );
   });
 });

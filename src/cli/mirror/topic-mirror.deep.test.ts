@@ -85,5 +85,8 @@ test("without the permission administer, mirror copies one partition, and reject
   await cli("cluster erase 0");
   const erased = await cli(mirror);
   assert.equal(erased.code, 0);
-  assert.match(erased.stderr, /from offset 0 on, erased records are copied as empty ones/);
+  assert.match(
+    erased.stderr,
+    /starting at offset 0, erased records will be copied as empty records/,
+  );
 });

@@ -190,7 +190,7 @@ test("an import says that offsets, settings or partitions are not kept", async (
   const at = ["-a", rpcAddress];
   await runCli(["topic", "create", "orders", "-p", "4", "--retention", "7d", ...at]);
   const { stderr } = await imported(one, ...at);
-  assert.match(stderr, /differ from the source's in x\.teamName\n/);
+  assert.match(stderr, /differ from the source topic's: x\.teamName\n/);
   assert.match(stderr, /offsets are not preserved in orders/);
   const read = await runCli(["consume", "orders", "-p", "all", "--json", ...at]);
   const plain = await imported(read.stdout, ...at, "-t", "orders");
@@ -229,7 +229,7 @@ test("an import says once that it closes gaps, and that its input is empty", asy
   assert.deepEqual(stderr.match(/no record at offset \d+/g), ["no record at offset 5"]);
   const empty = await imported("", ...to);
   assert.equal(empty.code, 0);
-  assert.match(empty.stderr, /the input has no records/);
+  assert.match(empty.stderr, /the input does not contain any records/);
   const whole = await imported("", ...to, "-p", "all");
   assert.equal(whole.code, 1);
   assert.match(whole.stderr, /it is empty/);

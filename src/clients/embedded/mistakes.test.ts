@@ -7,7 +7,7 @@ import { warnings } from "./warnings.ts";
 test("openLog() describes an argument that is not a path", async () => {
   await assert.rejects(openLog({ dir: "data" } as never), {
     code: "INVALID_ARGUMENT",
-    message: /path of a directory.*not an object/,
+    message: /a directory path.*not an object/,
   });
 });
 

@@ -91,7 +91,10 @@ test("an append creates a missing topic only if it asks for that", () =>
       "UNKNOWN_LOG",
       true,
     );
-    assert.match(second.message, /no topic "stock", and an append creates only partition 0/);
+    assert.match(
+      second.message,
+      /no topic "stock", and auto-creating it would create only partition 0/,
+    );
     assert.equal(log.lastIndex, lastIndex, "no topic was created");
   }));
 

@@ -169,7 +169,10 @@ test("a server without a Kafka port resets, reorders and deletes a group without
     partitions: [{ partition: 0, oldOffset: 4, newOffset: 2 }],
   });
   const reorder = ["group", "reset", "billing", "--order", "partition", "-a", server.address];
-  assert.match((await runCli(reorder)).stdout, /orders +0 +2 +2\n\nthe order is now partition\n$/);
+  assert.match(
+    (await runCli(reorder)).stdout,
+    /orders +0 +2 +2\n\nthe ordering mode is now partition\n$/,
+  );
   assert.equal((await log.describeGroup("billing")).topics[0]?.order, "partition");
   assert.equal(await worker.handle("done"), 2);
   const metrics = await (await fetch(`${server.httpUrl}/metrics`)).text();

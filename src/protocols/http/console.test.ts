@@ -74,7 +74,10 @@ describe("the files of the console", () => {
     await using server = await start(t);
     for (const up of ["../", "%2e%2e/", "..%2f", "..\\", "assets/../../", "/../"]) {
       const { text } = await server.get(`/console/${up}secret.txt`);
-      assert.ok(text === "page" || text.includes("has no file"), `${up}: ${text}`);
+      assert.ok(
+        text === "page" || /the console file .* does not exist/.test(text),
+        `${up}: ${text}`,
+      );
     }
   });
 

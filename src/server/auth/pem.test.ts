@@ -84,7 +84,7 @@ test("common variants of PEM files", async (t) => {
     [
       "a certificate",
       root.cert,
-      /^k\.pem has no private key: it contains a PEM block of type "CERTIFICATE"/,
+      /^k\.pem does not contain a private key \(found a PEM block of type "CERTIFICATE"/,
     ],
     [
       "that of another certificate",

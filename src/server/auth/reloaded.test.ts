@@ -190,7 +190,7 @@ describe("TLS files", () => {
         server.cert,
         server.cert,
         authority.cert,
-        /key\.pem has no private key: it contains a PEM block of type "CERTIFICATE"/,
+        /key\.pem does not contain a private key \(found a PEM block of type "CERTIFICATE"/,
       ],
       [server.cert, server.key, "", /ca\.pem is empty/],
       [
@@ -242,7 +242,10 @@ describe("TLS files", () => {
 
   test("a peer's certificate must be valid for both ends", async (t) => {
     const { made, paths, write } = await open(t);
-    await assert.rejects(openTlsFiles(paths, "peer"), /not valid for both ends/);
+    await assert.rejects(
+      openTlsFiles(paths, "peer"),
+      /not valid for both server and client authentication/,
+    );
     write(made.peer.cert, made.peer.key, made.authority.cert);
     (await openTlsFiles(paths, "peer")).close();
   });

@@ -199,7 +199,7 @@ describe("no server is reachable", () => {
     await assert.rejects(client.produce({ value: null }), (error: ProglogError) => {
       assert.equal(error.code, "DEADLINE_EXCEEDED");
       assert.equal(error.notAppended, true, "the request was never sent");
-      assert.match(error.message, /^no server was reached in time/);
+      assert.match(error.message, /^the call timed out before a server could be reached/);
       return true;
     });
     await assert.rejects(client.read(0), { code: "DEADLINE_EXCEEDED" });

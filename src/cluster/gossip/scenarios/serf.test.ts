@@ -253,7 +253,7 @@ describe("queries", () => {
     a.hearSerf(query({ time: 6 }));
     const [, late] = asked(a);
     a.run(1_010);
-    assert.throws(() => late && a.gossip.respond(late, payload), /has ended/);
+    assert.throws(() => late && a.gossip.respond(late, payload), /its deadline has passed/);
   });
 
   test("an ack is sent if requested, also for Serf's internal queries", () => {

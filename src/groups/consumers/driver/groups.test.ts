@@ -167,7 +167,7 @@ test("each field of a call is checked", () => {
     [{ settings: { delayMsMin: 2, delayMsMax: 1 } }, /delay_ms_max/],
     [{ settings: { order: "any" as "key" } }, /order must be/],
     [{ settings: { from: new Date(NaN) } }, /valid time/],
-    [{ settings: { from: [-1] } }, /an offset in from/],
+    [{ settings: { from: [-1] } }, /each offset in "from"/],
     [{ results: new Array<WorkResult>(1_001).fill(result) }, /1001 results/],
     [{ results: [{ ...result, lease: "" }] }, /must include its lease token/],
     [{ results: [{ ...result, offset: NaN }] }, /offset of a result/],

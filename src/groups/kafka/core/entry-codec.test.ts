@@ -50,9 +50,9 @@ test("the error for a malformed entry names the fault", () => {
   const faults = {
     "is truncated": "01 03 0200000067",
     "has extra bytes": "01 03 0100000067 00",
-    "has a null where a string is required": "01 03 ffffffff",
-    "has a string that is not UTF-8": "01 03 01000000c3",
-    "has a number above 2^53": "01 02 00000000 01000000 0000000000002000",
+    "contains a null where a string is required": "01 03 ffffffff",
+    "contains a string that is not UTF-8": "01 03 01000000c3",
+    "contains a number greater than 2^53": "01 02 00000000 01000000 0000000000002000",
   };
   for (const [why, hex] of Object.entries(faults)) {
     const message = `a consumer group entry ${why}`;

@@ -238,7 +238,7 @@ test("the comparison of unions takes a step for each branch, not for each pair",
   }
   const few = union(kinds.slice(0, 2).map(tagged));
   const more = union(kinds.slice(0, 3).map(tagged));
-  assert.equal(reasons(few, more), 'field "type": the reader does not accept "kind2"');
+  assert.equal(reasons(few, more), 'field "type": the reader schema does not accept "kind2"');
   const nullable = open({ type: { ...text, enum: [null, "kind0"] }, ...children });
   assert.equal(reasons(few, union([nullable])), "", "null is not a constant that is written");
 });

@@ -63,7 +63,10 @@ test("invalid .proto files are refused", () => {
   ] as const) {
     assert.throws(() => jobs.parse(message(body)), reason);
   }
-  assert.throws(() => jobs.parse(proto('import "a.proto";')), /not among the references/);
+  assert.throws(
+    () => jobs.parse(proto('import "a.proto";')),
+    /not listed in the schema's references/,
+  );
 });
 
 test("Protobuf's rules of compatibility name the field, also in a reference", () => {

@@ -302,7 +302,7 @@ describe("policies and Casbin", () => {
     "a line without its effect": [
       withEffect,
       line,
-      /has 3 fields after the first, but the model requires 4/,
+      /has 3 fields after the rule type, but the model requires 4/,
     ],
     "a deny for a star that is a name": [
       withEffect,
@@ -317,7 +317,7 @@ describe("policies and Casbin", () => {
     "a deny that is never evaluated": [
       { ...withEffect, more: `p2 = sub, eft\n${G}` },
       `${line}, allow\np2, alice, deny`,
-      /line 2 .* only p lines/,
+      /line 2 .* only rules of type p /,
     ],
     "a placeholder that Casbin never finishes": [
       { matcher: "r.sub == p.sub && keyMatch2(r.obj, p.obj)" },

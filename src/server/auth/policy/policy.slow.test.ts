@@ -39,7 +39,7 @@ describe("policy", () => {
     assert.equal(policy.allows("bob", "*", "produce"), false);
     await assert.rejects(
       parsePolicy(model, "g, alice\n"),
-      /has 1 fields after the first, but the model requires 2/,
+      /has 1 fields after the rule type, but the model requires 2/,
     );
   });
 
@@ -70,7 +70,7 @@ describe("policy", () => {
     "not UTF-8": [Buffer.from([0x70, 0xff, 0xfe]).toString(), /not UTF-8/],
     "a line cut short": [
       "p, root, *, produce\np, root",
-      /line 2 .* has 1 fields after the first, but the model requires 3/,
+      /line 2 .* has 1 fields after the rule type, but the model requires 3/,
     ],
     "half an action": ["p, root, *, produce\np, root, *, cons", /unknown action "cons"/],
     "an unknown action": [

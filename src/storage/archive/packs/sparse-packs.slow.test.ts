@@ -194,7 +194,10 @@ describe("a backup across skips", () => {
     const { store, server } = await behind();
     store.objects.delete(store.keys("packs/").at(-1) ?? "");
     const run = runBackup({ store, source: remote(server) });
-    await assert.rejects(run, { code: "DATA_LOSS", message: /no readable pack that ends there/ });
+    await assert.rejects(run, {
+      code: "DATA_LOSS",
+      message: /no readable object that ends just before the entry/,
+    });
   });
 
   test("continues after a merge between two packs, also into a tar file", async () => {

@@ -171,7 +171,7 @@ describe("the target of a restore", () => {
         : Promise.resolve(carryOut());
     await assert.rejects(backUp(store, server), /killed/);
     store.intercept = undefined;
-    assert.match(await rejection(store, END), /ended before index 152.*\(index 102\)$/);
+    assert.match(await rejection(store, END), /stopped before reaching index 152.*\(index 102\)$/);
     assert.equal((await describeArchive({ store })).isUnfinished, true);
     await assert.rejects(
       verifyArchive({ store }),
@@ -265,7 +265,7 @@ describe("a restore", () => {
     await backUp(store, await (await Server.open()).follow(appendTo(appendTo(other, 10), 5)));
     const error = {
       code: "DATA_LOSS",
-      message: /stored state does not match the entries before it/,
+      message: /stored log state does not match the preceding entries/,
     };
     await assert.rejects(restored(store, END), error);
     await assert.rejects(verifyArchive({ store }), error);

@@ -110,7 +110,7 @@ test("a restore warns if a sparse pack after its target lacks a forgotten erasur
   };
   await appendLaterErasures({ store, plan, log, nowMs: 0, observer });
   assert.equal(reasons.length, 1);
-  assert.match(String(reasons[0]), /erasures after the target are no longer recorded/);
+  assert.match(String(reasons[0]), /erasures made after the restore target are no longer recorded/);
 });
 
 test("one segment can have more erasures than `head` has room for", async () => {

@@ -164,7 +164,7 @@ const META = {
 };
 
 const FOREIGN: readonly [name: string, content: string, words: string][] = [
-  ["a newer format", JSON.stringify({ ...META, formatVersion: 2 }), "it has format 2"],
+  ["a newer format", JSON.stringify({ ...META, formatVersion: 2 }), "it uses format 2"],
   ["no version", JSON.stringify({ ...META, formatVersion: undefined }), "no formatVersion"],
   ["truncated", JSON.stringify(META).slice(0, 30), "not JSON"],
   ["empty", "", "not JSON"],
