@@ -91,8 +91,8 @@ const GARBAGE_MIB = {
 } as const;
 
 /**
- * Budgets that count against `requestBytes`. Memory used for them is not available to requests, so requests have to
- * wait sooner.
+ * Budgets that share the `requestBytes` memory limit with client requests. The more of these budgets is in use, the
+ * fewer requests fit within that limit before new ones have to wait.
  */
 const METERED_MIB = {
   /** The cache that lets readers of different partitions share one scan of a segment (see `shared-windows.ts`). */

@@ -194,8 +194,9 @@ export async function restoreDataDirectory(
 /**
  * Rejects invalid combinations of `takeOver`, `allowLostPacks` and `allowLostErasures`.
  *
- * If all three are set, this function may also modify the archive. The archive's root object, `head`, lists its packs.
- * If `head` had to be rebuilt, the last pack can be missing from that list, and this function adds it back.
+ * If all three are set, this function may also write to the archive. If the archive's list of packs was rebuilt after
+ * the last pack was lost, the list omits that pack. This function then adds a placeholder to the list, so that the
+ * restore handles the loss like any other missing pack.
  */
 async function checkAllowances(
   options: RestoreDirectoryOptions,

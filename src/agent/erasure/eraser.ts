@@ -414,8 +414,9 @@ export class Eraser {
       kind: "key",
       delayedId,
       topicIds: [topicId, ...derived.map(({ id }) => id)].concat(delayedId ?? []),
-      // A dead letter that is dead-lettered again names the first dead-letter topic as its origin. That topic may have
-      // been deleted since, so also list every intermediate topic between `topic` and each derived topic.
+      // The topics that a matching dead letter may name as its origin. If a record was dead-lettered from A to B, and
+      // then from B to C, the copy in C names B. If B has since been deleted, it is not in `derived`. So also list the
+      // intermediate topics, or the erasure could miss the copy in C.
       names: [
         topic,
         ...derived.flatMap(({ name }) => {

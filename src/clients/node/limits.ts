@@ -47,9 +47,11 @@ export const produceRememberedMs = 100_000;
  */
 export const produceIdleMsMax = 60_000;
 /**
- * Retrying a delayed append replaces the pending record with the same id. If that record is already due, the retry
- * could append it twice. The client therefore treats a retry as safe only if the due time is at least this long after
- * the call's deadline. The margin allows for clock skew.
+ * The client treats a delayed append as safe to retry only if the record is due more than this long after the call's
+ * deadline. The margin allows for clock skew.
+ *
+ * While the record is pending, a retry just replaces it, because both have the same id. Once the record is due, the
+ * server appends it to the topic. A later retry would find nothing to replace, and would schedule a duplicate.
  */
 export const scheduleRepeatMarginMs = 10_000;
 /**
@@ -136,7 +138,10 @@ export const healthTimeoutMs = 1_000;
 export const readyLongMs = 10_000;
 /** If the last health check of a server is older than this, a read waits for a new one. */
 export const healthResultMsMax = 10_000;
-/** How often a client checks its TLS files for changes. A change takes effect after two checks. */
+/**
+ * How often a client polls its TLS files. Changed files are reloaded only after they have stayed the same for two
+ * consecutive polls, to avoid reading them in the middle of an update.
+ */
 export const clientFileCheckIntervalMs = 1_000;
 /** Interval and timeout of pings on a client's gRPC connection with calls but no traffic. */
 export const clientKeepaliveIntervalMs = 5_000;

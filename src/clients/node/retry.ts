@@ -68,7 +68,9 @@ export class Backoff {
     return this.#failures;
   }
 
-  /** After progress, the next failure counts as the first. */
+  /**
+   * Resets the failure counts. Call this when the operation makes progress, so that only consecutive failures count.
+   */
   reset(): void {
     this.#failures = 0;
     this.#counted = 0;

@@ -128,7 +128,10 @@ function close(timer?: { close?(): void } | null): void {
   timer?.close?.();
 }
 
-/** Replacements for the real timers, because the mock timers of `node:test` give no access to the originals. */
+/**
+ * Timer functions that run in real time, reimplemented on Node's `scheduler` API. They are used if `node:test` has
+ * mocked the built-in timers, because its mocks give no access to the original functions.
+ */
 const REBUILT = {
   setTimeout: (callback: Callback, ms = 1, ...args: unknown[]) =>
     new RebuiltTimer(() => callback(...args), ms, false),

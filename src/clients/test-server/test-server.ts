@@ -60,8 +60,10 @@ export interface TestServerOptions {
    */
   readonly dataDir?: string | undefined;
   /**
-   * The number of servers. Use 3 to run a cluster in this process, which `failover` requires. Configured ports then
-   * apply to the first replica. `server.address` lists all replicas, and the other addresses point to the first one.
+   * The number of servers to run in this process. `failover` requires 3.
+   *
+   * With 3 servers, `server.address` lists all of them, but the other address properties refer only to the first
+   * server. Any ports that you configure also apply only to the first server.
    * @defaultValue 1
    */
   readonly replicas?: 1 | 3 | undefined;

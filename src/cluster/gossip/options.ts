@@ -24,7 +24,10 @@ export interface GossipOptions {
   readonly clocks?: Clocks;
 }
 
-/** Whether a part of the text matches, like Go's `MatchString`; `^(…)$` matches the whole text. */
+/**
+ * Tests `text` against a compiled regular expression. As with Go's `MatchString`, a match anywhere in the text counts,
+ * unless the expression is anchored with `^` and `$`.
+ */
 export type Matcher = (text: string) => boolean;
 
 /** The three Lamport clocks. */

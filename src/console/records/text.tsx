@@ -1,4 +1,4 @@
-/** Renders user-supplied text with highlighted matches, in parts if it is long. */
+/** Renders user-supplied text and highlights search matches. Long text is truncated, with buttons to show more. */
 import type { ComponentChildren, VNode } from "preact";
 import { useState } from "preact/hooks";
 import { printable, printableLines } from "#base";

@@ -57,9 +57,9 @@ class CountedRequest extends Http2ServerRequest {
 }
 
 /**
- * Requests of the HTTP API over HTTP/2. The connections belong to the gRPC server, which passes on
- * the streams that are not gRPC. Node's compatibility API converts them to the requests and
- * responses of HTTP/1.1.
+ * Serves the HTTP API over HTTP/2. The gRPC server owns the connections, and passes every non-gRPC stream to this
+ * class. Node's compatibility API wraps each stream in HTTP/1.1-style request and response objects, so the same
+ * handlers serve both HTTP versions.
  */
 export class Http2Requests {
   readonly #server: Http2Server;

@@ -7,7 +7,7 @@ export interface HostPort {
   readonly port: number;
 }
 
-/** A server as Kafka's clients know it. */
+/** The node id and address under which a server is advertised to Kafka clients. */
 export interface Broker extends HostPort {
   readonly nodeId: number;
 }

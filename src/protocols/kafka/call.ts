@@ -261,7 +261,10 @@ export class KafkaCall {
   }
 }
 
-/** Whether the client may use the topic. A denial is logged. `access` is undefined without access control. */
+/**
+ * Returns whether the client may use the topic, and logs the request's first denial. If access control is disabled,
+ * `access` is undefined and every topic is allowed.
+ */
 export function isAllowed(access: CallAccess | undefined, topic: string): boolean {
   return access?.rejection(topic) === undefined;
 }

@@ -167,8 +167,9 @@ export class SchemaFormats implements AsyncDisposable {
   }
 
   /**
-   * Decodes up to `count` records from the cursor. Stops early when the thread's time slice or size limit is used up,
-   * but not before one record is decoded.
+   * Decodes up to `count` records from the cursor. May decode fewer, because one task on a schema worker thread is
+   * limited in both duration and size. The first record is processed regardless of these limits, so the caller always
+   * makes progress.
    */
   async decode(
     cursor: RecordCursor,

@@ -211,8 +211,9 @@ export class StateGrowth {
 }
 
 /**
- * Passes the batches of an internal topic to `onBatch`, with the offset of the first record to process. Resolves with
- * the offset of the next record.
+ * Reads an internal topic from the offset `from` to the high watermark, and calls `onBatch` for each batch. A batch can
+ * begin before the requested offset, so `onBatch` must ignore records below the offset in its second argument. Resolves
+ * with the offset at which a later scan should resume.
  */
 export async function scanTopic(
   log: PartitionReader,

@@ -13,7 +13,10 @@ interface ClusterIds {
   readonly numbers: Map<string, number>;
 }
 
-/** Cached, because each Produce and Fetch request of current Kafka clients needs it. */
+/**
+ * Caches the UUID prefix (a hash of the cluster id) and the parsed topic UUIDs of the most recently used cluster.
+ * Without it, every Kafka Produce or Fetch request that uses topic UUIDs would repeat the hashing and parsing.
+ */
 let last: ClusterIds | undefined;
 
 /**

@@ -104,9 +104,9 @@ async function load(): Promise<Library> {
 }
 
 /**
- * Hides `fetch` during `init`, which would otherwise fetch its WebAssembly from a `data:` URL. That would load Node's
- * HTTP client, and fail in programs that replace `fetch`. `init` checks for `fetch` synchronously, so it can be
- * restored right away.
+ * Calls `decoder.init()` with the global `fetch` temporarily removed. If `fetch` exists, the library uses it to load
+ * its WebAssembly from a `data:` URL. That needlessly loads Node's HTTP client, and fails in programs that replace
+ * `fetch`. The library looks for `fetch` synchronously, so the global can be restored before the promise settles.
  */
 function initWithoutFetch(decoder: ZSTDDecoder): Promise<unknown> {
   const fetch = Object.getOwnPropertyDescriptor(globalThis, "fetch");

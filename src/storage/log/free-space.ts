@@ -119,19 +119,19 @@ export class SpaceGuard {
 const EVICTION_FILE = /(cold\.list|\.kept)\.tmp$/;
 
 /**
- * Wraps a disk so that existing bytes can be overwritten even if the file system is full.
+ * Wraps a disk so that the log can still overwrite existing bytes when the file system is full.
  *
- * The log overwrites `raft.state` and the end of the newest segment even while appends are rejected. On btrfs, ZFS and
- * bcachefs, an overwrite needs free space, because they write a new block before they free the old one. XFS and APFS do
- * the same for files that are shared with a snapshot or clone.
+ * Even while it rejects appends, the log overwrites `raft.state` and the end of the newest segment. Copy-on-write file
+ * systems (btrfs, ZFS, bcachefs) need free space for an overwrite. So do XFS and APFS if the file shares blocks with a
+ * snapshot or clone.
  *
- * The spare file at `sparePath` reserves that space. If an overwrite or a truncation fails with `ENOSPC`, the wrapper
- * shrinks the spare file and retries. The spare file is refilled once there is room for appends again. Writes that
- * extend a file are not retried, except for the files that an eviction writes.
+ * The wrapper reserves space in a spare file at `sparePath`, and shrinks that file in two cases:
+ * - An overwrite or truncation fails with `ENOSPC`. The wrapper then retries the operation. It does not retry a write
+ *   that extends a file, unless the file matches `EVICTION_FILE`.
+ * - Other programs have used up nearly all free space. Deleting records requires appending an entry, so the log needs
+ *   some space before it can free any. New records cannot take that space, because they are already being rejected.
  *
- * The wrapper also shrinks the spare file as soon as other programs have used up the log's free-space reserve. Deleting
- * records requires appending an entry, and this makes room for that entry. New records cannot take the freed space,
- * because they are already being rejected.
+ * The spare file grows back once the disk has room for appends again.
  */
 export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
   const spare = new SpareFile(below, sparePath);

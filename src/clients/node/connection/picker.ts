@@ -12,7 +12,7 @@ const { COMPLETE, QUEUE, TRANSIENT_FAILURE } = experimental.PickResultType;
 const NO_CALL = { subchannel: null, onCallStarted: null, onCallEnded: null };
 const QUEUED: PickResult = { pickResultType: QUEUE, status: null, ...NO_CALL };
 
-/** The state of all connections at one moment. */
+/** A snapshot of the client's server connections, from which the picker chooses one for each call. */
 export interface Servers {
   /** True while the client is waiting for its first server list, and a `GetServers` request is possible. */
   readonly isAsking: boolean;

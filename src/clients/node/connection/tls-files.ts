@@ -56,8 +56,9 @@ export class TlsFiles implements Disposable {
 
   async #look(): Promise<void> {
     const signature = (await Promise.all(this.#paths.map(signatureOf))).join(" ");
-    // Reload only if the files have not changed since the previous poll. The read at startup is not used as a baseline,
-    // because the files may have been only partly replaced at that time.
+    // Debounce: after the files change, wait until two consecutive polls find them identical before reloading. `#seen`
+    // starts out undefined, so the files are also reread once after startup. The initial read may have happened in the
+    // middle of an update.
     const isSettled = signature === this.#changed;
     this.#changed = signature;
     if (!isSettled || signature === this.#seen) return;

@@ -446,9 +446,9 @@ export class BatchQueue {
    */
   #sealDue(): void {
     const areAllSent = this.#sentCount === this.#sealed.length;
-    // Skip the loop if it cannot seal anything, because even starting to iterate over a large `Set` is slow. While some
-    // sealed batches are unsent, the loop seals only batches that have been open too long, and a batch's age changes
-    // only when `#turnover` does.
+    // While sealed batches are waiting to be sent, the loop seals only starved batches. Starvation is measured by how
+    // much other data has been sealed (`#turnover`), so no batch can have become starved if that counter is unchanged.
+    // Skip the loop in that case, because even starting to iterate over a large `Set` is slow.
     if (!areAllSent && this.#turnover === this.#checkedTurnover) return;
     for (const destination of this.#open) {
       const fraction = this.#fractionOf(this.#sealedBytes, this.#sealedRecords);

@@ -45,8 +45,8 @@ const UNKNOWN: Member = { prefetches: true, joinedAtMs: 0, assignedAtMs: 0 };
 const GROUP_KEY = 0;
 const MEMBER_ID_REQUIRED = 79;
 /**
- * Used to recognize kafkajs. Some other clients also send no software name, but only kafkajs offers none of these
- * assignors.
+ * Partition assignors that kafkajs does not offer. A member is assumed to be kafkajs if it offers none of them and
+ * sends no client software name. The missing name alone is not enough, because some other clients omit it too.
  */
 const STANDARD_ASSIGNORS = new Set(["range", "roundrobin", "sticky", "cooperative-sticky"]);
 

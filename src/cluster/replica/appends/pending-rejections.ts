@@ -20,7 +20,10 @@ interface ConfirmationRound {
 export class PendingRejections {
   readonly #queue: ProposalQueue;
   #rounds: ConfirmationRound[] = [];
-  /** The proposals of the current decision round. `seal` moves them into a `ConfirmationRound`. */
+  /**
+   * The proposals added since the last call to `seal`. The next call groups them into one `ConfirmationRound`, so that
+   * they share a ReadIndex request.
+   */
   #fresh: Proposal[] = [];
 
   constructor(queue: ProposalQueue) {

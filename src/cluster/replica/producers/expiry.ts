@@ -89,9 +89,11 @@ export class ProducerExpiry {
   }
 
   /**
-   * Proposes a log entry that removes idle transient producers. A producer is idle if it had been unused for
-   * `transientIdleMs` at the time `asOfMs`, or if its last entry is at or before `idleIndex`. A producer with an entry
-   * after `indexMax` is never removed.
+   * Proposes a log entry that removes idle transient producers. Either of two tests makes a producer idle:
+   * - By time: its last use was at least `transientIdleMs` before `asOfMs`.
+   * - By log index: it has appended nothing after `idleIndex`.
+   *
+   * A producer that has appended after the log index `indexMax` is always kept, even if it looks idle.
    */
   async #expire(indexMax: number, idleIndex: number, asOfMs: number): Promise<void> {
     const { producers, appends, levels } = this.#deps;

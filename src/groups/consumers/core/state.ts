@@ -38,7 +38,10 @@ export interface Holder {
   aloneUntilMs: number;
 }
 
-/** What can happen to a record. */
+/**
+ * The result of a consumer group's attempt to process a record. `released` means that the worker returned the record
+ * without failing it, `expired` that the worker's lease ran out, and `dead` that the record was dead-lettered.
+ */
 export type Outcome = "done" | "failed" | "released" | "expired" | "dead" | "skipped";
 
 /** Counts how many of a group's records were done, failed, skipped and so on in one log entry. */

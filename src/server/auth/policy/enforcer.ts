@@ -98,8 +98,9 @@ export class PolicyEnforcer {
         (linesLeft -= lines.length) >= 0 &&
         this.#enforce(request, lines, standingFor(object, sample))[0];
       if (isTopicName(object)) return allowsAs(object);
-      // `object` is not a valid topic name, but it may be a pattern such as `orders-*`. Patterns work only if the
-      // matcher passes the request's object to a function or uses `eval`. With `==`, a pattern matches no topic.
+      // `object` is not a valid topic name, but it may be a pattern such as `orders-*`. Try sample names for it only if
+      // the Casbin model can match patterns. That requires a matcher that uses `eval`, or that passes the requested
+      // topic to a function such as `keyMatch`. A comparison with `==` treats the pattern as literal text.
       const isPattern = matcher.includes(`(${parts[1]},`) || matcher.includes("eval(");
       return (
         isPattern &&

@@ -27,8 +27,8 @@ export interface Caller {
   /** Like `rejection`, but succeeds if the caller may perform one of the actions on at least one topic. */
   rejectionEverywhere(actions: readonly Action[], topic: string): ProglogError | undefined;
   /**
-   * Whether an ACL line allows one of the actions and names this topic explicitly. If the ACL cannot have deny rules, a
-   * line for all topics counts too.
+   * Whether one of the actions is allowed by an ACL line that gives this topic's exact name, rather than a pattern. As
+   * an exception, a wildcard for all topics is accepted if the ACL's model supports only allow rules.
    */
   isAllowedByName(actions: readonly Action[], topic: string): boolean;
   /**

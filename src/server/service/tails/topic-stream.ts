@@ -289,7 +289,10 @@ export class WholeTopicStream implements ChangeListener {
     return true;
   }
 
-  /** Saves the current read offset of the partition that is being visited, and returns that partition's number. */
+  /**
+   * Saves the offset at which to resume the partition that is being read, and returns the partition's number.
+   * `isInRecord` means that a record is partly sent. The saved offset is then the one after that record.
+   */
   #advance(isInRecord: boolean): number {
     assert(this.#visit !== undefined, "only the stream of the visit calls its sink");
     const { partition, stream } = this.#visit;

@@ -99,8 +99,9 @@ export interface LogSourceOptions {
   readonly barrier: (signal?: AbortSignal) => Promise<void>;
   /** Creates an empty producer table. It must be the same `SideState` type that the log was opened with. */
   readonly newState: () => SideState;
-  /** Default: `packBytesMax` and `archiveTailBytes`. */
+  /** The size limit for the entries of one pack. Defaults to `limits.packBytesMax`. */
   readonly packBytesMax?: number | undefined;
+  /** The size limit for the entries of one tail object. Defaults to `memoryPlan().archiveTailBytes`. */
   readonly tailBytesMax?: number | undefined;
 }
 

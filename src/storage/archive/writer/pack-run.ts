@@ -319,8 +319,9 @@ export async function tailErasures(catalog: Catalog): Promise<TailErasures> {
 }
 
 /**
- * Builds the pack that follows `last` from the entries of tail objects, up to `packBytesMax`. Used when the local log
- * has already deleted those entries.
+ * Builds the next pack after the pack `last`, when the local log has already deleted the entries for it. The entries
+ * are downloaded from the archive's tail objects, which hold entries that are not in a pack yet. Stops adding tail
+ * objects when the pack would exceed `packBytesMax`.
  */
 export async function packOfTail(
   access: ReadAccess,

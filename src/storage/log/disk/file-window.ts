@@ -22,8 +22,8 @@ export function reusedMemory(): Allocate {
 }
 
 /**
- * A moving window over a file. Loaded bytes are read synchronously. Unreadable pages appear as
- * zeros.
+ * Buffers one range of a file at a time. `load` reads a range from disk, and callers then access it synchronously
+ * through `bytes`. Pages that the disk cannot read are filled with zeros in the buffer.
  */
 export class FileWindow {
   readonly #file: Pick<DiskFile, "read">;

@@ -140,7 +140,10 @@ export function writeFence(into: Uint8Array, at: number, fence: Fence, salt: Uin
   return at + FENCE_BYTES;
 }
 
-/** Turns the fence at `at` into a range fence (see `RANGE_FLAG`) for the `rangeBytes` bytes that follow it. */
+/**
+ * Rewrites the fence frame at `at` as a range fence, which is the header of one byte range in a sorted segment file.
+ * The range's length, `rangeBytes`, is stored in place of the fence's commit index.
+ */
 export function markRangeFence(bytes: Uint8Array, at: number, rangeBytes: number): void {
   bytes[at + FLAGS_AT] = RANGE_FLAG;
   putU64(bytes, at + FENCE_COMMIT_AT, rangeBytes);

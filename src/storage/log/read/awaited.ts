@@ -1,4 +1,7 @@
-/** Errors for reads that a lagging replica must retry once it has caught up. */
+/**
+ * Creates and recognizes the read errors that can occur when this replica has not replicated a compaction yet. The
+ * server retries such a read after the replica has caught up.
+ */
 import { ProglogError } from "#base";
 import { recordsLost } from "../disk/disk-errors.ts";
 

@@ -16,8 +16,8 @@ export interface FileInput {
   /** The file, or its descriptor if the job runs in another thread. The caller keeps the file open. */
   readonly file: Readable | number;
   /**
-   * Set if the job reads a list of scattered file positions, with one disk call each. Such a job has a tighter
-   * deadline.
+   * The file positions to read, if the job makes a separate disk read for each one instead of scanning sequentially.
+   * `runOnFile` checks only whether this field is set, and if so gives the job a tighter deadline.
    */
   readonly rows?: unknown;
 }

@@ -11,16 +11,16 @@ import type { RemovedSegment } from "./removed-segments.ts";
 type ColdSizesDeps = Pick<LogParts, "committed" | "segments" | "start">;
 
 /**
- * Estimates how large a cold segment would be after a merge, to avoid downloading it if the merge would free little.
+ * Estimates how large a cold segment would be after a merge has dropped its removed records. A merge must download the
+ * segment from the archive, which is wasteful if it frees little space.
  *
- * The usual estimate of a segment's live bytes comes from the topic table snapshots at its start and end. The snapshots
- * count neither the framing overhead of a sparse segment nor the bytes of the `default` topic. So even a segment whose
- * records are all live can look mostly reclaimable. A server would then download that segment after joining the
- * cluster, and again after every restart.
+ * The usual estimate compares the topic table snapshots at the segment's start and end. It can be far too low, because
+ * the snapshots omit the `default` topic and the framing overhead of sparse segments. A segment with nothing to reclaim
+ * could then be downloaded when a server joins the cluster, and again after every restart.
  *
- * This class instead uses the segment's indexes to add up the byte ranges (*blocks*) that contain live records. The sum
- * is an upper bound on the merged size. For an already merged segment, the blocks cover the whole file, so the segment
- * is not downloaded again.
+ * This class instead uses the segment's local indexes to add up the byte ranges (*blocks*) that contain live records.
+ * In a segment that was just merged, those blocks cover the whole file. The estimate then shows nothing to reclaim, so
+ * the segment is not downloaded again.
  */
 export class ColdSizes {
   readonly #deps: ColdSizesDeps;

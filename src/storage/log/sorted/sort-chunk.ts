@@ -76,7 +76,10 @@ class ChunkBuilder {
   /** The start and the end of each literal in the frames. */
   readonly #literals: number[] = [];
   #literalBytes = 0;
-  /** The byte position in `#frames` up to which skeleton pieces have been generated. */
+  /**
+   * How many bytes of `#frames` are described by `#pieces` so far. The pieces let a reader restore the original frames
+   * from the sorted chunk.
+   */
   #position = 0;
   #base: EntryPlace | undefined;
   #lastHeader: (EntryPlace & { readonly term: number }) | undefined;

@@ -32,9 +32,9 @@ export interface RemainsOptions {
 
 export class Remains {
   /**
-   * Whether a range of lost entries was completely replaced by entries rebuilt from the `.kept` file. Rebuilt entries
-   * contain only internal topics, so other records may still be lost, but the output has no skip entry to mark that
-   * loss.
+   * True if the output may be missing records without a skip entry to report the loss. This happens when every entry in
+   * a hole is rebuilt from the `.kept` file: no index is left for a skip entry, yet only the records of internal topics
+   * were recovered. If records were in fact lost, the caller starts over with `marksHoles` set.
    */
   hasUnmarkedHole = false;
   readonly #options: RemainsOptions;

@@ -6,7 +6,10 @@ export interface Due {
   readonly offset: number;
 }
 
-/** The index entry for a delayed record: its due time, offset, key and size, but not its contents. */
+/**
+ * Describes one delayed record in the in-memory index that orders such records by due time. The record's contents stay
+ * in the log, at `offset`.
+ */
 export interface Position extends Due {
   /** The record's storage key, which is a hash truncated to `KEY_BYTES` bytes. */
   readonly key: Uint8Array;
