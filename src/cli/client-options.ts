@@ -255,7 +255,7 @@ export function byteSize(text: string): number {
 
 /** The values that `position` accepts, for help and errors. */
 export const POSITIONS =
-  "start, end, an offset, or a time like 2026-01-31 or 2026-01-31T12:00:00+02:00 (UTC by default)";
+  "start, end, an offset, or a time like 2026-01-31 (UTC) or 2026-01-31T12:00:00+02:00";
 
 /** Parses a position in a log. */
 export function position(text: string): Position {

@@ -47,8 +47,9 @@ export function addDelayOptions(command: Command): void {
 export function scheduleOf(choice: DelayChoice): ScheduleOptions | undefined {
   const { delay: delayMs, at, cron, timeZone, id, dedupeId, dedupeWindow: dedupeMs } = choice;
   const time = delayMs ?? at ?? cron;
-  if (id !== undefined && time === undefined)
+  if (id !== undefined && time === undefined) {
     throw invalid("--id requires --delay, --at or --cron");
+  }
   if (timeZone !== undefined && cron === undefined) throw invalid("--time-zone requires --cron");
   const { overlap } = choice;
   if (overlap !== undefined && cron === undefined) throw invalid("--overlap requires --cron");

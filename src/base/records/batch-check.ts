@@ -110,8 +110,9 @@ function checkAttributes(attributes: number, isTransactional: boolean): void {
 
 function checkCounts(header: BatchHeader): void {
   const { recordCount, lastOffsetDelta } = header;
-  if (recordCount < 1)
+  if (recordCount < 1) {
     throw invalid(`a batch has ${recordCount} records; at least one is required`);
+  }
   if (recordCount !== lastOffsetDelta + 1) {
     throw corrupt(
       `a batch has ${recordCount} records, but the last offset delta is ${lastOffsetDelta}`,

@@ -186,8 +186,9 @@ function conflictOfGroup(options: ConsumeOptions): string | undefined {
   }
   if (group === undefined) return order === undefined ? undefined : "--order requires --group";
   if (typeof partition === "number") return "a group reads all partitions: remove --partition";
-  if (options.decode === true)
+  if (options.decode === true) {
     return "records cannot be decoded when consuming with --group: remove --decode";
+  }
   if (last !== undefined) {
     return "a group continues from its stored position: remove --last, or change the position with proglog group reset";
   }

@@ -58,11 +58,11 @@ function addOptions(command: Command): Command {
   return command
     .option(
       "--serf-rpc-addr <host:port>",
-      `--serf-rpc-addr of the server (default: PROGLOG_SERF_RPC_ADDR, else ${ADDRESS})`,
+      `the server's Serf RPC address (default: PROGLOG_SERF_RPC_ADDR, else ${ADDRESS})`,
     )
     .option(
       "--serf-rpc-auth <token>",
-      "--serf-rpc-auth of the server (default: PROGLOG_SERF_RPC_AUTH)",
+      "the server's Serf RPC token (default: PROGLOG_SERF_RPC_AUTH)",
     )
     .addOption(timeoutOption());
 }

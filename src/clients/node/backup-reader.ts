@@ -127,8 +127,9 @@ export class BackupReader {
     try {
       throwIfAborted(signal);
       const next = await session.messages.next();
-      if (next.done === true)
+      if (next.done === true) {
         throw new ProglogError("UNAVAILABLE", "the server closed the backup stream unexpectedly");
+      }
       const response = decodeServerResponse(decodeBackupResponse, next.value);
       if (kinds.includes(response.kind as Kind)) return response as BackupResponse & { kind: Kind };
       throw new ProglogError("INTERNAL", `the server sent an unexpected ${response.kind} message`);

@@ -304,8 +304,9 @@ export class Waits {
         : "has not contacted the server yet";
       yield () => `a worker of the group "${group}" on the topic "${topic}" ${reason}`;
     }
-    if (activity.releaseAtMs <= nowMs)
+    if (activity.releaseAtMs <= nowMs) {
       yield () => "delayed records are due but have not been appended yet";
+    }
     if (activity.isBusy) yield () => "the leader is committing worker requests";
     yield* this.#absentGroups(activity, wait);
   }

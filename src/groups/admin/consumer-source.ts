@@ -235,7 +235,8 @@ export class ConsumerSource implements GroupSource {
       (each) => each.redriven === redriven && each.offset === offset,
     );
     if (lane !== undefined && other === undefined) return lane.partition;
-    const [verb, where] = lane === undefined ? ["does not have", "any"] : ["has", "several"];
+    const verb = lane === undefined ? "does not have" : "has";
+    const where = lane === undefined ? "any" : "several";
     throw unsuitable(
       key.group,
       `${verb} a stuck key at offset ${offset} in ${where} of the ${count} partitions of ${topic}: see proglog group describe, and specify the partition with --partition`,

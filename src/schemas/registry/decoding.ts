@@ -209,7 +209,8 @@ function replaced(
   for (const { part, name, result } of outcomes) {
     const isJson = typeof result === "string";
     if (isJson) record[part] = Buffer.from(result);
-    const [kind, text] = isJson ? ["schema", String(name)] : ["undecoded", problemText(result)];
+    const kind = isJson ? "schema" : "undecoded";
+    const text = isJson ? String(name) : problemText(result);
     record.headers.push({ key: `proglog-${part}-${kind}`, value: Buffer.from(text) });
   }
   builder.addChecked(record, cursor.timestampMs);

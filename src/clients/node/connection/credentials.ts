@@ -46,7 +46,8 @@ export function secureCredentials(
   files: Pick<ClientTls, "caFile" | "certFile" | "keyFile"> = {},
 ): ChannelCredentials {
   if ((cert === undefined) !== (key === undefined)) {
-    const [given, missing] = cert === undefined ? ["key", "certificate"] : ["certificate", "key"];
+    const given = cert === undefined ? "key" : "certificate";
+    const missing = cert === undefined ? "certificate" : "key";
     const message = `the client has a ${given} but no ${missing}: set both (certFile and keyFile)`;
     throw new ProglogError("CONFIGURATION", message);
   }

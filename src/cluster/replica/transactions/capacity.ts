@@ -43,7 +43,8 @@ export function evictionFor(
   let excessBytes = table.idBytes.total + addedBytes - capacity.transactionalIdsBytesMax;
   const producerIds: number[] = [];
   if (excessIds <= 0 && excessBytes <= 0) return { kind: "drop", producerIds };
-  const [shares, added] = excessBytes > 0 ? [table.idBytes, addedBytes] : [table.ids, 1];
+  const shares = excessBytes > 0 ? table.idBytes : table.ids;
+  const added = excessBytes > 0 ? addedBytes : 1;
   const { largest = owner } = shares;
   // Choose the client whose transactional ids are evicted. Normally this is the client that uses most of the table. But
   // if the requester already has ids, and the new id would bring it to at least the same usage, the requester loses its

@@ -131,7 +131,7 @@ export class IpcClient implements AsyncDisposable {
       if (chunk === undefined) {
         throw new ProglogError(
           "UNAVAILABLE",
-          "did not receive a valid response: check that you are connecting to an agent's RPC port",
+          "did not receive a valid response: check that you are connecting to an agent's Serf RPC port",
         );
       }
       this.#bytes = Buffer.concat([this.#bytes, chunk]);

@@ -107,8 +107,8 @@ export const consumerReadsMax = 4;
  */
 export const roundParseBytes: number = 512 * KiB;
 /**
- * How many times the leader tries to load a record in order to resend it for a retried call. One attempt may not be
- * enough, because other reads can evict the record from the cache before it is used.
+ * How many times the leader tries to load a record into the cache. One attempt may not be enough, because other reads
+ * can evict the record before it is used.
  */
 export const fetchAttemptsMax = 100;
 /** The largest key that is kept when a record is too large to deliver or to copy into a dead letter. */

@@ -67,7 +67,8 @@ export function termOf(condition: string, { request, fields }: PolicyModel): Ter
   const [, by = "==", first = left, second = right] =
     /^(\w+)\((\w+),(\w+)(?:,\w+)?\)$/.exec(condition) ?? [];
   const isTurned = by === "==" && request.includes(second);
-  const [part, field] = isTurned ? [second, first] : [first, second];
+  const part = isTurned ? second : first;
+  const field = isTurned ? first : second;
   const term = { part: request.indexOf(part), field: fields.indexOf(field), by };
   return term.part === -1 || term.field === -1 ? undefined : term;
 }

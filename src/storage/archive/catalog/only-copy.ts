@@ -129,11 +129,11 @@ export function stepsIfBehind(
   const download =
     reliance?.archiveId === undefined
       ? ""
-      : "first run it with this archive and --local-bytes 0 until it has downloaded all its records (no cold bytes remain), which requires enough disk space. Then ";
+      : "first run that server with this archive and --local-bytes 0 until it has downloaded all its records (no cold bytes remain), which requires enough disk space. Then ";
   return (
-    `continue with the archive's records: run ${commandText("restore", store, flags)}, and start the server on the new directory. ` +
+    `continue with the archive's records: run ${commandText("restore", store, flags)}, and start the server on NEW-DIRECTORY. ` +
     "Keep the current directory, because it holds the only copy of the records appended after the recovery. " +
-    `To continue with the recovered server's log instead, ${download}start it with a different --archive`
+    `To continue with the recovered server's log instead, ${download}start that server with a different --archive`
   );
 }
 

@@ -78,11 +78,12 @@ export const mergeJobs: readonly Job<never, unknown>[] = [mergeJob, putMergedJob
 
 function keptIn(session: JobSession | undefined): Kept {
   // This is not an assertion, because a failed upload can still request a chunk after the merge session has ended.
-  if (session?.kept === undefined)
+  if (session?.kept === undefined) {
     throw new ProglogError(
       "UNAVAILABLE",
       "the job merging these archive objects has already ended",
     );
+  }
   return session.kept as Kept;
 }
 

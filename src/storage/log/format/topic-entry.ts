@@ -221,8 +221,9 @@ export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
   let at = start;
   while (at < payload.length) {
     const batchAt = at + PART_HEAD_BYTES;
-    if (batchAt > payload.length)
+    if (batchAt > payload.length) {
       throw unsupportedFormat("a log entry containing topic records is truncated");
+    }
     const end = batchAt + getU32(payload, at + 12);
     if (end > payload.length || end - batchAt < BATCH_OVERHEAD_BYTES) {
       throw unsupportedFormat("a log entry contains a record batch with an invalid size");
@@ -418,8 +419,9 @@ export function decodeRemovals(payload: Uint8Array): {
   readonly erasures: readonly Erasure[];
   readonly forgotten: readonly Erasure[];
 } {
-  if (payload.length % REMOVAL_BYTES !== 0)
+  if (payload.length % REMOVAL_BYTES !== 0) {
     throw unsupportedFormat("a log entry that removes records is truncated");
+  }
   const removals: Removal[] = [];
   const erasures: Erasure[] = [];
   const forgotten: Erasure[] = [];

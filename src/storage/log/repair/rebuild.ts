@@ -172,7 +172,7 @@ export class Rebuild {
         if (isSkip(received) && !takesSkips) {
           throw lost(
             this.#segment,
-            "the source server has already merged entries that this server needs",
+            "the server or archive used for this repair has already merged entries that this server needs",
           );
         }
         const entry = clipped(received, cursor, end);

@@ -168,8 +168,8 @@ export class LostSegments {
     const server = found?.server;
     if (found !== undefined && server !== owners.delayOf(segment, "peer-copy")?.server) {
       const reason =
-        `entries that were lost from the archive still exist on the server ${server}. They cannot be copied, ` +
-        `because no server has the rest of their segment: keep ${server}'s disk until the archive object is restored, or run "proglog archive give-up"`;
+        `entries that were lost from the archive still exist on the server ${server}. This server cannot copy them, ` +
+        `because no server has the rest of their segment. Keep ${server}'s disk until you have restored the missing or damaged objects in the archive, or run "proglog archive give-up"`;
       observer.log("warn", "log.last-copy-found", { fromIndex: found.entries[0].index, reason });
     }
     owners.delay(segment, "peer-copy", limits.lostPollMs, { server });

@@ -40,8 +40,9 @@ function checkEnd(step: CompactionSwitch, { origin, lowestOffset, nextOffset }: 
   if (offset !== nextOffset) {
     throw invalidStep(step, `the compacted copy ends at offset ${nextOffset}, not ${offset}`);
   }
-  if (offset === lowestOffset)
+  if (offset === lowestOffset) {
     throw invalidStep(step, "the compacted copy does not cover any offsets");
+  }
   if (offset < origin.ownLowestOffset) {
     throw invalidStep(
       step,
