@@ -18,7 +18,10 @@ test("the commands about topics, from the creation to the deletion", async () =>
   assert.equal(await run("consume --topic orders --partition 1"), "a\nb\nc\n");
   const partial = await runCli(["consume", "--topic", "orders", "--address", server.address]);
   assert.equal(partial.stdout, "");
-  assert.match(partial.stderr, /partition 0 of orders, which has 2 partitions: --partition all/);
+  assert.match(
+    partial.stderr,
+    /partition 0 of orders, which has 2 partitions: use --partition all/,
+  );
   assert.equal(
     await run("cluster delete-before 2 --topic orders --partition 1 --json"),
     '{"topic":"orders","partition":1,"from":0,"to":2,"lowest":2}\n',

@@ -21,7 +21,7 @@ test("records() waits for a topic and its count, and shows what did arrive", asy
   await assert.rejects(server.records("jobs", { count: 3, timeoutMs: 0 }), {
     code: "DEADLINE_EXCEEDED",
     message:
-      /3 records in "jobs", but it has 2: "a" with the key "k" at offset 0 of partition 0; "b"/,
+      /3 records in "jobs", but the topic contains 2: "a" with the key "k" at offset 0 of partition 0; "b"/,
   });
   for (const options of [{ count: -1 }, { count: "1" }, { counts: 1 }, 2]) {
     await assert.rejects(server.records("jobs", options as never), { code: "INVALID_ARGUMENT" });

@@ -211,7 +211,7 @@ test("a change names the topic and the partition if there are several", async ()
   await connect(server.httpUrl).deleteGroup(group, { topic: "orders" });
   await assert.rejects(
     cluster.ask("SkipRecord", { group, offset: 1 }),
-    /in none of the 2 partitions.*specify the partition with --partition/,
+    /does not have .* in any of the 2 partitions.*specify the partition with --partition/,
   );
   await cluster.ask("SkipRecord", { group, offset: 0 });
   assert.deepEqual(await cluster.ask("RedriveGroup", { group }), { topic: "refunds", records: 1 });

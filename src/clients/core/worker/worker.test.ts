@@ -356,7 +356,10 @@ test("after refused outputs, no later result finishes their record", async () =>
   await outputs.answer([], refusal("a", "UNKNOWN_LOG"));
   ends[1]?.resolve();
   assert.deepEqual((await script.call()).results, []);
-  assert.match(script.warnings[0] ?? "", /the record at offset \d+ has failed: refused/);
+  assert.match(
+    script.warnings[0] ?? "",
+    /the record at offset \d+ has failed because its outputs .*: refused/,
+  );
 });
 
 test("close ends the poll, releases its leases, and waits for handlers and their results", async () => {

@@ -102,7 +102,7 @@ describe("invalid streams", () => {
       Buffer.from("81a14edb00ffffff", "hex"),
       Buffer.alloc(70_000),
     ]);
-    assert.match(String(refused(longRow)), /row/);
+    assert.match(String(refused(longRow)), /an entry .* is too long/);
   });
 
   test("a message that arrives byte by byte is parsed only up to a limit", () => {

@@ -418,7 +418,7 @@ test("a replica with a part of the lost entries serves them and is named, until 
   clock.advance(limits.tieringRetryMs);
   await settle(log);
   assert.equal(log.tiering.status.fetchedBytes, fetchedBytes, "it repeats a copy that must fail");
-  assert.match(String(reasons.at(-1)), /keep b's disk/);
+  assert.match(String(reasons.at(-1)), /Keep b's disk/);
   assert.equal(log.tiering.awaitsOthers, false);
   assert.deepEqual(await contentOf(log), withLost(content, source, from, firstHeld - 1));
 
