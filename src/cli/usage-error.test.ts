@@ -25,6 +25,8 @@ test("Kafka's flags, settings and tools get a hint that fits the command", async
     "agent --override num.partitions=3": /use --kafka-topic-partitions/,
     "agent server.properties": /use --config-file/,
     "dev ./data": /--data-dir DIRECTORY/,
+    "produce orders --value a book": /quote a value/,
+    "create topic a": /as in proglog topic create/,
     serve: /proglog dev/,
     "dev --log-dirs a": /use --data-dir/,
     "kafka-consumer-groups.sh": /use proglog group/,

@@ -65,7 +65,12 @@ function extraArgumentHint(sentence: string, program: Command): string | undefin
   const extra = command.args[command.registeredArguments.length];
   if (extra === undefined) return undefined;
   let advice = "";
-  if (name === "produce") advice = ": to append it as a record, use --value";
+  if (name === "produce") {
+    advice =
+      command.getOptionValueSource("value") === "cli"
+        ? ': quote a value that contains spaces, as in --value "a book"'
+        : ": to append it as a record, use --value";
+  }
   // In kcat, -f takes a format string.
   if (name === "consume" && command.getOptionValue("follow") === true && extra.includes("%")) {
     advice = ": -f means --follow; to choose the output, use --format, as in --format json";

@@ -317,6 +317,7 @@ export const KAFKA_HINTS: KafkaHints = {
     ["transactions", "use proglog transaction"],
     ["server-start broker", "use proglog agent"],
     ["serve start run", "to start a server, use proglog dev or proglog agent", ""],
+    ["create list describe delete", "put the resource first, as in proglog topic create", ""],
     ["delete-records", "use proglog cluster delete-before"],
     ["leader-election", "use proglog cluster transfer-leader"],
     ["metadata-quorum log-dirs features", "use proglog cluster status"],

@@ -3,6 +3,7 @@ import { warnings } from "../warnings.ts";
 import { jsonText } from "./json-value.ts";
 import {
   after,
+  checkStandardSchema,
   type InputOf,
   type OutputOf,
   type StandardSchema,
@@ -55,6 +56,7 @@ export function json<Schema extends StandardSchema>(
 ): Codec<InputOf<Schema>, OutputOf<Schema>>;
 export function json(schema?: StandardSchema, options: JsonOptions = {}): Codec<unknown> {
   if (schema === undefined) return { encode: stringify, decode: parse };
+  checkStandardSchema(schema);
   warnings.ofOptions("json()", options, JSON_OPTIONS);
   const form = new StoredForm(schema, options);
   return {
@@ -74,27 +76,24 @@ export const JSON_OPTIONS: Readonly<Record<keyof JsonOptions, true>> = {
  */
 export function codecOf(given: Codec<never, unknown>): Codec<never, unknown> {
   const vendor = (given as Partial<StandardSchema> | null)?.["~standard"]?.vendor;
-  if (vendor === undefined) return hasCodecMethod(given) ? given : failingCodec(given);
+  if (vendor === undefined) {
+    checkCodec(given);
+    return given;
+  }
   const isCodec = vendor === "zod" ? takesBytes(given as ZodSchema) : vendor !== "arktype";
   return isCodec && typeof given.decode === "function"
     ? given
     : json(given as unknown as StandardSchema);
 }
 
-/** A program that only produces or only consumes may define just one of the two methods. */
-function hasCodecMethod(given: Partial<Codec<never, unknown>> | null): boolean {
-  return typeof given?.encode === "function" || typeof given?.decode === "function";
-}
-
-/** Reports an argument that is not a codec on first use, because released versions accept it in `typed()` itself. */
-function failingCodec(given: unknown): Codec<never, unknown> {
+/** Throws if the argument is not a codec. Otherwise a worker would fail to decode valid records, and dead-letter them. */
+function checkCodec(given: Partial<Codec<never, unknown>> | null): void {
+  // A program that only produces or only consumes may define just one of the two methods.
+  if (typeof given?.encode === "function" || typeof given?.decode === "function") return;
   const remedy = given === json ? "call it, as in typed(json())" : "for JSON, use typed(json())";
-  const fail = (): never => {
-    throw invalid(
-      `typed() expects a codec with encode and decode methods, not ${describeValue(given)}: ${remedy}`,
-    );
-  };
-  return { encode: fail, decode: fail };
+  throw invalid(
+    `typed() expects a codec with encode and decode methods, not ${describeValue(given)}: ${remedy}`,
+  );
 }
 
 interface ZodSchema {

@@ -1,4 +1,4 @@
-import { invalid } from "#base";
+import { describeValue, invalid } from "#base";
 import { type Difference, isContainer, patched, type Path, valueAt } from "./json-value.ts";
 
 /**
@@ -106,4 +106,12 @@ function addDates(before: unknown, path: Path, dates: Difference[]): void {
   } else if (isContainer(before) && path.length < DATE_DEPTH_MAX) {
     for (const name in before) addDates(before[name], [...path, name], dates);
   }
+}
+
+/** Throws if the argument is not a schema. Otherwise a worker would treat every record as invalid. */
+export function checkStandardSchema(schema: Partial<StandardSchema> | null): void {
+  if (typeof schema?.["~standard"]?.validate === "function") return;
+  throw invalid(
+    `json() expects a Standard Schema, such as z.object({ … }) from zod 3.24 or later, not ${describeValue(schema)}`,
+  );
 }

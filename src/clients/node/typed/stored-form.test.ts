@@ -215,9 +215,10 @@ test("a schema in place of a codec means its JSON, unless it is a codec of bytes
   assert.equal(codecOf(hex as never), hex);
 });
 
-test("an argument of typed() that is not a codec is described in the error", () => {
-  assert.throws(() => codecOf(json as never).encode(1 as never), /not a function: call it/);
-  assert.throws(() => codecOf("json" as never).decode(Buffer.of()), /not "json": for JSON, use/);
+test("typed() and json() reject an unusable argument before any record is read", () => {
+  assert.throws(() => codecOf(json as never), /not a function: call it/);
+  assert.throws(() => codecOf("json" as never), /not "json": for JSON, use/);
+  assert.throws(() => json({ a: z.number() } as never), /Standard Schema, such as z\.object/);
 });
 
 test("an asynchronous function of zod that fails for a changed copy leaves no unhandled rejection", async () => {
