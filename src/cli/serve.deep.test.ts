@@ -316,7 +316,7 @@ describe("dev", () => {
     const taken = String((port.address() as AddressInfo).port);
     const failed = await runCli(["dev", "--rpc-port", taken], { env: FREE_PORTS });
     assert.equal(failed.code, 69);
-    const [, thrownAway = ""] = /the data in (\/.*proglog-dev-\w+) is/.exec(failed.stderr) ?? [];
+    const [, thrownAway = ""] = /the data in (\/.*proglog-dev-\w+) will/.exec(failed.stderr) ?? [];
     assert.notEqual(thrownAway, "");
     assert.equal(existsSync(thrownAway), false);
     await new Promise((resolve) => port.close(resolve));

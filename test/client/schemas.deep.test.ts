@@ -227,5 +227,5 @@ test("mirror warns if the source has schemas for the topic", async () => {
   }
   assert.doesNotMatch(await mirror("plain"), /schema/);
   await output("schema register shop.Order - --type avro", '"int"', from);
-  assert.match(await mirror("plain"), /does not copy schemas.*has shop.Order:/);
+  assert.match(await mirror("plain"), /does not copy schemas.*under shop.Order:/);
 });
