@@ -7,6 +7,7 @@ import { describe, test } from "node:test";
 import { ServerCredentials } from "@grpc/grpc-js";
 import { createAuthority, issueCertificate, type KeyPairPem } from "#server/auth";
 import { ProglogError } from "#base";
+import { Connection } from "./connection/connection.ts";
 import { type Client, connect, type ConnectOptions } from "./index.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -44,6 +45,37 @@ describe("a server that accepts requests but never commits", () => {
       "a request that may have been appended is not sent again",
     );
   });
+
+  for (const [side, grpcMessage] of [
+    ["client", /Deadline exceeded after/],
+    ["server", /Deadline exceeded$/],
+  ] as const) {
+    test(`the error names the server if the ${side}'s deadline timer fires first`, async (t) => {
+      await using server = await FakeLogServer.start();
+      const connection = new Connection(server.address);
+      t.after(() => connection.close());
+      await connection.unary("GetServers", Buffer.alloc(0), String, { timeoutMs: 60_000 });
+      server.holds = true;
+      // grpc-js starts the client's timer when the call is created, and the server's timer when the call arrives.
+      // Only the timers of one side have an effect.
+      let startingSide = "client";
+      const startTimer = globalThis.setTimeout;
+      const timers = t.mock.method(globalThis, "setTimeout", (run: () => void, ms: number) =>
+        startingSide === side ? startTimer(run, ms) : startTimer(() => undefined, ms),
+      );
+      const call = connection.unary("Produce", Buffer.alloc(0), String, { timeoutMs: 100 });
+      startingSide = "server";
+      await assert.rejects(
+        call.finally(() => timers.mock.restore()),
+        (error: ProglogError) => {
+          assert.match(String(error.cause), grpcMessage);
+          assert.match(error.message, /^127\.0\.0\.1:\d+ did not respond within [\d.]+ s$/);
+          assert.deepEqual([error.code, error.notAppended], ["DEADLINE_EXCEEDED", false]);
+          return true;
+        },
+      );
+    });
+  }
 
   test("a producer fails after its time limit, and names the records with an unknown outcome", (t) => {
     useSteadyTime(t);

@@ -186,17 +186,20 @@ export class Connection {
         reject(abandonedError(call));
         call.cancel();
       };
+      const startedAtMs = Date.now();
       const call = this.#grpc.makeUnaryRequest(
         path,
         requestSerialize,
         responseDeserialize,
         request,
         setRouting(callMetadata(), { route: options.route, onUnready, onAbandoned }),
-        { deadline: Date.now() + options.timeoutMs },
+        { deadline: startedAtMs + options.timeoutMs },
         (error, response) => {
           release();
           try {
-            if (response === undefined) throw this.errorOf(error, options.signal);
+            if (response === undefined) {
+              throw explainTimeout(this.errorOf(error, options.signal), call, startedAtMs);
+            }
             resolve(decodeServerResponse(decode, response));
           } catch (failure) {
             // grpc-js does not catch errors thrown by this callback, so they would crash the process.
@@ -281,11 +284,6 @@ export class Connection {
       const message = `the call timed out before a server could be reached: ${error.message}`;
       return new ProglogError(error.code, message, { cause: caught, notAppended: true });
     }
-    const [, seconds, address] = NO_RESPONSE.exec(error.message) ?? [];
-    if (error.code === "DEADLINE_EXCEEDED" && address !== undefined) {
-      const message = `${address} did not respond within ${seconds} s`;
-      return new ProglogError(error.code, message, { cause: caught });
-    }
     const neverBegan = NEVER_BEGAN.test(error.message);
     if (!neverBegan && !isBrokenOff(error)) return error;
     const { message, details } = error;
@@ -350,6 +348,17 @@ function abandonedError(call: { getPeer(): string }): ProglogError {
   return new ProglogError("UNAVAILABLE", message);
 }
 
+/** Replaces grpc-js's timeout message with one that names the server. Returns other errors unchanged. */
+function explainTimeout(
+  error: ProglogError,
+  call: { getPeer(): string },
+  startedAtMs: number,
+): ProglogError {
+  if (error.code !== "DEADLINE_EXCEEDED" || !NO_RESPONSE.test(error.message)) return error;
+  const message = `${serverOf(call)} did not respond within ${(Date.now() - startedAtMs) / 1_000} s`;
+  return new ProglogError(error.code, message, { cause: error.cause });
+}
+
 function closedError(cause?: unknown): ProglogError {
   return new ProglogError("CLOSED", "the client is closed", { cause });
 }
@@ -365,8 +374,11 @@ const NEVER_BEGAN =
 /** grpc-js's messages for calls that timed out before there was a connection. */
 const NEVER_SENT = /^Deadline exceeded.*,(waiting for [a-z ]+|Waiting for LB pick)$/;
 
-/** grpc-js's message for calls that timed out after they were sent. */
-const NO_RESPONSE = /^Deadline exceeded after ([\d.]+)s,.*remote_addr=([^,]+)/;
+/**
+ * grpc-js's messages for calls that timed out after they were sent. The client and the server each run a timer for the
+ * deadline, and either can fire first. The server's message has no details.
+ */
+const NO_RESPONSE = /^Deadline exceeded($| after .*remote_addr=)/;
 
 function openChannel(
   address: string,
