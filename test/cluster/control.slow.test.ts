@@ -127,8 +127,8 @@ describe("a cluster and its operator", () => {
     await left.replica.readBarrier();
     await leader.close();
     await until(() => left.replica.status.leader === 0, "there is a leader without a majority");
-    const args = ["consume", "--address", left.rpcAddress, "--timeout", "1"];
-    const { code, stderr } = await runCli(args);
+    const args = ["consume", "--address", left.rpcAddress];
+    const { code, stderr } = await runCli([...args, "--timeout", "1"]);
     assert.equal(code, 1);
     assert.match(
       stderr,
