@@ -6,6 +6,7 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import { homedir } from "node:os";
 import { describe, test } from "node:test";
 import { beginCli, runCli, startServer } from "../../test/support/server.ts";
+import { useSteadyTime } from "../clients/node/testing/steady-time.ts";
 import { FakeLogServer } from "../clients/node/testing/fake-log-server.ts";
 
 describe("the command line", () => {
@@ -118,7 +119,8 @@ describe("the command line", () => {
     assert.deepEqual(await run.ended, { code: 130, stdout: "", stderr: "" });
   });
 
-  test("without a server, a command fails and names the address", async () => {
+  test("without a server, a command fails and names the address", async (t) => {
+    useSteadyTime(t);
     const env = { PROGLOG_ADDRESS: "127.0.0.1:1" };
     const [servers, produce, follow] = await Promise.all([
       runCli(["servers"], { env }),

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { FakeCluster } from "../clients/node/testing/fake-cluster.ts";
+import { useSteadyTime } from "../clients/node/testing/steady-time.ts";
 import { startCluster } from "../../test/support/cluster.ts";
 import { runCli, startServer } from "../../test/support/server.ts";
 
@@ -23,6 +24,7 @@ describe("proglog smoke", () => {
 
   test("fails if servers are missing, and lists those that it found", async (t) => {
     const { rpcAddress } = await startServer(t, { nodeName: "alone" });
+    useSteadyTime(t);
     const args = ["smoke", "--address", rpcAddress, "--servers", "3", "--timeout", "1.5"];
     const { code, stdout, stderr } = await runCli(args);
     assert.deepEqual({ code, stdout }, { code: 1, stdout: "" });
@@ -31,7 +33,8 @@ describe("proglog smoke", () => {
     assert.equal((JSON.parse(json.stdout) as { records: number }).records, 10);
   });
 
-  test("waits until the address of every server is known", async () => {
+  test("waits until the address of every server is known", async (t) => {
+    useSteadyTime(t);
     await using cluster = await FakeCluster.start(1);
     const [server] = cluster.servers;
     assert(server !== undefined);
@@ -51,7 +54,8 @@ describe("proglog smoke", () => {
     assert.equal(later.code, 0, later.stderr);
   });
 
-  test("fails if no server answers", async () => {
+  test("fails if no server answers", async (t) => {
+    useSteadyTime(t);
     const args = ["smoke", "--address", "127.0.0.1:1", "--timeout", "0.5"];
     const { code, stderr } = await runCli(args);
     assert.equal(code, 1);

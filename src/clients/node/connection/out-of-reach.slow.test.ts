@@ -193,7 +193,8 @@ describe("no server is reachable", () => {
     await client.produce({ value: null });
   });
 
-  test("the server accepts the connection and sends nothing: the call ends after its time limit", async () => {
+  test("the server accepts the connection and sends nothing: the call ends after its time limit", async (t) => {
+    useSteadyTime(t);
     await using stranger = new Stranger(() => undefined);
     await using client = connect(await stranger.listen(), { timeoutMs: 300, retry: FAST });
     await assert.rejects(client.produce({ value: null }), (error: ProglogError) => {

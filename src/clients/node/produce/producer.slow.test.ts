@@ -5,6 +5,7 @@ import { type Client, connect, type ConnectOptions, type Producer, type Sent } f
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { FakeLogServer, type IncomingBatch } from "../testing/fake-log-server.ts";
+import { useSteadyTime } from "../testing/steady-time.ts";
 
 const FAST = { attemptsMax: 5, delayMsMin: 1, delayMsMax: 10 };
 const bytes = (text: string): Buffer => Buffer.from(text);
@@ -239,8 +240,9 @@ test("no record is lost when a server is killed and restarted", () =>
     );
   }));
 
-test("a producer that was idle for long survives a broken stream like any other", () =>
+test("a producer that was idle for long survives a broken stream like any other", (t) =>
   withServer(async (server, client) => {
+    useSteadyTime(t);
     let last: IncomingBatch | undefined;
     server.onBatch = (batch) => {
       last = batch;
