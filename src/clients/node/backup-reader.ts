@@ -19,7 +19,6 @@ import {
   decodeServerResponse,
   type DuplexCall,
   type OpenCall,
-  serverOf,
 } from "./connection/connection.ts";
 
 interface Session extends OpenCall<DuplexCall> {
@@ -119,7 +118,7 @@ export class BackupReader {
     if (session === undefined) throw new ProglogError("CLOSED", "the backup stream is closed");
     let silence: ProglogError | undefined;
     const timer = setTimeout(() => {
-      const message = `${serverOf(session.call)} did not respond within ${this.#timeoutMs / 1000} s`;
+      const message = this.#connection.timeoutMessage(this.#timeoutMs, session.call);
       silence = new ProglogError("UNAVAILABLE", message);
       session.release();
     }, this.#timeoutMs);

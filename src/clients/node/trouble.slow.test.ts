@@ -18,6 +18,7 @@ import { useSteadyTime } from "./testing/steady-time.ts";
 
 const FAST = { attemptsMax: 3, delayMsMin: 1, delayMsMax: 20 };
 const PATIENT = { attemptsMax: 10_000, delayMsMin: 10, delayMsMax: 50 };
+const NO_RESPONSE = /^127\.0\.0\.1:\d+ did not respond within [\d.]+ s: check the server/;
 
 async function withServer(
   run: (server: FakeLogServer, client: Client) => Promise<void>,
@@ -36,7 +37,7 @@ describe("a server that accepts requests but never commits", () => {
     server.holds = true;
     await assert.rejects(client.produce({ value: null }), {
       code: "DEADLINE_EXCEEDED",
-      message: /^127\.0\.0\.1:\d+ did not respond within [\d.]+ s$/,
+      message: NO_RESPONSE,
       notAppended: false,
     });
     assert.equal(
@@ -56,6 +57,8 @@ describe("a server that accepts requests but never commits", () => {
       t.after(() => connection.close());
       await connection.unary("GetServers", Buffer.alloc(0), String, { timeoutMs: 60_000 });
       server.holds = true;
+      // The deadline must not pass before the call is sent.
+      t.mock.timers.enable({ apis: ["Date"], now: Date.now() });
       // grpc-js starts the client's timer when the call is created, and the server's timer when the call arrives.
       // Only the timers of one side have an effect.
       let startingSide = "client";
@@ -69,7 +72,7 @@ describe("a server that accepts requests but never commits", () => {
         call.finally(() => timers.mock.restore()),
         (error: ProglogError) => {
           assert.match(String(error.cause), grpcMessage);
-          assert.match(error.message, /^127\.0\.0\.1:\d+ did not respond within [\d.]+ s$/);
+          assert.match(error.message, NO_RESPONSE);
           assert.deepEqual([error.code, error.notAppended], ["DEADLINE_EXCEEDED", false]);
           return true;
         },

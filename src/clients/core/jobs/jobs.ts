@@ -93,7 +93,7 @@ export class JobCalls {
         else resolve(statusOf(outcome));
       };
       const timeOut = (): void => {
-        const message = `the group "${group}" did not finish offset ${position.offset} of "${of.topic}" within ${timeoutMs} ms`;
+        const message = `no outcome for offset ${position.offset} of "${of.topic}" arrived within ${timeoutMs} ms: check that the server is reachable and that the group "${group}" has a worker, or increase the timeout`;
         end(new ProglogError("DEADLINE_EXCEEDED", message));
       };
       const wait = { position, timeoutMs, end };

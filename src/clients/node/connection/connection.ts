@@ -99,6 +99,7 @@ export class Connection {
    * credentials, or an address with a gRPC scheme such as `dns:`.
    */
   directAccess: DirectAccess | undefined;
+  readonly #address: string;
   #grpc: GrpcClient;
   #open: () => GrpcClient;
   readonly #freezes: FreezeWatch | undefined;
@@ -113,6 +114,7 @@ export class Connection {
    * cannot be used.
    */
   constructor(address: string, options: SecurityOptions = {}) {
+    this.#address = address;
     const authorization = basicAuthorization(options);
     const { credentials } = options;
     const tls: ClientTls | undefined =
@@ -198,7 +200,8 @@ export class Connection {
           release();
           try {
             if (response === undefined) {
-              throw explainTimeout(this.errorOf(error, options.signal), call, startedAtMs);
+              const converted = this.errorOf(error, options.signal);
+              throw this.#explainTimeout(converted, call, Date.now() - startedAtMs);
             }
             resolve(decodeServerResponse(decode, response));
           } catch (failure) {
@@ -280,15 +283,33 @@ export class Connection {
       const message = `${error.message}: it may be running an earlier version of proglog`;
       return new ProglogError(error.code, message, { cause: caught, details: error.details });
     }
-    if (error.code === "DEADLINE_EXCEEDED" && NEVER_SENT.test(error.message)) {
-      const message = `the call timed out before a server could be reached: ${error.message}`;
-      return new ProglogError(error.code, message, { cause: caught, notAppended: true });
-    }
     const neverBegan = NEVER_BEGAN.test(error.message);
     if (!neverBegan && !isBrokenOff(error)) return error;
     const { message, details } = error;
     const notAppended = neverBegan || error.notAppended;
     return new ProglogError("UNAVAILABLE", message, { cause: caught, details, notAppended });
+  }
+
+  /** The message for a call that got no response. It names the client's address if the call's server is not known. */
+  timeoutMessage(waitedMs: number, call?: { getPeer(): string }): string {
+    const server = serverOf(call, this.#address);
+    return `${server} did not respond within ${Math.round(waitedMs) / 1_000} s: ${TIMEOUT_ADVICE}`;
+  }
+
+  /** Replaces grpc-js's timeout messages. Returns other errors unchanged. */
+  #explainTimeout(
+    error: ProglogError,
+    call: { getPeer(): string },
+    waitedMs: number,
+  ): ProglogError {
+    const { code, cause } = error;
+    if (code !== "DEADLINE_EXCEEDED") return error;
+    if (NEVER_SENT.test(error.message)) {
+      const message = `the call timed out before a server could be reached at ${this.#address}: ${TIMEOUT_ADVICE}`;
+      return new ProglogError(code, message, { cause, notAppended: true });
+    }
+    if (!NO_RESPONSE.test(error.message)) return error;
+    return new ProglogError(code, this.timeoutMessage(waitedMs, call), { cause });
   }
 
   #assertOpen(signal?: AbortSignal): void {
@@ -348,17 +369,6 @@ function abandonedError(call: { getPeer(): string }): ProglogError {
   return new ProglogError("UNAVAILABLE", message);
 }
 
-/** Replaces grpc-js's timeout message with one that names the server. Returns other errors unchanged. */
-function explainTimeout(
-  error: ProglogError,
-  call: { getPeer(): string },
-  startedAtMs: number,
-): ProglogError {
-  if (error.code !== "DEADLINE_EXCEEDED" || !NO_RESPONSE.test(error.message)) return error;
-  const message = `${serverOf(call)} did not respond within ${(Date.now() - startedAtMs) / 1_000} s`;
-  return new ProglogError(error.code, message, { cause: error.cause });
-}
-
 function closedError(cause?: unknown): ProglogError {
   return new ProglogError("CLOSED", "the client is closed", { cause });
 }
@@ -370,6 +380,8 @@ function closedError(cause?: unknown): ProglogError {
  */
 const NEVER_BEGAN =
   /^(Channel closed before call started|Failed to start HTTP\/2 stream|(?:Write error: )?Stream (?:refused by server|closed with error code NGHTTP2_REFUSED_STREAM)|No connection established|Name resolution failed)/;
+
+const TIMEOUT_ADVICE = "check the server and the network, or increase the timeout";
 
 /** grpc-js's messages for calls that timed out before there was a connection. */
 const NEVER_SENT = /^Deadline exceeded.*,(waiting for [a-z ]+|Waiting for LB pick)$/;
@@ -411,10 +423,10 @@ function directAccessOf(
   return { addresses: parseSeeds(address).map(formatHostPort), tls, authorization };
 }
 
-/** Returns the address of a call's server, for use in error messages. Returns "the server" if it is not known yet. */
-export function serverOf(call: { getPeer(): string } | undefined): string {
+/** Returns the address of a call's server, for use in error messages. Returns `fallback` if it is not known yet. */
+export function serverOf(call: { getPeer(): string } | undefined, fallback = "the server"): string {
   const peer = call?.getPeer() ?? "unknown";
-  return peer === "unknown" ? "the server" : peer;
+  return peer === "unknown" ? fallback : peer;
 }
 
 /** Decodes a response. Reports any decoding error as `INTERNAL`, because a malformed response is the server's fault. */

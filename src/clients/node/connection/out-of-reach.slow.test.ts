@@ -200,7 +200,10 @@ describe("no server is reachable", () => {
     await assert.rejects(client.produce({ value: null }), (error: ProglogError) => {
       assert.equal(error.code, "DEADLINE_EXCEEDED");
       assert.equal(error.notAppended, true, "the request was never sent");
-      assert.match(error.message, /^the call timed out before a server could be reached/);
+      assert.match(
+        error.message,
+        /^the call timed out before a server could be reached at 127\.0\.0\.1:\d+: check the server/,
+      );
       return true;
     });
     await assert.rejects(client.read(0), { code: "DEADLINE_EXCEEDED" });

@@ -114,7 +114,7 @@ test("a call ends by its own signal or deadline, and the others of its batch con
   const arrived = new Deferred<void>();
   const resumed = new Deferred<void>();
   const faults: Fault[] = [];
-  const { produce } = await start(t, faults);
+  const { client, produce } = await start(t, faults);
   await produce("first");
   faults.push(async (append) => {
     arrived.resolve();
@@ -128,11 +128,16 @@ test("a call ends by its own signal or deadline, and the others of its batch con
   const now = t.mock.method(performance, "now", () => beganAtMs);
   const timeout = globalThis.setTimeout;
   const timers = t.mock.method(globalThis, "setTimeout", (run: () => void) => timeout(run, 0));
-  const late = produce("c");
+  const late = assert.rejects(client.produce({ value: "c" }), {
+    code: "DEADLINE_EXCEEDED",
+    message: /^127\.0\.0\.1:\d+ did not respond within 30 s/,
+    notAppended: false,
+  });
   for (const each of [now, timers]) each.mock.restore();
   await arrived.promise;
   stop.abort();
-  assert.deepEqual([await aborted, await late], ["CANCELLED unknown", "DEADLINE_EXCEEDED unknown"]);
+  assert.equal(await aborted, "CANCELLED unknown");
+  await late;
   resumed.resolve();
   assert.equal(await patient, 2);
 });

@@ -2,6 +2,7 @@ import { type BatchResponse, NO_RECORD_MESSAGE, type RequestedTopic } from "#api
 import { type AppendOutcome, Deque, type ErrorCode, partitionCountIn, ProglogError } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { timedOutInQueue } from "../call-limit.ts";
+import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { Backoff, maySucceedLater, type RetryBudget, type RetryPolicy } from "../retry.ts";
 import type { PlainCall } from "./plain-call.ts";
@@ -11,6 +12,7 @@ import { StampedBatch } from "./stamped-batch.ts";
 
 /** The part of a client's `Calls` that is needed here. */
 export interface PartitionQueueCalls {
+  readonly connection: Pick<Connection, "timeoutMessage">;
   readonly timeoutMs: number;
   readonly retry: RetryPolicy;
   readonly budget: RetryBudget;
@@ -110,7 +112,8 @@ export class PartitionQueue {
       if (deadlineMs > nowMs) {
         nextMs = Math.min(nextMs, deadlineMs);
       } else {
-        const message = `the server did not respond within ${this.#host.calls.timeoutMs / 1_000} s`;
+        const { connection, timeoutMs } = this.#host.calls;
+        const message = connection.timeoutMessage(timeoutMs);
         call.fail(new ProglogError("DEADLINE_EXCEEDED", message, { cause: call.lastError }));
       }
     }

@@ -6,7 +6,6 @@ import {
   decodeServerResponse,
   type DuplexCall,
   type OpenCall,
-  serverOf,
 } from "../connection/connection.ts";
 import * as apiLimits from "../../../api/codecs/limits.ts";
 import * as baseLimits from "../../../base/limits.ts";
@@ -259,7 +258,7 @@ export class ProduceGroups {
         dueAtMs = Math.min(dueAtMs, deadlineMs);
         continue;
       }
-      const message = `${serverOf(stream.call)} did not respond within ${this.#calls.timeoutMs / 1_000} s`;
+      const message = this.#calls.connection.timeoutMessage(this.#calls.timeoutMs, stream.call);
       this.#settle(attempt, new ProglogError("DEADLINE_EXCEEDED", message));
       this.#leave(stream);
     }
