@@ -1,7 +1,8 @@
 /** The client and `openLog` say once what they leave out. Warnings are per process, so names differ. */
 import assert from "node:assert/strict";
-import { after, before, describe, test } from "node:test";
+import { after, before, describe, mock, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { foregroundClock } from "../../src/base/index.ts";
 import { Connection } from "../../src/clients/node/connection/connection.ts";
 import type { Client } from "../../src/clients/node/index.ts";
 import * as limits from "../../src/clients/node/limits.ts";
@@ -48,10 +49,16 @@ describe("warnings", () => {
     const seen: string[] = [];
     const { emitWarning } = process as { emitWarning: unknown };
     Object.assign(process, { emitWarning: (text: string) => seen.push(text) });
+    // `close()` waits only briefly for pending lookups, so a stall of this process would lose their warnings.
+    const startTimer = foregroundClock.after.bind(foregroundClock);
+    const timers = mock.method(foregroundClock, "after", (ms: number, run: () => void) =>
+      ms === limits.unnamedCloseMs ? () => undefined : startTimer(ms, run),
+    );
     try {
       await using client = server.client(options);
       await work(client);
     } finally {
+      timers.mock.restore();
       Object.assign(process, { emitWarning });
     }
     return seen;
