@@ -190,7 +190,7 @@ test("a candidate that misses one response is not mistaken for the holder", () =
   withDirectory(async (directory) => {
     let connections = 0;
     const server = createServer((socket) => {
-      socket.resume();
+      socket.on("error", () => undefined).resume();
       if (++connections === 1) return;
       socket.end("proglog 77 asks elsewhere\n");
       server.close();
@@ -325,6 +325,16 @@ test("if the file system does not support sockets, the lock uses a name outside 
     await (await lockByName(directory)).release();
   }));
 
+test("the holder of such a lock is named even if it misses one response", (t) =>
+  withDirectory(async (directory) => {
+    await using _lock = await lockByName(directory);
+    const responses = t.mock.method(Socket.prototype, "end").mock;
+    responses.mockImplementationOnce(function (this: Socket): Socket {
+      return this.setTimeout(0);
+    });
+    await assert.rejects(lockByName(directory), isLockedBy(process.pid));
+  }));
+
 test("a missing directory, or a file in its place, is refused with `CONFIGURATION`", () =>
   withDirectory(async (directory) => {
     const file = join(directory, "file");
@@ -348,7 +358,7 @@ async function startCandidate(
   let tell = (): void => undefined;
   const askedTwice = new Promise<void>((resolve) => (tell = resolve));
   const server = createServer((socket) => {
-    socket.end("proglog 77 asks elsewhere\n");
+    socket.on("error", () => undefined).end("proglog 77 asks elsewhere\n");
     if (++asked === 2) tell();
   });
   await new Promise<void>((resolve) => server.listen(join(directory, name), resolve));

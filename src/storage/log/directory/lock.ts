@@ -146,13 +146,7 @@ async function settle(claim: Claim, folder: LockFolder): Promise<void> {
  */
 async function ask(folder: LockFolder, name: string): Promise<Rival | undefined> {
   try {
-    for (let attempt = 1; ; attempt++) {
-      const response = await readResponse(folder.socketPath(name));
-      const isSilent = !response.inTime && response.text === "";
-      if (!isSilent || attempt === limits.lockResponseAttemptsMax) {
-        return rivalFrom(name, response);
-      }
-    }
+    return rivalFrom(name, await readResponse(folder.socketPath(name)));
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === "ENOENT") return undefined;
@@ -205,7 +199,16 @@ interface ClaimResponse {
 
 const NO_RESPONSE: ClaimResponse = { text: "", inTime: true };
 
-function readResponse(socketPath: string): Promise<ClaimResponse> {
+/** Reads the response on a lock socket. Retries after a timeout, because either process may have been busy. */
+async function readResponse(socketPath: string): Promise<ClaimResponse> {
+  for (let attempt = 1; ; attempt++) {
+    const response = await readResponseOnce(socketPath);
+    const isSilent = !response.inTime && response.text === "";
+    if (!isSilent || attempt === limits.lockResponseAttemptsMax) return response;
+  }
+}
+
+function readResponseOnce(socketPath: string): Promise<ClaimResponse> {
   return new Promise((resolve, reject) => {
     let text = "";
     let inTime = true;
