@@ -118,7 +118,8 @@ describe("a plain grpc-js channel to proglog://", () => {
     listener.close();
   });
 
-  test("sends reads to the followers round robin", async () => {
+  test("sends reads to the followers round robin", async (t) => {
+    useSteadyTime(t);
     await using cluster = await FakeCluster.start(3);
     add(...cluster.servers);
     using channel = new PlainChannel(`proglog:///${cluster.address}`);
@@ -218,7 +219,8 @@ describe("the client in a cluster", () => {
     assert.ok((second?.next ?? 0) > 0);
   });
 
-  test("sends reads to another server while one is shutting down, and keeps the leader", async () => {
+  test("sends reads to another server while one is shutting down, and keeps the leader", async (t) => {
+    useSteadyTime(t);
     await using cluster = await FakeCluster.start(3);
     add(...cluster.servers);
     const [leader, ending, staying] = cluster.servers as [

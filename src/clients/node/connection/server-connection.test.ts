@@ -9,6 +9,7 @@ import { LOG_METHODS } from "#api/codecs";
 import { connect, registerScheme } from "../index.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import { useSteadyTime } from "../testing/steady-time.ts";
 import { CONNECT_TIMEOUT_OPTION } from "./server-connection.ts";
 
 /** More than ten, the number of listeners at which Node warns. */
@@ -70,6 +71,7 @@ test("a server that does not come back is tried at least once per maximum delay"
 });
 
 test("a lost connection is reopened, and an attempt to reopen does not affect its running calls", async (t) => {
+  useSteadyTime(t);
   const server = createHttp2Server();
   let answer: (() => void) | undefined;
   server.on("stream", (stream: ServerHttp2Stream, { ":path": path }) => {
