@@ -68,11 +68,17 @@ test("a misspelt PROGLOG_PARTITION gets a warning", async (t) => {
 
 test("produce warns of CR as the only line end, and of an empty last line with -K", async (t) => {
   const cli = await withOrders(t);
-  assert.match((await cli("produce", "a\rb\r")).stderr, /CR-only[^]*\nproglog: 1 record appended/);
+  assert.match(
+    (await cli("produce", "a\rb\r")).stderr,
+    /CR-only.*\n(proglog: no response from .*\n)?proglog: 1 record appended/,
+  );
   assert.equal((await cli("consume")).stdout, "a\rb\n");
   assert.match((await cli("produce", "a\r".repeat(600_000))).stderr, /CR-only[^]*is longer than/);
   const { stderr } = await cli("produce -K :", "a:1\n\n");
-  assert.match(stderr, /the last line \(line 2\) is empty[^]*\nproglog: 2 records appended/);
+  assert.match(
+    stderr,
+    /the last line \(line 2\) is empty.*\n(proglog: no response from .*\n)?proglog: 2 records appended/,
+  );
   for (const input of ["a:1\r\nb:2\r\n", "a:1\rb\n", "a:1", "a:1\n\nb:2\n"]) {
     assert.doesNotMatch((await cli("produce -K :", input)).stderr, /CR-only|the last line/);
   }
