@@ -137,7 +137,7 @@ export class RunReads {
     const [plan, loaded] = await this.#segment.withStoredFile(load, flow);
     const damaged = this.#take(plan, loaded);
     if (damaged !== undefined) {
-      this.#sorted.isFlawed = true;
+      this.#sorted.noteDamage();
       // Fall back to reading entry by entry, which shows which batches of the damaged run are intact.
       await this.#readEntries(damaged.position, endOf(damaged));
       return endOf(damaged);

@@ -242,11 +242,10 @@ export class Scrub {
     const { segment, position } = at;
     await segment.withStoredFile(async (file, sorted) => {
       if (sorted === undefined) return;
-      sorted.isFlawed ||= damage.length > 0;
+      if (damage.length > 0) sorted.noteDamage();
       for (const chunk of sorted.frames.chunks) {
         const isNew = position <= chunk.position && chunk.position < endPosition;
-        if (!isNew || sorted.isFlawed || (await sorted.check(file, chunk))) continue;
-        sorted.isFlawed = true;
+        if (!isNew || damage.length > 0 || (await sorted.check(file, chunk))) continue;
         this.#reportAt(segment, { position: chunk.position });
       }
     });

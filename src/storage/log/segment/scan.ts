@@ -1,7 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ENTRY_TYPE } from "#base";
 import type { Entry } from "#base";
-import type { DiskFile } from "../disk/disk.ts";
 import { FileWindow } from "../disk/file-window.ts";
 import type { Allocate, Hole } from "../disk/file-window.ts";
 import type { Cursor } from "../format/cursor.ts";
@@ -12,6 +11,7 @@ import {
   ENTRY_HEADER_BYTES,
   FENCE_BYTES,
   FENCE_SALT_AT,
+  frameIndex,
   frameIsIntact,
   isFence,
   isIntactFence,
@@ -22,6 +22,7 @@ import {
 import type { DamagedRange, Fence } from "../format/entry.ts";
 import { decodeSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
+import type { FramesFile } from "../sorted/sorted-file.ts";
 
 export type { Cursor };
 
@@ -52,7 +53,7 @@ export function fenceAt({ index, term, offset, appendedAt }: Cursor, commitIndex
 }
 
 export interface ScanOptions {
-  readonly file: Pick<DiskFile, "read">;
+  readonly file: Pick<FramesFile, "frameStartsAfter" | "read">;
   /** The size of the segment; the file may be longer. */
   readonly sizeBytes: number;
   readonly salt: Uint8Array;
@@ -110,6 +111,9 @@ export interface ScanResult {
  *
  * The frames between the invalid one and that fence are kept only if they begin where the invalid
  * one claims to end, and lead exactly to the fence.
+ *
+ * A sorted chunk needs no fence, because it stores where its frames begin. One bad block there damages many scattered
+ * entries, so losing everything up to the next fence each time would cost much of the chunk.
  */
 export async function scanSegment(options: ScanOptions): Promise<ScanResult> {
   return new Scan(options).run();
@@ -150,7 +154,7 @@ class Scan {
         const unpacked = this.#unpackedBefore + this.#unpackedBytes;
         this.#stopped ||= this.#position + unpacked >= until || (this.#options.enough?.() ?? false);
         if (this.#unpackedBytes >= limits.emptiedRunBytesMax) await this.#letOthersRun();
-      } else if (!(await this.#skipDamagedFence()) && !(await this.#resynchronise())) {
+      } else if (!(await this.#skipDamage())) {
         const { durable } = this.#options;
         if (durable === undefined || !(await this.#loseOneFrame(durable, sizeBytes))) break;
       }
@@ -266,6 +270,50 @@ class Scan {
     this.#options.onDamage?.(range);
   }
 
+  /** Reports the invalid frame at the current position, and returns whether the scan can continue after it. */
+  async #skipDamage(): Promise<boolean> {
+    if (await this.#skipDamagedFence()) return true;
+    return (await this.#resumeInChunk()) || this.#resynchronise();
+  }
+
+  /** Continues at the next intact frame whose position a sorted chunk has stored. Returns false if there is none. */
+  async #resumeInChunk(): Promise<boolean> {
+    const { file, durable, signal } = this.#options;
+    if (file.frameStartsAfter === undefined || durable === undefined) return false;
+    for await (const position of file.frameStartsAfter(this.#position)) {
+      signal?.throwIfAborted();
+      const before = await this.#endBefore(position, durable.index);
+      if (before === undefined) continue;
+      if (before.index >= this.#cursor.index) this.#lose(before, position);
+      else this.#loseFences(position);
+      return true;
+    }
+    return false;
+  }
+
+  /**
+   * Describes the entry that precedes the frame at `position`. Returns undefined unless that frame is intact and lies
+   * between the cursor and the end of the entry `lastIndex`.
+   */
+  async #endBefore(
+    position: number,
+    lastIndex: number,
+  ): Promise<Omit<Fence, "commitIndex"> | undefined> {
+    const window = this.#window;
+    if (!(await window.load(position, ENTRY_HEADER_BYTES))) return undefined;
+    // Check the index first. If no frame begins here, the length field can claim megabytes, which are slow to verify.
+    const index = frameIndex(window.bytes, window.at(position));
+    if (index < this.#cursor.index - 1 || index > lastIndex) return undefined;
+    if (!(await this.#isIntactAt(position))) return undefined;
+    const at = window.at(position);
+    const total = claimedFrameBytes(window.bytes, at);
+    if (isFence(window.bytes, at, total)) return readFence(window.bytes, at);
+    const { baseOffset: nextOffset } = readFrame(window.bytes, at, total);
+    const { term, appendedAt } = this.#cursor;
+    if (index < this.#cursor.index) return undefined;
+    return { index: index - 1, unsynced: 0, nextOffset, term, appendedAt };
+  }
+
   /**
    * Skips the invalid frame at the current position if it is a damaged fence, in which case no entry is lost. The frame
    * is taken to be a fence if it contains the segment's salt, or if only its salt is wrong.
@@ -282,17 +330,22 @@ class Scan {
     // Half a fence followed by the start of a valid fence can also pass the checks above. To rule that out, require an
     // intact frame right after the supposed fence.
     if (!(await this.#isIntactAt(this.#position + FENCE_BYTES))) return false;
+    this.#loseFences(this.#position + FENCE_BYTES);
+    return true;
+  }
+
+  /** Reports the bytes up to `endPosition` as damage that has cost no entry, and resumes the scan there. */
+  #loseFences(endPosition: number): void {
     this.#report({
       fromIndex: this.#cursor.index,
       toIndex: this.#cursor.index - 1,
       fromOffset: this.#cursor.offset,
       toOffset: this.#cursor.offset,
       position: this.#position,
-      endPosition: this.#position + FENCE_BYTES,
+      endPosition,
       fence: fenceAt(this.#cursor, this.#commitIndex),
     });
-    this.#position += FENCE_BYTES;
-    return true;
+    this.#position = endPosition;
   }
 
   async #isIntactAt(position: number): Promise<boolean> {

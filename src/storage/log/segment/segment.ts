@@ -10,7 +10,7 @@ import { cursorOfMarker, decodeSide } from "../format/side-file.ts";
 import type { Side, SideHead } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
-import type { SortedFile } from "../sorted/sorted-file.ts";
+import type { FramesFile, SortedFile } from "../sorted/sorted-file.ts";
 import { topicsIn } from "../topics/log-state.ts";
 import { flagsOfTable, type TopicRow } from "../topics/table-layout.ts";
 import type { AbortedRanges } from "./aborted-ranges.ts";
@@ -456,7 +456,7 @@ export class Segment {
   }
 
   /** Gives access to the entries. `work` sees their frames in log order, even if the file on the disk is sorted. */
-  withFile<T>(work: (file: DiskFile) => Promise<T>, flow?: IoFlow): Promise<T> {
+  withFile<T>(work: (file: FramesFile) => Promise<T>, flow?: IoFlow): Promise<T> {
     return this.withStoredFile((file, sorted) => work(sorted?.restored(file) ?? file), flow);
   }
 

@@ -9,19 +9,21 @@ export type BatchVisitor = (id: PartitionId, start: number, end: number, entry: 
 
 /**
  * Calls `onBatch` for each batch of a named topic in `frames`, which must already be verified. Batches whose records
- * were removed are skipped. No object is allocated per batch.
+ * were removed are skipped. No object is allocated per batch. `onFrame` is called before the batches of each frame, and
+ * receives the entry only if its type can have such batches.
  */
 export function visitBatches(
   frames: Uint8Array,
   onBatch: BatchVisitor,
-  onEntry?: (entry: Entry, position: number) => void,
+  onFrame?: (position: number, entry: Entry | undefined) => void,
 ): void {
   const id = { topicId: 0, partition: 0 };
   for (let position = 0, total; position < frames.length; position += total) {
     total = claimedFrameBytes(frames, position);
-    if (!hasParts(frameType(frames, position))) continue;
-    const entry = readFrame(frames, position, total);
-    onEntry?.(entry, position);
+    const hasBatches = hasParts(frameType(frames, position));
+    const entry = hasBatches ? readFrame(frames, position, total) : undefined;
+    onFrame?.(position, entry);
+    if (entry === undefined) continue;
     for (let at = position + ENTRY_HEADER_BYTES + partsStart(entry); at < position + total;) {
       id.topicId = getU64(frames, at);
       id.partition = getU32(frames, at + 8);

@@ -3,11 +3,11 @@
  * read without loading the others. The chunk is padded to the exact length of the original frames. Sorting therefore
  * changes neither the file's length nor the positions stored in indexes.
  *
- *     head · directory · pieces · literals · runs · zeros
+ *     head · directory · pieces · literals · runs · zeros · copy
  *
  * A *run* contains consecutive batches of one partition, and a checksum. The directory lists the runs. The pieces and
- * literals form the *skeleton*: the instructions for reconstructing the original frames (`skeleton.ts`).
- * `docs/internals/format.md` describes the encoding.
+ * literals form the *skeleton*: the instructions for reconstructing the original frames (`skeleton.ts`). The copy repeats
+ * the head, the directory and the pieces (`chunk-metadata.ts`). `docs/internals/format.md` describes the encoding.
  */
 import { BATCH_PREFIX_BYTES, getU32, putU32, VarintReader } from "#base";
 import { crc32 } from "../format/entry.ts";
@@ -72,6 +72,11 @@ export function runsStart(head: ChunkHead): number {
 /** The head and the directory of an intact chunk. */
 export function directoryOf(chunk: Uint8Array): Uint8Array {
   return chunk.subarray(0, piecesStart(readChunkHead(chunk, 0) as ChunkHead));
+}
+
+/** Verifies the checksum of the pieces. `start` must cover the chunk from its start up to its literals. */
+export function hasIntactPieces(head: ChunkHead, start: Uint8Array): boolean {
+  return checksumOf(start.subarray(piecesStart(head), literalsStart(head))) === head.piecesChecksum;
 }
 
 export function checksumOf(bytes: Uint8Array): number {

@@ -7,24 +7,26 @@ import { batchBaseOffset, batchEndOffset, freeBuffer, isPlainBatch } from "#base
 import { PartitionMap } from "../topics/partition-map.ts";
 import { visitBatches } from "./chunk-batches.ts";
 import { CHUNK_HEAD_BYTES, decodeDirectory, isIntactRun, piecesStart } from "./chunk-format.ts";
-import { readChunkHead, type Run, RunCursor } from "./chunk-format.ts";
+import { type ChunkHead, readChunkHead, type Run, RunCursor } from "./chunk-format.ts";
+import { hasMetadataCopy } from "./chunk-metadata.ts";
 import { restoreChunk } from "./skeleton.ts";
 
 export function provesChunk(chunk: Buffer, frames: Buffer): boolean {
+  const head = readChunkHead(chunk, 0);
+  if (head === undefined || !hasMetadataCopy(head, chunk, chunk)) return false;
   const restored = restoreChunk(chunk);
   if (restored === undefined) return false;
   const isSame = restored.equals(frames);
   freeBuffer(restored.buffer);
-  return isSame && hasAllBatches(chunk, frames);
+  return isSame && hasAllBatches(head, chunk, frames);
 }
 
 /**
  * Whether the chunk's runs list every batch of the original frames, in order and with the right `EntryPlace`. The
  * content of the batches is not checked, because the caller has already compared it.
  */
-function hasAllBatches(chunk: Buffer, frames: Buffer): boolean {
-  const head = readChunkHead(chunk, 0);
-  const runs = head && decodeDirectory(head, chunk.subarray(CHUNK_HEAD_BYTES, piecesStart(head)));
+function hasAllBatches(head: ChunkHead, chunk: Buffer, frames: Buffer): boolean {
+  const runs = decodeDirectory(head, chunk.subarray(CHUNK_HEAD_BYTES, piecesStart(head)));
   if (runs === undefined) return false;
   const bytesOf = (run: Run): Buffer => chunk.subarray(run.position, run.position + run.sizeBytes);
   /** Per partition, a stack of the runs with unvisited batches. The next run is on top. */

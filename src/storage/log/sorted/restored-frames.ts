@@ -2,6 +2,7 @@ import { firstIndexWhere } from "#base";
 import * as limits from "../limits.ts";
 import type { ChunkCache, CachedChunk } from "./chunk-cache.ts";
 import { literalsStart, type SortedChunk } from "./chunk-format.ts";
+import { copySliceOf, mendMetadata } from "./chunk-metadata.ts";
 import { type LoadedSlice, Skeleton, type Slice } from "./skeleton.ts";
 
 /** Read access to a segment file or archive object that contains sorted chunks. */
@@ -16,12 +17,14 @@ export interface StoredBytes {
 
 /**
  * Presents a sorted file in its original, unsorted layout, so that code that reads entries needs to support only that
- * layout. If a chunk's frames cannot be reconstructed because its `Skeleton` is damaged, the chunk reads as zeros,
- * which a scan reports as damage.
+ * layout. If a chunk's frames cannot be reconstructed because its `Skeleton` is damaged beyond repair, the chunk
+ * reads as zeros, which a scan reports as damage.
  */
 export class RestoredFrames {
   /** In the order of their positions. */
   readonly chunks: readonly SortedChunk[];
+  /** Whether a read has met a damaged directory or damaged pieces, even if it could do without them. */
+  hasDamagedMetadata: boolean = false;
   readonly #cache: ChunkCache;
 
   constructor(chunks: readonly SortedChunk[], cache: ChunkCache) {
@@ -52,12 +55,44 @@ export class RestoredFrames {
     return at - position;
   }
 
+  /** The positions after `position` at which a frame of the chunk may begin, in order. See `pieceStartsAfter`. */
+  async frameStartsIn(
+    stored: StoredBytes,
+    chunk: SortedChunk,
+    position: number,
+  ): Promise<Iterable<number>> {
+    const skeleton = await this.#cache.use(chunk, (cached) =>
+      this.#skeletonOf(stored, chunk, cached),
+    );
+    return (function* () {
+      const starts = skeleton?.pieceStartsAfter(chunk, position - chunk.position) ?? [];
+      for (const start of starts) yield chunk.position + start;
+      yield endOf(chunk);
+    })();
+  }
+
+  /**
+   * Loads the first `length` bytes of a chunk and passes them to `decode`. If that fails, it repairs the chunk's
+   * metadata in memory and tries again.
+   */
+  async loadMetadata<T>(
+    stored: StoredBytes,
+    chunk: SortedChunk,
+    length: number,
+    decode: (bytes: Buffer) => T | undefined,
+  ): Promise<T | undefined> {
+    const bytes = await loadSlice(stored, chunk, { from: 0, to: length });
+    const decoded = decode(bytes);
+    if (decoded !== undefined) return decoded;
+    this.hasDamagedMetadata = true;
+    mendMetadata(chunk, bytes, await loadSlice(stored, chunk, copySliceOf(chunk)));
+    return decode(bytes);
+  }
+
   #restore(stored: StoredBytes, chunk: SortedChunk, into: Uint8Array, from: number): Promise<void> {
     return this.#cache.use(chunk, async (cached) => {
-      const skeleton = await (cached.skeleton ??= this.#loadSkeleton(stored, chunk, cached));
+      const skeleton = await this.#skeletonOf(stored, chunk, cached);
       if (skeleton === undefined) {
-        // Do not cache the failure, because the read error may be transient.
-        cached.skeleton = undefined;
         into.fill(0);
         return;
       }
@@ -67,14 +102,24 @@ export class RestoredFrames {
     });
   }
 
+  #skeletonOf(
+    stored: StoredBytes,
+    chunk: SortedChunk,
+    cached: CachedChunk,
+  ): Promise<Skeleton | undefined> {
+    return (cached.skeleton ??= this.#loadSkeleton(stored, chunk, cached));
+  }
+
   async #loadSkeleton(
     stored: StoredBytes,
     chunk: SortedChunk,
     cached: CachedChunk,
   ): Promise<Skeleton | undefined> {
-    const bytes = await loadSlice(stored, chunk, { from: 0, to: literalsStart(chunk) });
-    const skeleton = Skeleton.decode(chunk, bytes);
-    if (skeleton !== undefined && !this.#cache.reserve(cached, skeleton.memoryBytes)) {
+    const skeleton = await this.loadMetadata(stored, chunk, literalsStart(chunk), (bytes) =>
+      Skeleton.decode(chunk, bytes),
+    );
+    // Do not cache a failure, because the read error may be transient.
+    if (skeleton === undefined || !this.#cache.reserve(cached, skeleton.memoryBytes)) {
       cached.skeleton = undefined;
     }
     return skeleton;

@@ -9,9 +9,9 @@
 import { ENTRY_TYPE, firstIndexWhere, getU32, VarintReader } from "#base";
 import { ENTRY_HEADER_BYTES, restoreHeader } from "../format/entry.ts";
 import { PART_HEAD_BYTES, writePartHead } from "../format/topic-entry.ts";
-import { type ChunkHead, checksumOf, decodeDirectory } from "./chunk-format.ts";
+import { type ChunkHead, decodeDirectory, hasIntactPieces } from "./chunk-format.ts";
 import { CHUNK_HEAD_BYTES, literalsStart, piecesStart, readChunkHead } from "./chunk-format.ts";
-import type { Run } from "./chunk-format.ts";
+import { type Run, runsStart } from "./chunk-format.ts";
 
 /**
  * The kinds of skeleton pieces, stored in each piece's first varint. For a batch, the value is `firstRun` plus the
@@ -60,7 +60,7 @@ export class Skeleton {
   static decode(head: ChunkHead, bytes: Uint8Array): Skeleton | undefined {
     const runs = decodeDirectory(head, bytes.subarray(CHUNK_HEAD_BYTES, piecesStart(head)));
     const pieces = bytes.subarray(piecesStart(head), literalsStart(head));
-    if (runs?.[0] === undefined || checksumOf(pieces) !== head.piecesChecksum) return undefined;
+    if (runs?.[0] === undefined || !hasIntactPieces(head, bytes)) return undefined;
     const { base } = runs[0];
     const header = { ...base, term: 0, type: ENTRY_TYPE.topicRecords, recordCount: 0 };
     const reader = new VarintReader(pieces, 0, pieces.length);
@@ -151,6 +151,18 @@ export class Skeleton {
       }
       end += length;
     });
+  }
+
+  /**
+   * Yields the positions after `position` at which a piece begins, except for batches, whose bytes a client has chosen.
+   * Frames begin at some of these positions.
+   */
+  *pieceStartsAfter(head: ChunkHead, position: number): Generator<number, void> {
+    const starts = this.#starts;
+    const first = firstIndexWhere(starts.length, (step) => (starts[step] as number) > position);
+    for (let at = first; at < this.#sources.length; at++) {
+      if ((this.#sources[at] as number) < runsStart(head)) yield starts[at] as number;
+    }
   }
 
   /** Visits the restore steps for a byte range of the frames, clipped to that range. */

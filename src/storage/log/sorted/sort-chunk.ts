@@ -18,6 +18,7 @@ import { PartitionMap } from "../topics/partition-map.ts";
 import { visitBatches } from "./chunk-batches.ts";
 import { CHUNK_BYTES_MAX, CHUNK_HEAD_BYTES, checksumOf, type EntryPlace } from "./chunk-format.ts";
 import { PLACE, RUN_CHECKSUM_BYTES, writeChunkHead } from "./chunk-format.ts";
+import { copyBytesOf, writeMetadataCopy } from "./chunk-metadata.ts";
 import { provesChunk } from "./chunk-proof.ts";
 import { HEADER_CHECKSUM_BYTES, PIECE } from "./skeleton.ts";
 
@@ -33,8 +34,9 @@ export type SortResult = "sorted" | "not-worth" | "unproven";
 export function sortInPlace(bytes: Uint8Array): SortResult {
   if (bytes.length > CHUNK_BYTES_MAX) return "not-worth";
   const frames = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-  const chunk = new ChunkBuilder(frames).build();
-  if (chunk === undefined) return "not-worth";
+  let chunk = new ChunkBuilder(frames, { splitsLiterals: true }).build();
+  if (chunk === "no-room") chunk = new ChunkBuilder(frames, { splitsLiterals: false }).build();
+  if (typeof chunk === "string") return "not-worth";
   const isProven = provesChunk(chunk, frames);
   if (isProven) frames.set(chunk);
   freeBuffer(chunk.buffer);
@@ -70,6 +72,7 @@ type SkeletonPiece =
 class ChunkBuilder {
   readonly #frames: Buffer;
   readonly #view: DataView;
+  readonly #splitsLiterals: boolean;
   readonly #runs: OpenRun[] = [];
   readonly #lastRuns = new PartitionMap<OpenRun>();
   readonly #pieces: SkeletonPiece[] = [];
@@ -87,25 +90,33 @@ class ChunkBuilder {
   /** The number of small batches that sorting moves next to an earlier batch of their partition. */
   #gatheredCount = 0;
 
-  constructor(frames: Buffer) {
+  /**
+   * With `splitsLiterals`, each frame begins a new piece, so that a scan can resume there after damage. That takes too
+   * much room if almost all entries are small literals.
+   */
+  constructor(frames: Buffer, { splitsLiterals }: { readonly splitsLiterals: boolean }) {
     this.#frames = frames;
+    this.#splitsLiterals = splitsLiterals;
     this.#view = new DataView(frames.buffer, frames.byteOffset, frames.length);
   }
 
   /**
-   * Builds the sorted chunk. Returns undefined if sorting would bring too few small batches together to speed up reads,
-   * or if the chunk would be longer than the original frames.
+   * Builds the sorted chunk, unless sorting would bring too few small batches together to speed up reads, or the chunk
+   * and the copy of its metadata would be longer than the original frames.
    */
-  build(): Buffer | undefined {
+  build(): Buffer | "no-gain" | "no-room" {
     const frames = this.#frames;
     visitBatches(
       frames,
       (id, start, end, entry) => this.#addBatch(id, start, end, entry),
-      (entry, position) => this.#addHeader(entry, position),
+      (position, entry) => {
+        if (this.#splitsLiterals) this.#addLiteralUpTo(position);
+        if (entry !== undefined) this.#addHeader(entry, position);
+      },
     );
     this.#addLiteralUpTo(frames.length);
     if (this.#gatheredCount * limits.sortedBytesPerGatheredBatchMax <= frames.length) {
-      return undefined;
+      return "no-gain";
     }
     // The sort is stable, so the runs of a partition stay in the order of their offsets.
     const runs = this.#runs.sort(comparePartitions);
@@ -119,7 +130,7 @@ class ChunkBuilder {
       (sum, run) => sum + run.batchBytes + sizeOfVarints(run.places) + RUN_CHECKSUM_BYTES,
       CHUNK_HEAD_BYTES + directoryBytes + piecesBytes + literalBytes,
     );
-    if (usedBytes > sizeBytes) return undefined;
+    if (usedBytes + copyBytesOf(directoryBytes, piecesBytes) > sizeBytes) return "no-room";
 
     const chunk = Buffer.allocUnsafeSlow(sizeBytes).fill(0, usedBytes);
     const piecesAt = putVarints(chunk, CHUNK_HEAD_BYTES, directory);
@@ -130,14 +141,16 @@ class ChunkBuilder {
       putU32(chunk, end, checksumOf(chunk.subarray(at, end)));
       at = end + RUN_CHECKSUM_BYTES;
     }
-    writeChunkHead(chunk, {
+    const head = {
       sizeBytes,
       directoryBytes,
       directoryChecksum: checksumOf(chunk.subarray(CHUNK_HEAD_BYTES, piecesAt)),
       piecesBytes,
       piecesChecksum: checksumOf(chunk.subarray(piecesAt, literalsAt)),
       literalBytes,
-    });
+    };
+    writeChunkHead(chunk, head);
+    writeMetadataCopy(chunk, head);
     return chunk;
   }
 

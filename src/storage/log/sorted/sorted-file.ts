@@ -1,19 +1,17 @@
-/**
- * The file of a sorted segment consists of *ranges*, and ends with a plain fence. Each range begins with a *range
- * fence*, which stores the range's length, and contains either one sorted chunk or plain frames. So the file describes
- * itself: its first fence shows whether it is sorted, and one read for each range finds all chunks.
- */
-import { equalBytes, firstIndexWhere } from "#base";
+/** Reads a sorted segment's file (`sorted-ranges.ts`), either as the original frames or by its runs. */
+import { firstIndexWhere } from "#base";
 import { callsOf, type DiskFile } from "../disk/disk.ts";
-import { FileWindow, readAround } from "../disk/file-window.ts";
-import { FENCE_BYTES, FENCE_SALT_AT, isIntactFence, rangeBytesOf } from "../format/entry.ts";
-import { readFence, writeFence } from "../format/entry.ts";
+import { readAround } from "../disk/file-window.ts";
+import { FENCE_BYTES } from "../format/entry.ts";
 import { comparePartitions, type PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { ChunkCache } from "./chunk-cache.ts";
-import { CHUNK_HEAD_BYTES, decodeDirectory, isIntactRun, piecesStart } from "./chunk-format.ts";
-import { readChunkHead, type Run, runsStart, type SortedChunk } from "./chunk-format.ts";
-import { loadSlice, RestoredFrames, type StoredBytes } from "./restored-frames.ts";
+import { CHUNK_HEAD_BYTES, decodeDirectory, isIntactRun, literalsStart } from "./chunk-format.ts";
+import { hasIntactPieces, piecesStart, readChunkHead } from "./chunk-format.ts";
+import type { Run, SortedChunk } from "./chunk-format.ts";
+import { CHUNK_TRAILER_BYTES, copySliceOf, hasMetadataCopy } from "./chunk-metadata.ts";
+import { endOf, loadSlice, RestoredFrames, type StoredBytes } from "./restored-frames.ts";
+import { findRanges, type Ranges, type SegmentFile } from "./sorted-ranges.ts";
 
 type Readable = Pick<DiskFile, "read">;
 
@@ -27,59 +25,54 @@ export interface Layout {
   readonly isCertain: boolean;
 }
 
+/** A segment's file as frames in log order. */
+export interface FramesFile extends DiskFile {
+  /**
+   * Yields, in order, the positions after `position` at which a frame may begin, and whose bytes no client has chosen.
+   * Only sorted chunks store such positions, so it ends at the first range of plain frames.
+   */
+  frameStartsAfter?(position: number): AsyncIterable<number>;
+}
+
 export class SortedFile {
   readonly frames: RestoredFrames;
-  /**
-   * Whether the file has damage in the sorted layout's own metadata, or damage that cannot be repaired in place. If the
-   * entries are intact, sorting them again repairs the file.
-   */
-  isFlawed: boolean;
-  /** Each range fence re-encoded as an ordinary fence, without the range length. Keyed by file position. */
   readonly #fences: ReadonlyMap<number, Uint8Array>;
+  readonly #lacksCopies: boolean;
   readonly #directories = new Map<SortedChunk, readonly Run[]>();
   readonly #loading = new Map<SortedChunk, Promise<readonly Run[] | undefined>>();
+  #isDamaged: boolean;
   #runCount = 0;
 
-  private constructor(
-    frames: RestoredFrames,
-    fences: ReadonlyMap<number, Uint8Array>,
-    isFlawed: boolean,
-  ) {
-    this.frames = frames;
+  private constructor({ chunks, fences, isDamaged, lacksCopies }: Ranges, cache: ChunkCache) {
+    this.frames = new RestoredFrames(chunks, cache);
     this.#fences = fences;
-    this.isFlawed = isFlawed;
+    this.#isDamaged = isDamaged;
+    this.#lacksCopies = lacksCopies;
   }
 
-  /** Reads the layout of a file. After a damaged range fence, it finds the next fence by searching for the salt. */
-  static async open(
-    file: Readable,
-    { sizeBytes, salt }: { readonly sizeBytes: number; readonly salt: Uint8Array },
-    cache: ChunkCache,
-  ): Promise<Layout> {
-    const window = new FileWindow(file, sizeBytes, FENCE_BYTES + CHUNK_HEAD_BYTES);
-    const fences = new Map<number, Uint8Array>();
-    const chunks: SortedChunk[] = [];
-    let isFlawed = false;
-    for (let position = 0; await window.load(position, FENCE_BYTES);) {
-      const { bytes } = window;
-      const at = window.at(position);
-      const isFence = hasFence(bytes, at, salt);
-      const rangeBytes = isFence ? rangeBytesOf(bytes, at) : undefined;
-      if (isFence && rangeBytes === undefined) break;
-      if (isFence) fences.set(position, plainFence(bytes, at, salt));
-      const head = readChunkHead(bytes, at + FENCE_BYTES);
-      if (head !== undefined) chunks.push({ ...head, position: position + FENCE_BYTES });
-      isFlawed ||= !isFence;
-      const bodyBytes = rangeBytes ?? head?.sizeBytes;
-      position =
-        bodyBytes === undefined
-          ? await nextRangeFence(new FileWindow(file, sizeBytes), position + 1, salt)
-          : position + FENCE_BYTES + bodyBytes;
-    }
-    const isCertain = !isFlawed && window.lastHole === undefined;
-    if (fences.size + chunks.length === 0) return { sorted: undefined, isCertain };
-    const sorted = new SortedFile(new RestoredFrames(chunks, cache), fences, isFlawed);
-    return { sorted, isCertain };
+  /** Reads the layout of a file. */
+  static async open(file: Readable, segment: SegmentFile, cache: ChunkCache): Promise<Layout> {
+    const ranges = await findRanges(file, segment);
+    const { chunks, fences, isCertain } = ranges;
+    const isSorted = fences.size + chunks.length > 0;
+    return { sorted: isSorted ? new SortedFile(ranges, cache) : undefined, isCertain };
+  }
+
+  /** Whether any damage to the file is known. The entries can still be intact. */
+  get isDamaged(): boolean {
+    return this.#isDamaged || this.frames.hasDamagedMetadata;
+  }
+
+  /**
+   * Whether the file should be sorted again, because it is damaged or a chunk lacks the copy of its metadata. That
+   * repairs the file, provided that its entries are intact.
+   */
+  get isFlawed(): boolean {
+    return this.isDamaged || this.#lacksCopies;
+  }
+
+  noteDamage(): void {
+    this.#isDamaged = true;
   }
 
   /** The memory that `dropDirectories` releases. */
@@ -93,7 +86,7 @@ export class SortedFile {
   }
 
   /** A read-only view of the file in its unsorted layout. It can be used only on this thread. */
-  restored(file: DiskFile): DiskFile {
+  restored(file: DiskFile): FramesFile {
     const stored = storedBytesOf(file);
     const read = async (into: Uint8Array, position: number): Promise<number> => {
       const count = await this.frames.read(stored, into, position);
@@ -106,7 +99,19 @@ export class SortedFile {
       }
       return count;
     };
-    return { ...callsOf(file), descriptor: undefined, read };
+    const frameStartsAfter = (position: number): AsyncIterable<number> =>
+      this.#frameStartsAfter(stored, position);
+    return { ...callsOf(file), descriptor: undefined, read, frameStartsAfter };
+  }
+
+  async *#frameStartsAfter(stored: StoredBytes, from: number): AsyncGenerator<number, void> {
+    const { frames } = this;
+    let position = from;
+    for (const chunk of frames.chunks.slice(frames.numberAt(from))) {
+      if (chunk.position - position > FENCE_BYTES) return;
+      yield* await frames.frameStartsIn(stored, chunk, position);
+      position = endOf(chunk);
+    }
   }
 
   /** The runs of a partition in a chunk. Undefined unless the chunk's directory is in memory. */
@@ -135,40 +140,73 @@ export class SortedFile {
   }
 
   /**
-   * Rereads a chunk from disk, and returns whether its layout metadata is intact. The entry checksums do not cover that
-   * metadata, so verifying the entries is not enough.
+   * Rereads a chunk from disk, and returns whether its metadata and its runs are intact. Verifying the entries is not
+   * enough, because they can be restored despite such damage.
    */
   async check(file: Readable, chunk: SortedChunk): Promise<boolean> {
     const stored = storedBytesOf(file);
-    const start = { position: chunk.position - FENCE_BYTES };
-    const prefix = await loadSlice(stored, start, {
-      from: 0,
-      to: FENCE_BYTES + piecesStart(chunk),
-    });
-    const hasHead = isIntactFence(prefix, 0) && readChunkHead(prefix, FENCE_BYTES) !== undefined;
-    const runs = decodeDirectory(chunk, prefix.subarray(FENCE_BYTES + CHUNK_HEAD_BYTES));
-    if (!hasHead || runs === undefined) return false;
-    let step = { from: runsStart(chunk), bytes: Buffer.alloc(0) as Buffer };
-    for (const run of runs) {
-      const { position: from, sizeBytes } = run;
-      if (from + sizeBytes > step.from + step.bytes.length) {
-        const to = Math.min(chunk.sizeBytes, from + Math.max(sizeBytes, limits.copyStepBytes));
-        step = { from, bytes: await loadSlice(stored, chunk, { from, to }) };
-      }
-      const at = from - step.from;
-      if (!isIntactRun(run, step.bytes.subarray(at, at + sizeBytes))) return false;
+    const start = await loadSlice(stored, chunk, { from: 0, to: literalsStart(chunk) });
+    const end = await loadSlice(stored, chunk, { ...copySliceOf(chunk), to: chunk.sizeBytes });
+    const runs = directoryIn(chunk, start);
+    const hasStart = readChunkHead(start, 0) !== undefined && hasIntactPieces(chunk, start);
+    // The chunks of release 0.7.0 have no copy, which is no damage.
+    const isUnprotected =
+      this.#lacksCopies && readChunkHead(end, end.length - CHUNK_TRAILER_BYTES) === undefined;
+    const hasEnd = isUnprotected || hasMetadataCopy(chunk, start, end);
+    let isIntact = runs !== undefined && hasStart && hasEnd;
+    for await (const [, bytes] of loadRuns(stored, chunk, runs ?? [])) {
+      isIntact &&= bytes !== undefined;
     }
-    return true;
+    this.#isDamaged ||= !isIntact;
+    return isIntact;
+  }
+
+  /** Passes each intact run of a chunk to `visit`. */
+  async visitRuns(
+    file: Readable,
+    chunk: SortedChunk,
+    visit: (run: Run, bytes: Uint8Array) => void,
+  ): Promise<void> {
+    const runs = await this.#readDirectory(file, chunk);
+    for await (const [run, bytes] of loadRuns(storedBytesOf(file), chunk, runs ?? [])) {
+      if (bytes !== undefined) visit(run, bytes);
+    }
   }
 
   async #loadDirectory(file: Readable, chunk: SortedChunk): Promise<Run[] | undefined> {
-    const range = { from: CHUNK_HEAD_BYTES, to: piecesStart(chunk) };
-    const runs = decodeDirectory(chunk, await loadSlice(storedBytesOf(file), chunk, range));
-    this.isFlawed ||= runs === undefined;
+    const runs = await this.#readDirectory(file, chunk);
     if (runs === undefined) return undefined;
     this.#directories.set(chunk, runs);
     this.#runCount += runs.length;
     return runs;
+  }
+
+  #readDirectory(file: Readable, chunk: SortedChunk): Promise<Run[] | undefined> {
+    return this.frames.loadMetadata(storedBytesOf(file), chunk, piecesStart(chunk), (start) =>
+      directoryIn(chunk, start),
+    );
+  }
+}
+
+function directoryIn(chunk: SortedChunk, start: Uint8Array): Run[] | undefined {
+  return decodeDirectory(chunk, start.subarray(CHUNK_HEAD_BYTES, piecesStart(chunk)));
+}
+
+/** Yields adjacent runs with their bytes, or with undefined if they are damaged. Many runs share one disk read. */
+async function* loadRuns(
+  stored: StoredBytes,
+  chunk: SortedChunk,
+  runs: readonly Run[],
+): AsyncGenerator<[Run, Uint8Array | undefined], void> {
+  let step = { from: 0, bytes: Buffer.alloc(0) as Buffer };
+  for (const run of runs) {
+    const { position: from, sizeBytes } = run;
+    if (from + sizeBytes > step.from + step.bytes.length) {
+      const to = Math.min(chunk.sizeBytes, from + Math.max(sizeBytes, limits.copyStepBytes));
+      step = { from, bytes: await loadSlice(stored, chunk, { from, to }) };
+    }
+    const bytes = step.bytes.subarray(from - step.from, from - step.from + sizeBytes);
+    yield [run, isIntactRun(run, bytes) ? bytes : undefined];
   }
 }
 
@@ -192,31 +230,4 @@ export function storedBytesOf(file: Readable): StoredBytes {
       .read(into, position)
       .catch(async (error: unknown) => (await readAround(error, file, into, position)).length);
   return { read, gapBytes: limits.diskPageBytes, slicesMax: limits.sortedSlicesMax };
-}
-
-function hasFence(bytes: Uint8Array, at: number, salt: Uint8Array): boolean {
-  const stored = bytes.subarray(at + FENCE_SALT_AT, at + FENCE_BYTES);
-  return equalBytes(stored, salt) && isIntactFence(bytes, at);
-}
-
-function plainFence(bytes: Uint8Array, at: number, salt: Uint8Array): Uint8Array {
-  const fence = new Uint8Array(FENCE_BYTES);
-  writeFence(fence, 0, readFence(bytes, at), salt);
-  return fence;
-}
-
-/** The position of the first range fence at or after `from`; `Infinity` if there is none. */
-async function nextRangeFence(window: FileWindow, from: number, salt: Uint8Array): Promise<number> {
-  for (let position = from; await window.load(position, FENCE_BYTES);) {
-    const { bytes } = window;
-    const at = bytes.indexOf(salt, window.at(position) + FENCE_SALT_AT) - FENCE_SALT_AT;
-    if (at < 0) {
-      position = window.end - FENCE_BYTES + 1;
-      continue;
-    }
-    position += at - window.at(position);
-    if (isIntactFence(bytes, at) && rangeBytesOf(bytes, at) !== undefined) return position;
-    position += 1;
-  }
-  return Infinity;
 }

@@ -1,6 +1,8 @@
 import { assert, freeBuffer, heldEntries, type JobRunner, sameThread } from "#base";
-import { claimedFrameBytes, FENCE_BYTES, isFence, markRangeFence } from "../format/entry.ts";
+import { claimedFrameBytes, FENCE_BYTES, FENCE_SALT_AT, isFence } from "../format/entry.ts";
+import { markRangeFence } from "../format/entry.ts";
 import * as limits from "../limits.ts";
+import { saltChunk } from "./chunk-metadata.ts";
 import { sortChunk } from "./sort-chunk.ts";
 
 export interface SortingWriterDeps {
@@ -88,6 +90,7 @@ export class SortingWriter {
     if (result === "unproven") onUnproven();
     this.#buffer = new Uint8Array(bytes.buffer);
     this.#length = 0;
+    if (result === "sorted") saltChunk(bytes, this.#buffer.subarray(FENCE_SALT_AT, FENCE_BYTES));
     markRangeFence(this.#buffer, 0, bytes.length);
     await write(this.#buffer.subarray(0, length));
   }
