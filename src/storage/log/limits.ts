@@ -199,6 +199,8 @@ export const sortedSlicesMax = 48;
  * still cheaper than loading the whole chunk and discarding it after one read.
  */
 export const sortedSliceRoundsMax = 4;
+/** The repair of a sorted file fetches damaged entries with one request if they are at most this far apart. */
+export const repairAheadBytes: number = 1 * MiB;
 /** The idle time after which a sorted chunk is dropped from the cache. */
 export const sortedChunkIdleMs = 1_000;
 /** The maximum number of sorted chunks from which one read loads a partition's batches concurrently. */
@@ -323,6 +325,8 @@ export const reclaimFractionMin = 0.25;
  */
 export const reclaimShortFractionMin = 0.05;
 export const reclaimFullFractionMin = 0.001;
+/** While disk space is short, one search reads about this much of rewritten segments to count their removed records. */
+export const reclaimMeasuredBytesMax: number = 128 * MiB;
 /**
  * The fraction of the free-space reserve (see `freeBytesMin`) that segment rewrites can use for temporary files before
  * appends are rejected. The rest is left for appends in flight.

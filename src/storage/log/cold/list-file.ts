@@ -1,6 +1,6 @@
 /** Reads and writes `cold.list`, which names the cold segments. `format/cold-list.ts` defines its encoding. */
 import { join } from "node:path";
-import { equalBytes, LAST_COPY_ADVICE, TOPICS_LEVEL } from "#base";
+import { equalBytes, LAST_COPY_ADVICE, SORTED_LEVEL, TOPICS_LEVEL } from "#base";
 import type { Observer, ProglogError } from "#base";
 import { durably, ignoreMissing, isDiskFull, unlessUnreadable } from "../disk/disk-errors.ts";
 import { decodeColdList, encodeColdList } from "../format/cold-list.ts";
@@ -186,7 +186,9 @@ export async function findCold(where: LogDirectory, files: FoundFiles): Promise<
  */
 function describesPrevious(head: SideHead, previous: FoundSegment | undefined): boolean {
   if (head.previousFirstIndex !== previous?.firstIndex) return false;
-  return head.followsSparse === true || head.previousBytes === previous.fileBytes;
+  // A sort changes the file's size too. Only version 0.5.0 stored stale headers, and it knew no such feature level.
+  if (head.followsSparse === true || head.featureLevel >= SORTED_LEVEL) return true;
+  return head.previousBytes === previous.fileBytes;
 }
 
 /**

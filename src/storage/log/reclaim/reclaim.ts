@@ -2,13 +2,15 @@ import { TOPICS_LEVEL } from "#base";
 import type { ReclaimStatus } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import { lossesIn } from "../segment/damage.ts";
+import { sizesOf } from "../segment/segment-sizes.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { MergeDeps } from "../sparse/merge.ts";
 import { CleanupLoop } from "./cleanup-loop.ts";
 import { ErasedSegments } from "./erased-segments.ts";
 import { Merger } from "./merger.ts";
 import { WriteRate } from "./pace.ts";
-import { RemovedSegments, savedIn } from "./removed-segments.ts";
+import { RemovedSegments } from "./removed-segments.ts";
 import type { RemovedSegment } from "./removed-segments.ts";
 import { Rewriter } from "./rewriter.ts";
 import { outlookOf, urgentSavings } from "./shortage.ts";
@@ -145,7 +147,9 @@ export class Reclaim {
     const { all } = this.#deps.segments;
     let reclaimedBytes = 0;
     for (let at = 1; at < all.length; at++) {
-      reclaimedBytes += savedIn(all[at - 1] as Segment, all[at] as Segment);
+      const segment = all[at - 1] as Segment;
+      const { originalBytes, droppedBytes } = sizesOf(segment, (all[at] as Segment).head);
+      if (droppedBytes > 0) reclaimedBytes += originalBytes - segment.sizeBytes;
     }
     const reclaimableBytes = Math.max(0, Math.round(this.#reclaimableBytes));
     const { ranges, spans } = this.#erased.pending;
@@ -319,7 +323,7 @@ export class Reclaim {
     let { obstacle } = saving;
     if (this.#deps.appender.control.featureLevel < TOPICS_LEVEL) obstacle = "whole-segments";
     else if (segment.end.index > heldIndex) obstacle = "held";
-    else if (obstacle !== undefined && segment.damage.length > 0) obstacle = "damaged";
+    else if (obstacle !== undefined && lossesIn(segment).length > 0) obstacle = "damaged";
     return { ...saving, obstacle, segment };
   }
 
@@ -338,7 +342,7 @@ export class Reclaim {
   }
 
   #mayRewrite(segment: Segment): boolean {
-    if (segment.isCold || segment.damage.length > 0) return false;
+    if (segment.isCold || lossesIn(segment).length > 0) return false;
     return this.#freeing.isHurried || this.#deps.owners.isDue(segment, "rewrite");
   }
 

@@ -1,9 +1,12 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { PartitionId } from "../format/topic-entry.ts";
+import { type Entry, isEmptiedBatch } from "#base";
+import { batchesOf, offsetsOf, type PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import { type LogParts, removedFor } from "../parts.ts";
+import { sizesOf } from "../segment/segment-sizes.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
+import { isRemovedIn } from "../topics/removed.ts";
 import { flagsOfTable } from "../topics/table-layout.ts";
 import type { Partition } from "../topics/topic-table.ts";
 import { fractionBelow, removedBytesIn } from "./removed-bytes.ts";
@@ -45,7 +48,21 @@ interface Look {
   readonly isDivided: boolean;
 }
 
-type RemovedSegmentsDeps = Pick<LogParts, "appender" | "committed" | "segments" | "start">;
+/**
+ * How many bytes of a segment's removed records to exclude from the reclaimable size. A rewrite has either dropped these
+ * records already, or was attempted and skipped the segment.
+ */
+interface Settled {
+  readonly generation: number;
+  readonly bytes: number;
+  /** Whether `bytes` is an estimate that may be too high. It is measured once disk space is short. */
+  readonly isUncertain: boolean;
+}
+
+type RemovedSegmentsDeps = Pick<
+  LogParts,
+  "appender" | "committed" | "segments" | "space" | "start"
+>;
 
 /** A partition's head: where its live records began when it was last examined. */
 interface PartitionHead extends PartitionId, Pick<Partition, "ownLowestOffset" | "removedBytes"> {
@@ -79,14 +96,7 @@ export class RemovedSegments {
   #removals = -1;
   /** Whether the topic table was incomplete when `#looks` was filled; undefined if that cache must be discarded. */
   #wasIncomplete: boolean | undefined;
-  /**
-   * For each segment, how many bytes of removed records to exclude from the reclaimable size. A rewrite has either
-   * dropped these records already, or was attempted and skipped the segment.
-   */
-  readonly #settled = new WeakMap<
-    Segment,
-    { readonly generation: number; readonly bytes: number }
-  >();
+  readonly #settled = new WeakMap<Segment, Settled>();
 
   constructor(deps: RemovedSegmentsDeps) {
     this.#deps = deps;
@@ -102,7 +112,7 @@ export class RemovedSegments {
    * start, or if the topic table snapshot at its start or end is damaged. Calls must not overlap.
    */
   async find(signal: AbortSignal): Promise<RemovedSegment[]> {
-    const { appender, segments, committed } = this.#deps;
+    const { appender, segments, committed, space } = this.#deps;
     await this.#findMoved();
     const found: RemovedSegment[] = [];
     const { all } = segments;
@@ -111,6 +121,7 @@ export class RemovedSegments {
     let known: { readonly segment: Segment; readonly rows: TopicRows | undefined } | undefined;
     let isNeeded = false;
     let leftBytes = limits.retentionReadBytesMax;
+    let measuredBytes = 0;
     for (const [at, segment] of all.entries()) {
       if (at % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
       if (signal.aborted) return [];
@@ -141,9 +152,16 @@ export class RemovedSegments {
       isNeeded ||= look?.hasKept ?? true;
       if (look === undefined) continue;
       const { generation, removedBytes, keptBytes, hasKept, isComplete } = look;
-      const bytes = Math.max(0, removedBytes - this.#settledBytes(segment, next, look));
-      const settle = (): void =>
-        void this.#settled.set(segment, { generation: segment.generation, bytes: removedBytes });
+      let settled = this.#settledOf(segment, next, look);
+      if (settled.isUncertain && space.isShort && measuredBytes < limits.reclaimMeasuredBytesMax) {
+        measuredBytes += segment.sizeBytes;
+        settled = await this.#measure(segment, look, signal);
+      }
+      const bytes = Math.max(0, removedBytes - settled.bytes);
+      const settle = (): void => {
+        const all = { generation: segment.generation, bytes: removedBytes, isUncertain: false };
+        this.#settled.set(segment, all);
+      };
       const expiresSoon = !isNeeded || look.isDivided;
       found.push({
         segment,
@@ -239,23 +257,36 @@ export class RemovedSegments {
   /**
    * Returns how many bytes of the segment's removed records earlier rewrites have already dropped.
    *
-   * This number is not persisted, so after a restart it is estimated from how much the file has shrunk. That can be too
-   * high, because rewrites also save entry headers, which are larger than small records. The estimate is therefore
-   * capped at the current `removedBytes`, so that later removals still count as reclaimable.
+   * This number is not persisted, so after a restart it is estimated from the file's size. That can be too high,
+   * because rewrites also save entry headers, which are larger than small records. The estimate is therefore capped at
+   * the current `removedBytes`, so that later removals still count as reclaimable.
    */
-  #settledBytes(segment: Segment, next: Segment, { generation, removedBytes }: Look): number {
+  #settledOf(segment: Segment, next: Segment, { generation, removedBytes }: Look): Settled {
     const settled = this.#settled.get(segment);
-    if (settled?.generation === generation) return settled.bytes;
-    const bytes = Math.min(removedBytes, savedIn(segment, next));
-    this.#settled.set(segment, { generation, bytes });
-    return bytes;
+    if (settled?.generation === generation) return settled;
+    const { droppedBytes, topicBytes, defaultBytesLow } = sizesOf(segment, next.head);
+    const bytes = Math.min(removedBytes, droppedBytes);
+    const bytesMin = Math.max(0, topicBytes + defaultBytesLow - segment.sizeBytes);
+    const isUncertain = !segment.isCold && bytes - bytesMin >= limits.diskPageBytes;
+    this.#settled.set(segment, { generation, bytes, isUncertain });
+    return { generation, bytes, isUncertain };
   }
-}
 
-/**
- * The bytes that rewrites have freed in a segment. Its original size is stored in the next segment's `.side` header.
- */
-export function savedIn(segment: Segment, { head }: Segment): number {
-  if (head.previousFirstIndex !== segment.firstIndex) return 0;
-  return Math.max(0, head.previousBytes - segment.sizeBytes);
+  /** Replaces an estimate that may hide removed records, by reading the segment. */
+  async #measure(segment: Segment, look: Look, signal: AbortSignal): Promise<Settled> {
+    const isRemoved = isRemovedIn(removedFor(this.#deps));
+    let storedBytes = 0;
+    const onEntry = (entry: Entry): void => {
+      for (const part of batchesOf(entry)) {
+        const { batch } = part;
+        const isStored = !isEmptiedBatch(batch) && isRemoved(part, offsetsOf(batch).to) !== false;
+        if (isStored) storedBytes += batch.length;
+      }
+    };
+    await segment.scan({ signal, onEntry });
+    const bytes = Math.max(0, look.removedBytes - storedBytes);
+    const settled = { generation: look.generation, bytes, isUncertain: false };
+    this.#settled.set(segment, settled);
+    return settled;
+  }
 }

@@ -11,13 +11,13 @@ import { readAround } from "../disk/file-window.ts";
 import type { Hole } from "../disk/file-window.ts";
 import { controlAfter, controlOf } from "../format/control-entries.ts";
 import type { Control } from "../format/control-entries.ts";
-import type { DamagedRange } from "../format/entry.ts";
+import { type DamagedRange, FENCE_BYTES } from "../format/entry.ts";
 import { cursorOfMarker, decodeSide } from "../format/side-file.ts";
 import type { Side } from "../format/side-file.ts";
 import type { SyncedMark } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { isShared, lossesIn, rewriteFences } from "../segment/damage.ts";
-import { Indexes } from "../segment/indexes.ts";
+import { indexedBytesOf, Indexes, OffsetIndex } from "../segment/indexes.ts";
 import { PartsIndex } from "../segment/parts-index.ts";
 import type { ScanResult } from "../segment/scan.ts";
 import {
@@ -30,6 +30,7 @@ import {
 import type { ChainLink } from "../segment/segment-files.ts";
 import { defaultBytesOf } from "../segment/segment-sizes.ts";
 import { Segment } from "../segment/segment.ts";
+import { findRanges } from "../sorted/sorted-ranges.ts";
 import { isPlaceholder } from "../topics/log-state.ts";
 import { replay } from "./history.ts";
 import { skipLostTopics } from "./lost-topics.ts";
@@ -64,27 +65,30 @@ export async function sealedSegments(
 }
 
 /**
- * Returns the size that a sealed segment's file should have. The next segment's `.side` header records the size at the
- * time of sealing. A file with a different size was either rewritten or accidentally truncated. If the file ends with a
- * fence that covers the segment's last entry, it is complete, and its actual size is returned. Otherwise the recorded
- * size is returned.
+ * Returns the size that a sealed segment's file should have, which exceeds its actual size if it has lost its end.
+ *
+ * The next segment's `.side` header has only the size at the time of sealing, and any sort, rewrite, merge or repair
+ * changes that. A file of another size is complete if it ends with a fence that covers the segment's last entry.
+ * Otherwise its size comes from its index or, failing that, from the lengths that a sorted file stores. The result can
+ * then be too small, but a scan reports missing entries either way.
  */
 async function sealedBytes(
   { disk, directory }: ResolvedLogOptions,
-  { firstIndex, fileBytes, head }: ChainLink,
+  { firstIndex, fileBytes, head: { salt } }: ChainLink,
   next: ChainLink,
 ): Promise<number> {
-  const { previousBytes } = next.head;
-  // For a sparse segment, always use the file size: `previousBytes` is the size before merging, which can be terabytes.
-  // If the file was truncated, a later scan reports the missing entries.
-  if (next.guessed || next.head.followsSparse === true || fileBytes === previousBytes) {
-    return fileBytes;
-  }
-  const fence = await lastFence(disk, segmentPath(directory, firstIndex, "log"), {
-    fileBytes,
-    salt: head.salt,
-  });
-  return fence?.index === next.firstIndex - 1 ? fileBytes : previousBytes;
+  if (fileBytes === next.head.previousBytes) return fileBytes;
+  const path = segmentPath(directory, firstIndex, "log");
+  const fence = await lastFence(disk, path, { fileBytes, salt });
+  if (fence?.index === next.firstIndex - 1) return fileBytes;
+  const index = await readReplaceable(disk, segmentPath(directory, firstIndex, "index"));
+  const indexedBytes = index === undefined ? 0 : indexedBytesOf(index);
+  const isIndexed = index !== undefined && OffsetIndex.decode(index, 0, indexedBytes) !== undefined;
+  if (isIndexed && indexedBytes >= fileBytes) return indexedBytes;
+  if (fileBytes === 0) return 0;
+  const file = await disk.open(path, "read");
+  const ranges = await findRanges(file, { sizeBytes: fileBytes, salt }).finally(() => file.close());
+  return Math.max(fileBytes, ranges.endPosition + FENCE_BYTES);
 }
 
 interface ActiveOptions {

@@ -1,3 +1,4 @@
+import { firstIndexWhere, hasCode } from "#base";
 import type { Entry, ProglogError } from "#base";
 import type { IsRemoved } from "../format/emptied-entries.ts";
 import { type DamagedRange, FENCE_BYTES, frameOf } from "../format/entry.ts";
@@ -55,6 +56,8 @@ export class Rebuild {
   readonly #file: Replacement;
   /** The position up to which the old file was copied. */
   #copiedTo = 0;
+  /** The position after the last valid frame or damaged range, as of the scan. */
+  #scannedTo = 0;
   #cut: Cursor | undefined;
   #hasSkips = false;
 
@@ -74,13 +77,15 @@ export class Rebuild {
     const file = await Replacement.open(segment, { ...options, purpose: "repair", rules });
     const rebuild = new Rebuild(segment, options.sealed, file);
     try {
-      for (const gap of await rebuild.#findGaps(options.keepIndex)) {
+      const gaps = await rebuild.#findGaps(options.keepIndex);
+      const source = segment.isSorted ? readingAhead(options, gaps) : options.source;
+      for (const gap of gaps) {
         if (rebuild.#cut !== undefined) break;
         await rebuild.#copyTo(gap.range.position);
-        await rebuild.#fill(gap, options);
+        await rebuild.#fill(gap, { ...options, source });
       }
       // Copy up to the segment's current end. `complete` later copies any newer entries, while appends are blocked.
-      if (rebuild.#cut === undefined) await rebuild.#copyTo(segment.sizeBytes);
+      if (rebuild.#cut === undefined) await rebuild.#copyTo(rebuild.#endPosition);
       return rebuild;
     } catch (error) {
       await rebuild.drop();
@@ -101,13 +106,18 @@ export class Rebuild {
   /** Copies the entries appended since `prepare`, and verifies that the file has every live record. */
   async complete(): Promise<ProvenFile> {
     const { sizeBytes, end } = this.#segment;
-    if (this.#cut === undefined) await this.#copyTo(sizeBytes);
+    if (this.#cut === undefined) await this.#copyTo(this.#endPosition);
     // The next segment's `.side` file records this segment's original size. If the size has changed, end the new file
     // with a fence. Without that fence, recovery would assume that the file is incomplete.
     if (this.#sealed && this.#file.writtenBytes !== sizeBytes) await this.#file.writeFences(end);
     const proven = await this.#file.prove(this.#cut ?? end);
     if (proven === undefined) throw lost(this.#segment, "the rebuilt file is incomplete");
     return proven;
+  }
+
+  /** Where the copy ends. A sealed file may have lost its last fences, so it can be shorter than its segment. */
+  get #endPosition(): number {
+    return this.#sealed ? this.#scannedTo : this.#segment.sizeBytes;
   }
 
   /** Deletes the new file, unless it has replaced the old one. */
@@ -122,7 +132,7 @@ export class Rebuild {
   async #findGaps(keepIndex: number): Promise<Gap[]> {
     const gaps: Gap[] = [];
     let cursor = this.#segment.start;
-    await this.#segment.scan({
+    const { endPosition } = await this.#segment.scan({
       onEntry: (entry) => {
         if (entry.index <= keepIndex) this.#file.proof.source.add(entry);
         cursor = cursorAfter(entry);
@@ -132,6 +142,7 @@ export class Rebuild {
         gaps.push({ range, before: { ...cursor, index, offset } });
       },
     });
+    this.#scannedTo = endPosition;
     return gaps;
   }
 
@@ -206,6 +217,34 @@ export class Rebuild {
     this.#hasSkips ||= isSkip(entry);
     return this.#file.write(frameOf(entry));
   }
+}
+
+/**
+ * Returns a source that fetches the entries of neighbouring gaps together. Damage to a sorted chunk hits scattered
+ * entries, and a request for each of them could take thousands of round trips.
+ */
+function readingAhead({ source, keepIndex }: RebuildOptions, gaps: readonly Gap[]): EntrySource {
+  let received: readonly Entry[] = [];
+  const firstAfter = (index: number): number =>
+    firstIndexWhere(received.length, (at) => indexAfter(received[at] as Entry) > index);
+  const within = (fromIndex: number, toIndex: number): readonly Entry[] =>
+    received.slice(firstAfter(fromIndex), firstAfter(toIndex) + 1);
+  return async (fromIndex, toIndex) => {
+    const known = within(fromIndex, toIndex);
+    if (known.length > 0) return known;
+    const near = gaps.filter(({ range }) => range.toIndex >= fromIndex);
+    const endPosition = (near[0] as Gap).range.position + limits.repairAheadBytes;
+    const last = near.findLast(({ range }) => range.endPosition <= endPosition);
+    const aheadIndex = Math.min(last?.range.toIndex ?? 0, keepIndex);
+    // The source can have damage of its own between the gaps, so fall back to the exact range.
+    received = aheadIndex > toIndex ? await source(fromIndex, aheadIndex).catch(ifLost) : [];
+    return received.length > 0 ? within(fromIndex, toIndex) : source(fromIndex, toIndex);
+  };
+}
+
+function ifLost(error: unknown): readonly Entry[] {
+  if (!hasCode(error, "DATA_LOSS")) throw error;
+  return [];
 }
 
 /**

@@ -200,7 +200,7 @@ export class TotalSize {
       const isSparse = next?.followsSparse === true;
       sums.hasSparse ||= isSparse;
       const savedBytesMax = isSparse ? inTopics + defaultBytesHigh : Infinity;
-      sums.savedBytes += Math.min(originalBytes - sizeBytes, savedBytesMax);
+      sums.savedBytes += Math.min(sizes.droppedBytes, savedBytesMax);
       const fraction = fractionBelow(lowestOffset, head.nextOffset, end.offset);
       sums.removedDefaultBytes += defaultBytesHigh * fraction;
       sums.keptDefaultBytes += defaultBytesLow * (1 - fraction);

@@ -28,6 +28,11 @@ export interface SegmentSizes {
    */
   readonly defaultBytesLow: number;
   readonly defaultBytesHigh: number;
+  /**
+   * About how many bytes of entries rewrites and merges have dropped. It is less than the file has shrunk, because
+   * every new file has fewer fences, even if it has all the records.
+   */
+  readonly droppedBytes: number;
 }
 
 /**
@@ -53,10 +58,13 @@ export function sizesOf(
     restBytes - entries * FENCES_BYTES_MAX,
     records * BATCH_OVERHEAD_BYTES,
   );
+  const defaultBytesLow = exactBytes ?? Math.min(restBytes, unfencedBytes);
+  const entryBytes = topicBytes + defaultBytesLow + entries * ENTRY_HEADER_BYTES;
   return {
     originalBytes,
     topicBytes,
-    defaultBytesLow: exactBytes ?? Math.min(restBytes, unfencedBytes),
+    defaultBytesLow,
     defaultBytesHigh: exactBytes ?? restBytes,
+    droppedBytes: Math.max(0, Math.min(originalBytes, entryBytes) - sizeBytes),
   };
 }
