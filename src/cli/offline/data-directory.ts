@@ -56,16 +56,22 @@ export async function openOffline(
   return { ...data, log: realLogOf(data.log) };
 }
 
+interface ReadableOptions {
+  /** Called for each damaged range, or with `hasPartial` once for each damaged segment. */
+  readonly onDamage?: (error: ProglogError) => void;
+  readonly onCold?: (after: TopicRows) => void;
+  /** Whether to replace a damaged entry by one with the batches that clients can still read, instead of skipping it. */
+  readonly hasPartial?: boolean;
+}
+
 /**
- * Yields all readable entries, several at a time. Each damaged range is reported to `onDamage` and skipped. Segments
- * that exist only in the archive are skipped too, and `onCold` receives the topic table's state at the point where
- * reading resumes.
+ * Yields all readable entries, several at a time. Segments that exist only in the archive are skipped, and `onCold`
+ * receives the topic table's state at the point where reading resumes.
  */
 export async function* readableEntries(
   log: Log,
   signal: AbortSignal,
-  onDamage: (error: ProglogError) => void,
-  onCold?: (after: TopicRows) => void,
+  { onDamage, onCold, hasPartial = false }: ReadableOptions,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   let ranges: readonly DamagedRange[] | undefined;
   for (let index = log.entries.firstIndex; index <= log.lastIndex;) {
@@ -83,11 +89,16 @@ export async function* readableEntries(
     } catch (caught) {
       const error = ProglogError.from(caught);
       if (error.code !== "DATA_LOSS") throw caught;
+      if (hasPartial) {
+        onDamage?.(error);
+        index = yield* log.repairs.readableFrom(index, signal);
+        continue;
+      }
       // Skipping the damage requires its entry indexes, but the error has only offsets. Scan the log once to find them.
       ranges ??= [...(await log.repairs.verify(signal)).values()].flat();
       const range = ranges.find((each) => each.fromIndex <= index && index <= each.toIndex);
       if (range === undefined) throw caught;
-      onDamage(error);
+      onDamage?.(error);
       index = range.toIndex + 1;
       continue;
     }
@@ -181,7 +192,7 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
   let lostCount = 0;
   const lostBefore = new Map<Partition, number>();
   let needsIndex = 0;
-  let damagedRanges = 0;
+  let isDamaged = false as boolean;
   const missing = (stored: Partition, toOffset: number, cause: GapCause): void => {
     const fromOffset = expected.get(stored) ?? stored.ownLowestOffset;
     const read = toOffset > fromOffset ? readersOf(log.topics, stored) : undefined;
@@ -216,8 +227,9 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
       if (stored !== undefined) found(stored, 0, row.nextOffset);
     }
   };
-  const onDamage = (): void => void (damagedRanges += 1);
-  for await (const entries of readableEntries(log, signal, onDamage, skipCold)) {
+  const onDamage = (): void => void (isDamaged = true);
+  const options = { onDamage, onCold: skipCold, hasPartial: true };
+  for await (const entries of readableEntries(log, signal, options)) {
     for (const entry of entries) {
       if (isSkip(entry)) skipped(entry);
       if (entry.type === ENTRY_TYPE.records && isEmptiedBatch(entry.payload)) {
@@ -244,7 +256,7 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
   // A skip entry can depend on a later entry that removes the skipped records. If the log ends before that entry, this
   // follower stopped while catching up from a sparse snapshot. Unless damage was found too, report its gaps as removed
   // by the leader rather than lost.
-  const isBehind = needsIndex > log.lastIndex && damagedRanges === 0;
+  const isBehind = needsIndex > log.lastIndex && !isDamaged;
   if (!isBehind) return gaps.all;
   const explained = new GapList();
   for (const gap of gaps.all) explained.add(gap.isGivenUp ? gap : { ...gap, ...REMOVED_BY_LEADER });
@@ -263,7 +275,7 @@ export interface UnreadableBatch extends TopicGap {
 export async function findUnreadable(log: Log, signal: AbortSignal): Promise<UnreadableBatch[]> {
   const found: UnreadableBatch[] = [];
   if (log.topics.size === 0) return found;
-  for await (const entries of readableEntries(log, signal, () => undefined)) {
+  for await (const entries of readableEntries(log, signal, { hasPartial: true })) {
     const parts = entries.flatMap(partsIn);
     for (const part of parts.filter(({ batch }) => isCompressed(batch))) {
       const read = readersOf(log.topics, part);

@@ -60,7 +60,10 @@ export async function dump(
     exitCode = EXIT.failed;
   };
   const topics = await topicsAtStart(log);
-  const entries = readableEntries(log, signal, report, (after) => topics.restore(after.encoded));
+  const entries = readableEntries(log, signal, {
+    onDamage: report,
+    onCold: (after) => topics.restore(after.encoded),
+  });
   const lines = new EntryLines(log, topics, options.records ?? false);
   for await (const group of entries) {
     for (const entry of group) {

@@ -76,7 +76,7 @@ export const DEFINITIONS: readonly Definition[] = [
     bounds: COUNT_BOUNDS,
   },
   counter("log_scrub_bytes_total", "Bytes re-read in the background to find damage."),
-  counter("log_scrub_damaged_ranges_total", "Damaged ranges found by the scrub."),
+  counter("log_scrub_damaged_ranges_total", "Damaged ranges found by the scrub or a rewrite."),
   gauge(
     "log_oldest_pending_erasure_seconds",
     "Age of the oldest erasure not yet applied to local segments.",

@@ -3,6 +3,7 @@ import { type LogParts, removedFor } from "../parts.ts";
 import { ProofFailed } from "../replace/proof.ts";
 import type { Pace, ProvenFile } from "../replace/replacement.ts";
 import { type Dropping, rewrite, type RewriteSetup } from "../replace/rewrite.ts";
+import { lossesIn, reportDamage } from "../segment/damage.ts";
 import type { Owner } from "../segment/owners.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { CleanupLoop } from "./cleanup-loop.ts";
@@ -26,7 +27,7 @@ export interface RewriteJob {
   readonly mayStart?: () => boolean;
 }
 
-/** `skipped` means that the segment is damaged or cold, would not shrink, or that the new file failed verification. */
+/** `skipped` means that the segment is damaged or cold, would not shrink, or that the new file lacked records. */
 export type RewriteResult = "rewritten" | "skipped" | "no-room" | "unavailable";
 
 /** Runs segment rewrites and merges. Concurrent jobs share one budget of free disk space and one write rate limit. */
@@ -51,6 +52,8 @@ export class Rewriter {
    */
   async rewrite(segment: Segment, job: RewriteJob, isErasing: boolean): Promise<RewriteResult> {
     const { owners, hold } = this.#deps;
+    // The copy would end at the damage. The repair makes reclaiming look at the segment again.
+    if (lossesIn(segment).length > 0) return "skipped";
     // Cancel a merge that holds this segment if the merge includes cold segments. It may be blocked on the archive,
     // which must not delay an erasure.
     if (isErasing && owners.ownerOf(segment)?.segments.some(({ isCold }) => isCold) === true) {
@@ -91,8 +94,13 @@ export class Rewriter {
         if (sortedChunkBytes === undefined) return "skipped";
         const setup = { ...this.#setupOf(owner, pace), sortedChunkBytes, drops: "none" } as const;
         const install = (file: ProvenFile): Promise<true> => this.#replace(segment, file, owner);
+        const wasDamaged = segment.knownSortedFile?.isDamaged === true;
         if (!(await rewrite(segment, setup, install))) return "skipped";
         const { sizeBytes: bytes } = segment;
+        if (wasDamaged) {
+          observer.count("log_scrub_damaged_ranges_total");
+          observer.log("warn", "log.sorted-file-repaired", { file: segment.path("log") });
+        }
         observer.count("log_sorted_bytes_total", bytes);
         observer.log("debug", "log.segment-sorted", { file: segment.path("log"), bytes });
         return "rewritten";
@@ -106,7 +114,7 @@ export class Rewriter {
 
   /**
    * Takes ownership of sealed segments and runs `work`, which writes their new file, if the disk has enough space.
-   * `work` receives a chunk size if it should write the sorted format.
+   * `work` receives a chunk size if it should write the sorted format. Damage that it finds in them is reported.
    */
   async run<T>(
     inputs: readonly Segment[],
@@ -129,7 +137,13 @@ export class Rewriter {
       claim.endLoan = space.lend(usesReserve(job) ? claim.bytes : 0);
       this.#claimedBytes += claim.bytes;
       this.#runningCount++;
-      return work(owner, this.#paceOf(owner, job), chunkBytes).finally(() => this.#runningCount--);
+      const intact = inputs.filter((each) => lossesIn(each).length === 0);
+      return work(owner, this.#paceOf(owner, job), chunkBytes).finally(() => {
+        this.#runningCount--;
+        for (const each of intact) {
+          reportDamage(options.observer, "log.damage-found", each, lossesIn(each));
+        }
+      });
     };
     let result: T | "no-room" | "unavailable";
     try {

@@ -13,7 +13,7 @@
  *                    └── a restart, from any state before "installed"
  * ```
  *
- * A scan is a read, the scrub, `verify`, or recovery at startup. Known damage is kept only in memory
+ * A scan is a read, the scrub, a rewrite, `verify`, or recovery at startup. Known damage is kept only in memory
  * (`Segment.damage`).
  *
  * A sealed segment is repaired concurrently with appends. The active one is also copied concurrently, but is checked
@@ -84,8 +84,9 @@ import type { Reclaim } from "../reclaim/reclaim.ts";
 import type { AppendedState } from "../recovery/appended-state.ts";
 import type { CommittedState } from "../recovery/committed-state.ts";
 import type { RecoveryReport } from "../recovery/recovery.ts";
-import { lossesBefore, lossesIn } from "../segment/damage.ts";
+import { damagedChunks, harmlessRange, lossesBefore, lossesIn } from "../segment/damage.ts";
 import { type Owner } from "../segment/owners.ts";
+import { readableEntries } from "../segment/readable-entries.ts";
 import { retryAfterEdits, SegmentChanged } from "../segment/segment-changed.ts";
 import { damagedFile, readReplaceable } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -215,11 +216,11 @@ export class LogRepair {
   }
 
   /**
-   * Verifies all frames and `.side` files on the disk, without rate limiting. Records any damage in the affected
-   * `Segment`, and returns the damaged ranges by file path.
+   * Verifies all frames, sorted chunks and `.side` files on the disk, without rate limiting. Records any damage in the
+   * affected `Segment`, and returns the damaged ranges by file path.
    */
   async verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
-    const { segments } = this.#deps;
+    const { options, segments } = this.#deps;
     const damaged = new Map<string, readonly DamagedRange[]>();
     // Iterate by entry index rather than over a list of segments, because segments can be replaced concurrently.
     // Verification can then retry at the same index instead of starting over.
@@ -227,10 +228,13 @@ export class LogRepair {
       const segment = segments.forIndex(index) ?? segments.first;
       await segment.readSide();
       if (segment.sideFault === "damaged") {
-        damaged.set(segment.path("side"), [await this.#wholeSideOf(segment)]);
+        const bytes = await readReplaceable(options.disk, segment.path("side"));
+        damaged.set(segment.path("side"), [harmlessRange(segment, 0, bytes?.length ?? 0)]);
       }
       if (!segment.isCold) segment.noteDamage((await segment.scan({ signal })).damage);
-      if (segment.damage.length > 0) damaged.set(segment.path("log"), segment.damage);
+      const checksChunks = segment.isSorted && segment.damage.length === 0;
+      const ranges = checksChunks ? await damagedChunks(segment) : segment.damage;
+      if (ranges.length > 0) damaged.set(segment.path("log"), ranges);
       return segment === segments.active ? Infinity : segment.end.index;
     };
     for (let index = 0, last = segments.active.firstIndex; index <= last;) {
@@ -239,12 +243,16 @@ export class LogRepair {
     return damaged;
   }
 
-  /** Describes a damaged `.side` file as a range. The range has no entries, because the file contains none. */
-  async #wholeSideOf(segment: Segment): Promise<DamagedRange> {
-    const { index, offset } = segment.start;
-    const bytes = await readReplaceable(this.#deps.options.disk, segment.path("side"));
-    const entries = { fromIndex: index, toIndex: index - 1, fromOffset: offset, toOffset: offset };
-    return { ...entries, position: 0, endPosition: bytes?.length ?? 0 };
+  /**
+   * Yields what clients can read in the local segment with the entry `index`, beginning with that entry. See
+   * `readableEntries`, which also explains the result. Returns the index after the segment.
+   */
+  async *readableFrom(index: number, signal: AbortSignal): AsyncGenerator<Entry[], number> {
+    const segment = this.#deps.segments.forIndex(index) as Segment;
+    for await (const entries of readableEntries(segment, signal)) {
+      yield entries.filter((entry) => entry.index >= index);
+    }
+    return segment.end.index;
   }
 
   /**

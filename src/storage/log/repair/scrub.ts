@@ -1,5 +1,5 @@
 import { AssertionError, BackgroundLoop, errorText, hasCode, sameThread } from "#base";
-import type { Fields, JobRunner } from "#base";
+import type { JobRunner } from "#base";
 import { durably } from "../disk/disk-errors.ts";
 import type { DamagedRange } from "../format/entry.ts";
 import * as limits from "../limits.ts";
@@ -7,7 +7,7 @@ import type { ResolvedLogOptions } from "../options.ts";
 import { cursorOf } from "../read/reader.ts";
 import { Chunks, verifyChunk } from "../segment/chunks.ts";
 import type { ScannedChunk } from "../segment/chunks.ts";
-import { rewriteFences } from "../segment/damage.ts";
+import { damagedChunks, reportDamage, rewriteFences } from "../segment/damage.ts";
 import type { IndexRow } from "../segment/indexes.ts";
 import { SegmentChanged } from "../segment/segment-changed.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
@@ -160,7 +160,8 @@ export class Scrub {
     const at = this.#at;
     if (at === undefined) return true;
     const result = await at.segment.reading(() => this.#scan(at, bytes));
-    for (const range of result.damage) this.#report(at, range);
+    for (const range of result.damage) if (range.fence === undefined) at.damage.push(range);
+    this.#report(at.segment, result.damage);
     if (at.segment.isSorted) {
       await this.#checkChunks(at, result);
     } else if (result.damage.some(({ fence }) => fence !== undefined)) {
@@ -221,34 +222,17 @@ export class Scrub {
     return { bytes: new Uint8Array(0), result: undefined };
   }
 
-  #report(at: Progress, range: DamagedRange): void {
-    if (range.fence === undefined) at.damage.push(range);
-    const { position, fromOffset, toOffset } = range;
-    this.#reportAt(at.segment, { position, fromOffset, toOffset });
-  }
-
-  #reportAt(segment: Segment, fields: Fields): void {
-    const { observer } = this.#options;
-    observer.count("log_scrub_damaged_ranges_total");
-    observer.log("error", "log.scrub-found-damage", { file: segment.path("log"), ...fields });
+  #report(segment: Segment, ranges: readonly DamagedRange[]): void {
+    reportDamage(this.#options.observer, "log.scrub-found-damage", segment, ranges);
   }
 
   /**
-   * Verifies the sorted chunks that begin in the byte range just scanned, and flags the file if one is damaged, so that
-   * `Sorter` rewrites it. A damaged fence also flags the file, because fences in a sorted file cannot be fixed in
-   * place.
+   * Verifies the sorted chunks that begin in the byte range just scanned. A damaged fence also flags the file for
+   * `Sorter`, because fences in a sorted file cannot be fixed in place.
    */
-  async #checkChunks(at: Progress, { endPosition, damage }: ScanResult): Promise<void> {
-    const { segment, position } = at;
-    await segment.withStoredFile(async (file, sorted) => {
-      if (sorted === undefined) return;
-      if (damage.length > 0) sorted.noteDamage();
-      for (const chunk of sorted.frames.chunks) {
-        const isNew = position <= chunk.position && chunk.position < endPosition;
-        if (!isNew || damage.length > 0 || (await sorted.check(file, chunk))) continue;
-        this.#reportAt(segment, { position: chunk.position });
-      }
-    });
+  async #checkChunks({ segment, position }: Progress, result: ScanResult): Promise<void> {
+    if (result.damage.length > 0) segment.knownSortedFile?.noteDamage();
+    else this.#report(segment, await damagedChunks(segment, position, result.endPosition));
   }
 
   async #mendFences(

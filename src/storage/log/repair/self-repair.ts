@@ -8,6 +8,7 @@ import { Coverage } from "../replace/coverage.ts";
 import { liveRanges } from "../replace/live-ranges.ts";
 import { Proof } from "../replace/proof.ts";
 import { lossesIn } from "../segment/damage.ts";
+import { readableEntries } from "../segment/readable-entries.ts";
 import type { Segment } from "../segment/segment.ts";
 import { IncompleteTopics, lacksEntries } from "./incomplete-topics.ts";
 import { recomputeSide, type SideRepairDeps, writePlaceholderSide } from "./side-repair.ts";
@@ -152,7 +153,7 @@ export class SelfRepair implements LocalRepairs {
   }
 
   /**
-   * Merges consecutive sealed segments. Returns false without merging if their damaged entries held any live record.
+   * Merges consecutive sealed segments. Returns false without merging if any of their live records is unreadable.
    */
   async #merge(inputs: readonly Segment[], loop: CleanupLoop): Promise<boolean> {
     const { appended, segments } = this.#deps;
@@ -184,7 +185,11 @@ export class SelfRepair implements LocalRepairs {
     const known = this.#intact.get(first);
     if (known?.key === key) return known.coverage;
     const coverage = new Coverage();
-    for (const each of inputs) await each.scan({ signal, onEntry: (entry) => coverage.add(entry) });
+    for (const each of inputs) {
+      for await (const entries of readableEntries(each, signal)) {
+        for (const entry of entries) coverage.add(entry);
+      }
+    }
     this.#intact.set(first, { key, coverage });
     return coverage;
   }

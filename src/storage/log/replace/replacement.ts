@@ -11,6 +11,7 @@ import type { AddedRows, IndexesEnd } from "../segment/indexes.ts";
 import { type Owner } from "../segment/owners.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
 import type { RunSwap, Swap } from "../segment/segment-editor.ts";
+import { damagedFile } from "../segment/segment-files.ts";
 import type { NewFile, Segment } from "../segment/segment.ts";
 import { SortedFile } from "../sorted/sorted-file.ts";
 import { SortingWriter } from "../sorted/sorting-writer.ts";
@@ -209,6 +210,13 @@ export class Replacement {
       }
       throw error;
     }
+  }
+
+  /** Like `prove`, but throws `DATA_LOSS` if the file is damaged or incomplete. */
+  async proveWhole(end: Cursor, expected?: Expected): Promise<ProvenFile> {
+    const proven = await this.prove(end, expected);
+    if (proven !== undefined) return proven;
+    throw damagedFile(this.path, "failed verification after it was written");
   }
 
   async #readBack(end: Cursor, found: Coverage): Promise<ReadBack | undefined> {

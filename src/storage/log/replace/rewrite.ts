@@ -2,7 +2,9 @@ import type { Entry, Job } from "#base";
 import * as limits from "../limits.ts";
 import { Chunks } from "../segment/chunks.ts";
 import type { Chunk } from "../segment/chunks.ts";
+import { lossesIn } from "../segment/damage.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
+import { damagedFile } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { RemovalRules } from "../topics/removed.ts";
 import { copyChunk, groupsIn, surveyChunk } from "./chunk-copy.ts";
@@ -30,7 +32,8 @@ export interface RewriteSetup extends Pick<
 
 /**
  * Writes a sealed segment without its removed and erased records into a second file, and passes that to `install`.
- * Each entry keeps its index, term, offsets and time. Returns false if the segment is damaged.
+ * Each entry keeps its index, term, offsets and time. Returns false if entries are damaged, after recording that in the
+ * segment, so that they are repaired.
  */
 export function rewrite(
   segment: Segment,
@@ -39,8 +42,11 @@ export function rewrite(
 ): Promise<boolean> {
   const rules = rulesOf(setup.removed, setup.drops);
   return Replacement.with(segment, { ...setup, purpose: "rewrite", rules }, async (file) => {
-    const proven = (await copy(segment, file, setup)) ? await file.prove(segment.end) : undefined;
-    return proven !== undefined && install(proven);
+    if (await copy(segment, file, setup)) return install(await file.proveWhole(segment.end));
+    const { damage } = await segment.scan({ signal: setup.pace.signal });
+    segment.noteDamage(damage);
+    if (lossesIn(segment).length > 0) return false;
+    throw damagedFile(segment.path("log"), "returned damaged data once, but is intact when reread");
   });
 }
 

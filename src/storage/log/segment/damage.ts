@@ -2,10 +2,11 @@
  * Determines which damaged ranges of a segment must be repaired, and whether there are replicas to repair them from.
  */
 import { isSoleVoter } from "#base";
-import type { Configuration } from "#base";
+import type { Configuration, Observer } from "#base";
 import type { DiskFile } from "../disk/disk.ts";
 import { type DamagedRange, FENCE_BYTES, writeFence } from "../format/entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import { endOf } from "../sorted/restored-frames.ts";
 import type { Segment } from "./segment.ts";
 
 /** Whether other replicas have the log, so that its lost entries can be recovered from them. */
@@ -28,6 +29,53 @@ export function lossesIn({ damage }: Segment, fromIndex = 0): readonly DamagedRa
  */
 export function lossesBefore({ damage }: Segment, index: number): readonly DamagedRange[] {
   return damage.filter(({ fence, toIndex }) => fence === undefined && toIndex < index);
+}
+
+/** Counts newly found damaged ranges, and logs them as one event. A sorted chunk can have thousands of them. */
+export function reportDamage(
+  observer: Observer,
+  event: "log.damage-found" | "log.scrub-found-damage",
+  segment: Segment,
+  ranges: readonly DamagedRange[],
+): void {
+  const [first] = ranges;
+  if (first === undefined) return;
+  const { position, fromOffset } = first;
+  const { toOffset } = ranges.at(-1) as DamagedRange;
+  const fields = { file: segment.path("log"), position, fromOffset, toOffset };
+  observer.count("log_scrub_damaged_ranges_total", ranges.length);
+  observer.log("error", event, { ...fields, ranges: ranges.length });
+}
+
+/** Describes damage that has cost no entries, such as in a `.side` file or in the metadata of a sorted chunk. */
+export function harmlessRange(
+  { start }: Segment,
+  position: number,
+  endPosition: number,
+): DamagedRange {
+  const { index, offset } = start;
+  const entries = { fromIndex: index, toIndex: index - 1, fromOffset: offset, toOffset: offset };
+  return { ...entries, position, endPosition };
+}
+
+/**
+ * Verifies the sorted chunks that begin in a byte range of a segment, and returns the damaged ones. `Sorter` then sorts
+ * the file again. The entries of those chunks can be intact.
+ */
+export function damagedChunks(
+  segment: Segment,
+  from: number = 0,
+  to: number = Infinity,
+): Promise<DamagedRange[]> {
+  return segment.withStoredFile(async (file, sorted) => {
+    const damaged: DamagedRange[] = [];
+    for (const chunk of sorted?.frames.chunks ?? []) {
+      const { position } = chunk;
+      if (position < from || position >= to || (await sorted?.check(file, chunk))) continue;
+      damaged.push(harmlessRange(segment, position, endOf(chunk)));
+    }
+    return damaged;
+  });
 }
 
 /**

@@ -103,7 +103,7 @@ export class Merge {
 
   /**
    * Prepares a merge of `owner.segments`, which must be consecutive and committed. With `isRepair`, the merge leaves
-   * out damaged entries, and tolerates damaged `.side` files between the inputs.
+   * out what is unreadable, and tolerates damaged `.side` files between the inputs.
    */
   constructor(deps: MergeDeps, owner: Owner, { isRepair = false }: { isRepair?: boolean } = {}) {
     this.#isRepair = isRepair;
@@ -178,9 +178,10 @@ export class Merge {
       const span = { start: segment.start, end: segment.end, before, after };
       const ranges = await liveRanges(span, this.#removed);
       const reader = this.#readerOf(segment, pace);
-      const copy = new SegmentCopy(segment, { ...target, committed, losses, reader });
+      const copy = new SegmentCopy(segment, { ...target, committed, reader });
+      const steps = losses.length > 0 ? copy.stepsAroundDamage(pace) : copy.steps(ranges, pace);
       let { writtenBytes } = file;
-      for await (const readBytes of copy.steps(ranges, pace)) {
+      for await (const readBytes of steps) {
         if (writtenBytes > baseLimits.segmentBytesHighest) return undefined;
         await pace.pause(readBytes, file.writtenBytes - writtenBytes);
         ({ writtenBytes } = file);
@@ -246,10 +247,7 @@ export class Merge {
     const { options, segments, editor, appender, tiering } = this.#deps;
     const { result } = this;
     const inputs = this.#inputs;
-    const proven = await file.prove(result.end, expected);
-    if (proven === undefined) {
-      throw damagedFile(file.path, "failed verification after it was written");
-    }
+    const proven = await file.proveWhole(result.end, expected);
     const { sizeBytes } = proven;
     // The merge drops removed records permanently. Fsync the log first, or a power failure could lose the entries that
     // removed those records, and the log would consider the records live again.

@@ -1,5 +1,4 @@
 import { type Entry, isEmptiedBatch, type Job } from "#base";
-import type { DamagedRange } from "../format/entry.ts";
 import { decodeSkip, isSkip } from "../format/skip-entry.ts";
 import { batchesOf, offsetsOf } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
@@ -13,6 +12,7 @@ import type { Pace, Replacement } from "../replace/replacement.ts";
 import { removedIn } from "../replace/table-excerpt.ts";
 import type { Chunk, Chunks, ChunkStart } from "../segment/chunks.ts";
 import type { IndexRow } from "../segment/indexes.ts";
+import { readableEntries } from "../segment/readable-entries.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { RemovalRules } from "../topics/removed.ts";
 import { indexAfterAll, liveReads } from "./live-entries.ts";
@@ -29,8 +29,6 @@ export interface SegmentCopyDeps {
   readonly reader: Pick<Reader, "entries">;
   readonly removed: RemovalRules;
   readonly committed: { readonly index: number };
-  /** The damaged entries to leave out. If they contained live records, the verification of the merged file fails. */
-  readonly losses: readonly DamagedRange[];
 }
 
 /**
@@ -64,17 +62,24 @@ export class SegmentCopy {
     for await (const read of liveReads(segment, ranges, source, gapBytesMax)) {
       // The previous chunk may have included these entries.
       for (this.#next = Math.max(this.#next, read.from); this.#next < read.to;) {
-        const lost = this.#deps.losses.find(({ toIndex }) => toIndex >= this.#next);
-        if (lost !== undefined && lost.fromIndex <= this.#next) {
-          this.#next = lost.toIndex + 1;
-          continue;
-        }
         const stepBytes = pace.stepBytes();
         const readBytes =
           (await this.#copyChunk(read, stepBytes)) ?? (await this.#copyEntries(read, stepBytes));
         if (this.isBehind) return;
         yield readBytes;
       }
+    }
+  }
+
+  /**
+   * Like `steps`, but copies everything that is readable in a damaged segment. If live records are missing, the
+   * verification of the merged file fails.
+   */
+  async *stepsAroundDamage({ signal }: Pace): AsyncGenerator<number, void> {
+    for await (const entries of readableEntries(this.#segment, signal)) {
+      const readBytes = await this.#take(entries);
+      if (this.isBehind) return;
+      yield readBytes;
     }
   }
 
@@ -139,10 +144,14 @@ export class SegmentCopy {
   }
 
   async #copyEntries({ to, bytes }: LiveRead, stepBytes: number): Promise<number> {
-    const { file, writer, reader, removed, committed } = this.#deps;
     const maxBytes = Math.min(bytes, stepBytes, limits.rewriteStepAtRest.bytes);
-    const entries = await reader.entries(this.#next, { maxBytes, toIndex: to - 1 });
+    const entries = await this.#deps.reader.entries(this.#next, { maxBytes, toIndex: to - 1 });
     this.#next = indexAfterAll(entries);
+    return this.#take(entries);
+  }
+
+  async #take(entries: readonly Entry[]): Promise<number> {
+    const { file, writer, removed, committed } = this.#deps;
     this.isBehind = entries.some((entry) => showsBehind(entry, removed, committed.index));
     if (this.isBehind) return 0;
     for (const entry of entries) file.proof.source.add(entry);

@@ -3,16 +3,16 @@
  * neither the archive nor another replica has. Within a hole, entries of internal topics are rebuilt from the local
  * `.kept` file, and skip entries cover the remaining indexes.
  */
-import { batchProducerId, ENTRY_TYPE, firstIndexWhere, isMarkerBatch, markerResult } from "#base";
+import { firstIndexWhere } from "#base";
 import type { Entry } from "#base";
 import type { Cursor } from "../format/cursor.ts";
 import { decodeSkip, isSkip, skipBetween } from "../format/skip-entry.ts";
 import type { SkipCause } from "../format/skip-entry.ts";
-import { encodeParts, offsetsOf, partsIn } from "../format/topic-entry.ts";
+import { partsIn } from "../format/topic-entry.ts";
 import type { TopicPart } from "../format/topic-entry.ts";
-import { encodeTransaction } from "../format/transaction-entry.ts";
 import type { AbortedRanges } from "../segment/aborted-ranges.ts";
 import type { IndexRow } from "../segment/indexes.ts";
+import { rebuiltContent } from "../segment/rebuilt-entry.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
 
@@ -158,8 +158,7 @@ export class Remains {
 
 /**
  * Reconstructs entries from a `.kept` file by grouping its batches by entry index. The results are partial: they
- * contain only batches of internal topics, and a transaction entry has only the fields needed to filter out aborted
- * records. That is enough, because they go into a sparse segment, which is never replayed.
+ * contain only batches of internal topics.
  */
 function rebuiltFrom(kept: readonly Entry[], aborted: AbortedRanges): Entry[] {
   const byIndex = new Map<number, { entry: Entry; parts: TopicPart[] }>();
@@ -170,27 +169,5 @@ function rebuiltFrom(kept: readonly Entry[], aborted: AbortedRanges): Entry[] {
   }
   return [...byIndex.values()]
     .sort((a, b) => a.entry.index - b.entry.index)
-    .map(({ entry, parts }) => ({ ...entry, ...contentOf(parts, aborted) }));
-}
-
-function contentOf(
-  parts: readonly TopicPart[],
-  ranges: AbortedRanges,
-): Pick<Entry, "type" | "payload"> {
-  const markers = parts.filter(
-    ({ batch }) => isMarkerBatch(batch) && markerResult(batch) === "abort",
-  );
-  if (markers[0] === undefined) {
-    return { type: ENTRY_TYPE.topicRecords, payload: encodeParts(parts) };
-  }
-  const producer = { id: batchProducerId(markers[0].batch), epoch: 0 };
-  const aborted = markers.flatMap((marker) => {
-    const { from: end } = offsetsOf(marker.batch);
-    return ranges
-      .within(marker, { from: end - 1, to: end })
-      .filter(({ to }) => to === end)
-      .map(({ topicId, partition, from }) => ({ topicId, partition, firstOffset: from }));
-  });
-  const change = { kind: "end", result: "abort", producer, next: producer, aborted } as const;
-  return { type: ENTRY_TYPE.transaction, payload: encodeTransaction(change, parts) };
+    .map(({ entry, parts }) => ({ ...entry, ...rebuiltContent(parts, aborted) }));
 }
