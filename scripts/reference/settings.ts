@@ -18,6 +18,7 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "fsync",
     "memoryLimit",
     "segmentBytes",
+    "sortSegments",
     "retentionBytes",
     "retentionMs",
     "topicRetentionMs",

@@ -29,8 +29,8 @@ const DIRECTORY_BYTES_AT = FENCE_BYTES + 12;
 const DIRECTORY_AT = FENCE_BYTES + 32;
 const COLD_FILE = "cold.list";
 const READ_BYTES = 1 << 20;
-/** The other topics have about half of this. One segment that keeps its record of `bulk` would exceed it. */
-const FREED_BYTES_MAX = { unsorted: 20_000, sorted: 32_000 };
+/** The other topics have 10 kB less than this. One segment that keeps its record of `bulk` would exceed it. */
+const FREED_BYTES_MAX = { unsorted: 20_000, sorted: 66_000 };
 const FILLER = encodeBatch([{ value: Buffer.alloc(LARGE_BYTES) }], { nowMs: 1 });
 
 type Extension = "log" | "index" | "time" | "parts" | "side" | "kept" | "newest";

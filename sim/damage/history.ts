@@ -18,7 +18,9 @@ export const BULK = "bulk";
 /** It is deleted before the damage. */
 export const DELETED = "deleted";
 /** Their small batches alternate, which makes a segment worth sorting. Only a sorted log has them. */
-export const INTERLEAVED = ["left", "right"] as const;
+export const INTERLEAVED = ["north", "east", "south", "west"] as const;
+/** They must be a tenth of a segment. The sparse segment has no room for that, and is sorted by its merge. */
+const INTERLEAVED_BYTES = 450;
 export const LIVE_TOPICS: readonly string[] = [
   DEFAULT_TOPIC,
   ORDERS,
@@ -116,7 +118,9 @@ async function write(site: Site): Promise<History> {
     for (const topic of [DELETED, ORDERS, DEFAULT_TOPIC, CONSUMERS_TOPIC, ORDERS]) {
       await append(topic);
     }
-    for (const topic of [...interleaved, ...interleaved, ...interleaved]) await append(topic);
+    for (const topic of [...interleaved, ...interleaved, ...interleaved]) {
+      await append(topic, place === "sparse" ? 0 : INTERLEAVED_BYTES);
+    }
   }
   // Until a pass has learned that the level is committed, a server rewrites segments instead of merging them.
   for (const server of site.servers) await server.log.retention.reclaim.run();

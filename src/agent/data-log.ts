@@ -18,12 +18,14 @@ export const PREPARED_FOR_FILE = "prepared-for";
 export type DataLogSettings = Pick<
   AgentConfig,
   "dataDir" | "nodeName" | "clusterName" | "fsync" | "segmentBytes" | "scrubBytesPerSecond"
->;
+> &
+  Partial<Pick<AgentConfig, "sortSegments">>;
 
 /** The settings for an offline command, which opens a data directory without knowing its server's settings. */
 export function offlineSettings(dataDir: string): DataLogSettings {
   const sizes = { segmentBytes: baseLimits.segmentBytesMax, scrubBytesPerSecond: 0 };
-  return { dataDir, nodeName: "", clusterName: "", fsync: "always", ...sizes };
+  // Sorting is left to the server, whose settings may disable it.
+  return { dataDir, nodeName: "", clusterName: "", fsync: "always", sortSegments: false, ...sizes };
 }
 
 export interface DataLogOptions {
@@ -115,6 +117,7 @@ export async function openDataLog(
       segmentBytesMax: settings.segmentBytes,
       fsync: settings.fsync === "always",
       scrubBytesPerSecond: settings.scrubBytesPerSecond,
+      sortSegments: settings.sortSegments ?? true,
       disk: directory.disk,
       ...(sortedChunkBytes === undefined ? {} : { sortedChunkBytes }),
       ...(clock === undefined ? {} : { clock }),

@@ -102,6 +102,8 @@ export interface AgentConfig {
   readonly serfRpcAuth: string;
   readonly fsync: "always" | "relaxed";
   readonly segmentBytes: number;
+  /** Whether closed segments with many small batches are sorted by partition. Packs are sorted regardless. */
+  readonly sortSegments: boolean;
   /** The size and age limits of the `default` topic. 0 disables a limit. */
   readonly retentionBytes: number;
   readonly retentionMs: number;
@@ -432,6 +434,13 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     baseLimits.segmentBytesMax,
     values.bytes(baseLimits.segmentBytesMin, baseLimits.segmentBytesHighest),
   ),
+  sortSegments: {
+    description:
+      "sort closed segments with many small batches by partition, which speeds up reading a backlog but writes " +
+      "those segments twice; the archive is sorted regardless",
+    schema: values.flag,
+    fallback: () => true,
+  },
   retentionBytes: retention(
     "size",
     "delete the oldest records of the default topic when it is larger than this. " +

@@ -72,6 +72,7 @@ const OPTIONS: Readonly<Record<keyof OpenLogOptions, true>> = {
   freeBytesMin: true,
   scrubBytesPerSecond: true,
   reclaimBytesPerSecond: true,
+  sortSegments: true,
   disk: true,
   clock: true,
   random: true,

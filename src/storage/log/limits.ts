@@ -156,6 +156,11 @@ export const sortedBatchBytesMax: number = 8 * KiB;
  */
 export const sortedBytesPerGatheredBatchMax: number = 128 * KiB;
 /**
+ * A rewrite that only sorts a segment requires this fraction of its bytes to be in small batches that are far apart.
+ * It therefore writes at most ten bytes for each byte that becomes faster to read.
+ */
+export const sortedScatteredFractionMin: number = 1 / 10;
+/**
  * The decision to sort a segment considers only partitions that would benefit. The distance between their batches must
  * be at least `sortedSpacingRatioMin` times the batch size, and they must have at least `sortedBatchesPerChunkMin`
  * batches per chunk.

@@ -93,6 +93,12 @@ export interface LogOptions {
    * limit is below the append rate, the disk can fill up despite retention.
    */
   readonly reclaimBytesPerSecond?: number;
+  /**
+   * Whether sealed segments with many small batches are rewritten in the order of their partitions, which speeds up
+   * reads of one partition. This requires feature level 7. If false, segments that are already sorted stay readable.
+   * @defaultValue true
+   */
+  readonly sortSegments?: boolean;
   /** @internal The size of the chunks in which segments are sorted by partition. */
   readonly sortedChunkBytes?: number;
   /**
@@ -139,6 +145,7 @@ export function resolveLogOptions(options: LogOptions): Required<LogOptions> {
     freeBytesMin: limits.freeBytesMin,
     scrubBytesPerSecond: limits.scrubBytesPerSecond,
     reclaimBytesPerSecond: Infinity,
+    sortSegments: true,
     sortedChunkBytes: memoryPlan().sortedChunkBytes,
     onFailure: () => undefined,
     ...given,

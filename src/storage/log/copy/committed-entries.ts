@@ -32,7 +32,7 @@ export interface KnownCursor extends Cursor {
 /** Decides whether a segment's batches are sorted by partition. Implemented in `reclaim/sort-policy.ts`. */
 interface Sorting {
   readonly isAllowed: boolean;
-  chunkBytesFor(segments: readonly Segment[]): Promise<number | undefined>;
+  packChunkBytesFor(segment: Segment): Promise<number | undefined>;
 }
 
 /**
@@ -88,7 +88,7 @@ export class CommittedEntries {
   sortedChunkBytesAt(index: number): Promise<number | undefined> | undefined {
     const segment = this.#deps.segments.forIndex(index);
     if (segment === undefined || !this.#sorting.isAllowed) return undefined;
-    return this.#sorting.chunkBytesFor([segment]);
+    return this.#sorting.packChunkBytesFor(segment);
   }
 
   /** Returns the log position just before the entry `index`. */

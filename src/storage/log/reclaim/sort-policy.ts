@@ -1,6 +1,7 @@
 /**
- * Sorting writes a segment a second time, so it must save readers a lot of work. It pays off if partitions have small
- * batches that are far apart, and that are retained long enough to be read.
+ * Sorting helps readers if partitions have small batches that are far apart, and that are retained long enough to be
+ * read. That is reason enough to sort a pack or a file that is written anyway. A separate sort writes the whole segment
+ * a second time, so those batches must also be a large enough part of it.
  */
 import { keepsUnfinished, ProglogError, retentionOf, SORTED_LEVEL } from "#base";
 import { isDiskError } from "../disk/disk-errors.ts";
@@ -21,13 +22,16 @@ interface Share extends PartitionId {
   readonly bytes: number;
 }
 
+/** The writes for which sorting a segment's entries pays off. */
+type Verdict = "never" | "when-written" | "always";
+
 export class SortPolicy {
   readonly #deps: LogParts;
   readonly #level: CommittedLevel;
-  /** Cached results of `isWorth` for sealed segments. */
-  readonly #verdicts = new WeakMap<Segment, { readonly generation: number; isWorth: boolean }>();
+  /** The cached verdicts of sealed segments. */
+  readonly #verdicts = new WeakMap<Segment, { readonly generation: number; verdict: Verdict }>();
   /**
-   * The segments whose cached `isWorth` result must be re-evaluated later. The result assumed that their records are
+   * The segments whose cached verdict must be re-evaluated later. The verdict assumed that their records are
    * short-lived, because consumer groups would soon finish processing them.
    */
   readonly #provisional = new WeakSet<Segment>();
@@ -55,45 +59,84 @@ export class SortPolicy {
   }
 
   /**
-   * Decides whether a new file with these segments' entries should be sorted by partition. Returns the chunk size to
-   * sort with, or undefined to leave the file unsorted.
+   * Decides whether a new local file with these segments' entries should be sorted by partition. Returns the chunk size
+   * to sort with, or undefined to leave the file unsorted.
    */
-  async chunkBytesFor(segments: readonly Segment[]): Promise<number | undefined> {
-    if (!this.isAllowed) return undefined;
-    const { sortedChunkBytes } = this.#deps.options;
-    try {
-      for (const each of segments) {
-        if (each.isSorted || (await this.isWorth(each))) return sortedChunkBytes;
-      }
-      return undefined;
-    } catch (error) {
-      // The error most likely means that a concurrent sort has just replaced the file. Choose the sorted format, rather
-      // than fail the erasure or upload that called this method.
-      if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
-      return sortedChunkBytes;
-    }
+  chunkBytesFor(segments: readonly Segment[]): Promise<number | undefined> {
+    const { sortSegments } = this.#deps.options;
+    return this.#chunkBytesIf(
+      () => (sortSegments ? this.#helpsReaders(segments) : areAllSorted(segments)),
+      sortSegments,
+    );
+  }
+
+  /** Like `chunkBytesFor`, for a pack. `sortSegments` does not apply, because sorting a pack writes nothing extra. */
+  packChunkBytesFor(segment: Segment): Promise<number | undefined> {
+    return this.#chunkBytesIf(() => this.#helpsReaders([segment]), true);
   }
 
   /** A precheck for `isWorth` that reads no file. False means that the segment is known not to be worth sorting. */
   mayBeWorth(segment: Segment): boolean {
-    if (segment.sizeBytes < this.segmentBytesMin || segment.needsFile) return false;
-    if (this.#provisional.has(segment)) this.#expireVerdict(segment);
-    const known = this.#verdicts.get(segment);
-    return known?.generation !== segment.generation || known.isWorth;
+    const verdict = this.#knownVerdictOf(segment);
+    return verdict === undefined || this.#allowsRewrite(verdict);
+  }
+
+  /** Whether the segment is worth a rewrite that only sorts it. */
+  async isWorth(segment: Segment): Promise<boolean> {
+    return this.#allowsRewrite(await this.#verdictOf(segment));
   }
 
   /**
-   * Whether the segment is worth sorting. To decide, this reads part of the segment's index and the topic table
-   * snapshots at its start and end, but no entries.
+   * Whether the segment or its future pack would be sorted at `SORTED_LEVEL`. Merges and erasures are no reason to
+   * raise the level, because they may never happen.
    */
-  async isWorth(segment: Segment): Promise<boolean> {
+  async needsLevel(segment: Segment): Promise<boolean> {
+    const verdict = await this.#verdictOf(segment);
+    const awaitsPack = segment.end.index > this.#deps.hold.firstHeld();
+    return this.#allowsRewrite(verdict) || (awaitsPack && verdict !== "never");
+  }
+
+  #allowsRewrite(verdict: Verdict): boolean {
+    return verdict === "always" && this.#deps.options.sortSegments;
+  }
+
+  async #chunkBytesIf(
+    shouldSort: () => Promise<boolean>,
+    sortsOnError: boolean,
+  ): Promise<number | undefined> {
+    if (!this.isAllowed) return undefined;
+    const sorts = await shouldSort().catch((error: unknown) => {
+      // The error most likely means that a concurrent sort has just replaced the file. It must not fail the erasure or
+      // upload that asked.
+      if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
+      return sortsOnError;
+    });
+    return sorts ? this.#deps.options.sortedChunkBytes : undefined;
+  }
+
+  async #helpsReaders(segments: readonly Segment[]): Promise<boolean> {
+    for (const each of segments) {
+      if (each.isSorted || (await this.#verdictOf(each)) !== "never") return true;
+    }
+    return false;
+  }
+
+  #knownVerdictOf(segment: Segment): Verdict | undefined {
+    if (segment.sizeBytes < this.segmentBytesMin || segment.needsFile) return "never";
+    if (this.#provisional.has(segment)) this.#expireVerdict(segment);
+    const known = this.#verdicts.get(segment);
+    return known?.generation === segment.generation ? known.verdict : undefined;
+  }
+
+  /** Reads part of the segment's index and the topic table snapshots at its start and end, but no entries. */
+  async #verdictOf(segment: Segment): Promise<Verdict> {
+    const known = this.#knownVerdictOf(segment);
+    if (known !== undefined) return known;
     const { generation } = segment;
-    if (!this.mayBeWorth(segment)) return false;
-    if (this.#verdicts.get(segment)?.generation === generation) return true;
     const isSealed = segment !== this.#deps.segments.active;
-    const isWorth = await segment.reading(() => this.#judge(segment));
-    if (isSealed) this.#verdicts.set(segment, { generation, isWorth });
-    return isWorth;
+    const verdict = await segment.reading(() => this.#judge(segment));
+    if (isSealed) this.#verdicts.set(segment, { generation, verdict });
+    return verdict;
   }
 
   #expireVerdict(segment: Segment): void {
@@ -103,10 +146,11 @@ export class SortPolicy {
     this.#verdicts.delete(segment);
   }
 
-  async #judge(segment: Segment): Promise<boolean> {
+  async #judge(segment: Segment): Promise<Verdict> {
     const { sizeBytes } = segment;
     const chunks = Math.ceil(sizeBytes / this.#deps.options.sortedChunkBytes);
     let missingRows = sizeBytes / limits.sortedBytesPerGatheredBatchMax;
+    let missingBytes = sizeBytes * limits.sortedScatteredFractionMin;
     for (const share of await this.#sharesOf(segment)) {
       if (share.records < limits.sortedBatchesPerChunkMin || this.#expiresSoon(share, segment)) {
         continue;
@@ -124,11 +168,14 @@ export class SortPolicy {
         ownBytes * limits.sortedSpacingRatioMin <= spacing &&
         share.records >= limits.sortedBatchesPerChunkMin * chunks &&
         (steps === 0 || spacing * limits.sortedBatchesPerChunkMin <= sizeBytes / chunks);
-      if (isScattered) missingRows -= Math.max(rows.length, share.records / records);
-      if (missingRows <= 0) break;
+      if (!isScattered) continue;
+      missingRows -= Math.max(rows.length, share.records / records);
+      missingBytes -= share.bytes;
+      if (missingRows <= 0 && missingBytes <= 0) break;
     }
     if (!segment.isCold) this.#deps.segments.markIndexesUsed(segment);
-    return missingRows <= 0;
+    if (missingRows > 0) return "never";
+    return missingBytes > 0 ? "when-written" : "always";
   }
 
   /**
@@ -173,4 +220,9 @@ export class SortPolicy {
       (retentionBytes >= 0 && retentionBytes < limits.sortedLifetimeSegmentsMin * share.bytes)
     );
   }
+}
+
+async function areAllSorted(segments: readonly Segment[]): Promise<boolean> {
+  for (const each of segments) if ((await each.sortedFile()) === undefined) return false;
+  return true;
 }

@@ -48,7 +48,7 @@ export class Sorter {
     this.#startIndex = deps.segments.active.firstIndex;
   }
 
-  /** Whether a segment is worth sorting, but must wait for the feature level to be raised to `SORTED_LEVEL`. */
+  /** Whether a segment or a pack is worth sorting, but must wait for the feature level to be raised to `SORTED_LEVEL`. */
   get needsLevel(): boolean {
     return this.#hasFoundWork && !this.#hasLevel;
   }
@@ -137,7 +137,7 @@ export class Sorter {
     if (this.#hasFoundWork) return;
     for (const segment of [segments.active, ...this.#candidates().reverse()]) {
       if (this.#loop.signal.aborted) return;
-      if (!(await policy.isWorth(segment))) continue;
+      if (!(await policy.needsLevel(segment))) continue;
       this.#hasFoundWork = true;
       this.onLevelNeeded?.();
       return;
