@@ -160,7 +160,7 @@ export { clipped, decodeSkip, indexAfter, isSkip, skipBetween } from "./format/s
 export { copyEntries, copyEntry } from "./replace/copy-entry.ts";
 export { Coverage, type PartitionRange } from "./replace/coverage.ts";
 export { firstLiveOffset, liveRanges, type LogSpan } from "./replace/live-ranges.ts";
-export { Proof, ProofFailed, type Proven } from "./replace/proof.ts";
+export { alertFailedProof, Proof, ProofFailed, type Proven } from "./replace/proof.ts";
 export { liveEntries } from "./sparse/live-entries.ts";
 export type { SparseSnapshot } from "./sparse/sparse-snapshot.ts";
 export { type MergeCandidate, planMerges, resultBytesOf } from "./sparse/plan.ts";

@@ -7,7 +7,8 @@ import {
   systemClock,
   systemRandom,
 } from "#base";
-import type { Clock, Random } from "#base";
+import type { Clock, Observer, Random } from "#base";
+import { alertFailedProof } from "#storage/log";
 import * as limits from "../limits.ts";
 import type { Pack } from "../packs/pack.ts";
 import { keyOf } from "../packs/row.ts";
@@ -35,6 +36,8 @@ export interface CatalogPorts extends SpoolOptions {
    */
   readonly retry: Retry;
   readonly pageRowsMax?: number | undefined;
+  /** Receives the alert for a pack that could not be sorted. Commands need none, because their packs are not sorted. */
+  readonly observer?: Observer | undefined;
   /**
    * Whether tiered storage is enabled. If so, the writer may at any time mark the archive as the only copy of its
    * entries (`isOnlyCopy`). That can even happen between uploading a pack and adding it to the catalog, so
@@ -177,11 +180,14 @@ export class Catalog {
    * `update`, or after abandoning it.
    */
   async upload(pack: Pack): Promise<Row> {
-    const { store, retry, signal } = this.ports;
+    const { store, retry, signal, observer } = this.ports;
     const named = pack.named(pack.name ?? this.reserveName());
     const { key, row } = named;
     const wasReserved = this.#reserved.delete(row.serial);
     assert(wasReserved, "the name of a new pack is reserved");
+    if (pack.unprovenChunks > 0 && observer !== undefined) {
+      alertFailedProof(observer, "archive", { key, writer: "sort", chunks: pack.unprovenChunks });
+    }
     this.#uploads.add(key);
     try {
       await retry(() => putObject(store, named, signal));

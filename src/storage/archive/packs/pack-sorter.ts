@@ -26,6 +26,8 @@ export interface ChunkRange {
 /** The first of the two sorting passes. It splits the frames into chunks, and decides which chunks to sort. */
 export class PackSorter {
   readonly chunks: ChunkRange[] = [];
+  /** The number of chunks that stay unsorted because their sorted form failed verification. */
+  unprovenChunks = 0;
   readonly #chunkBytes: number;
   readonly #onStored: (bytes: Uint8Array) => void;
   readonly #section: Uint8Array[] = [];
@@ -83,7 +85,9 @@ export class PackSorter {
     // Sort the chunk only if its directory will fit into the `runs` section. The directory's size is not known yet, but
     // it is always smaller than the chunk, so use the chunk's size as an upper bound.
     const hasCapacity = this.#sectionBytes + CHUNK_ROW_BYTES + bytes.length < RUNS_BYTES_MAX - 4;
-    if (hasCapacity && sortInPlace(bytes) === "sorted") {
+    const result = hasCapacity ? sortInPlace(bytes) : "not-worth";
+    if (result === "unproven") this.unprovenChunks++;
+    if (result === "sorted") {
       const row = new Uint8Array(CHUNK_ROW_BYTES);
       putU32(row, 0, this.#position);
       putU64(row, 4, this.#fromIndex);

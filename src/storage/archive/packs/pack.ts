@@ -53,6 +53,8 @@ export interface Pack {
    * normal pack takes this value from its initial log state, and a sparse pack from its final log state.
    */
   readonly forgottenIndex: number;
+  /** See `PackSorter.unprovenChunks`. `Catalog.upload` raises the alert, because a worker thread has no observer. */
+  readonly unprovenChunks: number;
   /**
    * The epoch and serial number, if a worker thread has already written them into the pack's footer. The upload must
    * then pass this value to `named`.
@@ -325,7 +327,8 @@ export class PackBuilder {
       yield* storedFrames(frames(), sortedChunks);
       for (const section of lastSections) yield* inSteps(section);
     }
-    return prepared(facts, erased, sections, this.#md5);
+    const unprovenChunks = this.#sorter?.unprovenChunks ?? 0;
+    return { ...prepared(facts, erased, sections, this.#md5), unprovenChunks };
   }
 
   /** Like `finish`, but reads the frames from `spool`. The returned pack owns the spool, and closes it in `release`. */
@@ -420,7 +423,7 @@ function prepared(
     const md5 = sectionsMd5?.copy().update(end).digest();
     return { key: keyOf(row), row, body: { sizeBytes: objectBytes(row), md5, chunks } };
   };
-  return { ...erased, facts, named };
+  return { ...erased, facts, named, unprovenChunks: 0 };
 }
 
 /**

@@ -24,7 +24,7 @@ export interface BuildInput {
   readonly needsMd5: boolean;
 }
 
-export interface Built {
+export interface Built extends Pick<Pack, "unprovenChunks"> {
   readonly row: Row;
   readonly md5: Uint8Array | undefined;
   readonly inFiles: BodyInFiles;
@@ -63,13 +63,14 @@ export function packJob(newState: () => SideState): PackJob {
         for (const entry of frames.entries) state?.apply(entry);
         if (isEncoded(frames)) freeChunk(frames.bytes);
       });
-      const { row, body } = (await builder.finish(0, () => [])).named(name);
+      const { named, unprovenChunks } = await builder.finish(0, () => []);
+      const { row, body } = named(name);
       const rest = await allOf(body);
       const { side } = row.sectionBytes;
       const before = rest.subarray(0, side);
       const after = rest.subarray(side);
       const inFiles = { ...read, before, after, sortedChunks: builder.sortedChunks };
-      return { row, md5: body.md5, inFiles, stateAfter: state?.marker() };
+      return { row, md5: body.md5, inFiles, unprovenChunks, stateAfter: state?.marker() };
     },
   };
 }
@@ -97,7 +98,7 @@ export const tailJob: Job<BuildInput & Pick<RowFacts, "before" | "featureLevel">
     const whole = { sizeBytes: body.sizeBytes, chunks: () => [...frames, after] };
     const md5 = needsMd5 ? await md5Of(whole, signal) : undefined;
     const inFiles = { ...read, before: new Uint8Array(0), after, sortedChunks: [] };
-    return { row, md5, inFiles, frames };
+    return { row, md5, inFiles, unprovenChunks: 0, frames };
   },
 };
 
@@ -200,7 +201,7 @@ async function* framesOf(
  * thread has to read the object's body.
  */
 export function packOf(
-  { row, md5, inFiles }: Built,
+  { row, md5, inFiles, unprovenChunks }: Built,
   frames: ObjectBody["chunks"],
   earlier: Pick<Pack, "earlierErasures" | "forgottenIndex">,
 ): Pack {
@@ -213,7 +214,7 @@ export function packOf(
     assert(name.epoch === row.epoch && name.serial === row.serial, "the object keeps its name");
     return { key: keyOf(row), row, body: { sizeBytes: objectBytes(row), md5, chunks }, inFiles };
   };
-  return { ...earlier, erasures: [], facts: row, name: row, named };
+  return { ...earlier, erasures: [], facts: row, name: row, named, unprovenChunks };
 }
 
 /**

@@ -409,8 +409,9 @@ export class ArchiveWriter implements AsyncDisposable {
       this.#problems.has("packs") ? step() : ports.retry(step);
     const tiers = this.#options.beginsTiering !== undefined;
     const { spoolDirectories } = this.#options;
+    const { pageRowsMax } = this.#limits;
     return claim(
-      { ...ports, retry, tiers, spoolDirectories, pageRowsMax: this.#limits.pageRowsMax },
+      { ...ports, retry, tiers, spoolDirectories, pageRowsMax, observer: this.#observer },
       this.#request(owner),
     );
   }

@@ -212,13 +212,9 @@ export class CommittedEntries {
         ? { ...start, index: row.index, offset: row.baseOffset, term: row.term }
         : start;
       const position = isInside ? row.position : 0;
-      return {
-        path: segment.path("log"),
-        salt: Uint8Array.from(head.salt),
-        sizeBytes,
-        position,
-        cursor,
-      };
+      const place = { position, cursor, sizeBytes };
+      const salt = Uint8Array.from(head.salt);
+      return { path: segment.path("log"), salt, start, endIndex: segment.end.index, place };
     });
     const result = await read({ fromIndex, toIndex, files });
     return unchanged.holds() ? result : undefined;

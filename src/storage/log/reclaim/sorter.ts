@@ -120,8 +120,9 @@ export class Sorter {
   }
 
   /**
-   * Whether to postpone a sort until the segment is uploaded. Replacing the file would make the archive's writer
-   * discard the pack that it is building.
+   * Whether to postpone a sort until the segment is uploaded. A pack is cheaper to build from the plain file, and a
+   * sort during the build makes the event loop repeat it. The wait can be limited, because an upload that has begun
+   * continues in the sorted file (see `readInFiles`).
    */
   #awaitsUpload(segment: Segment): boolean {
     const { hold, options } = this.#deps;
