@@ -328,6 +328,48 @@ describe("damage (A14 to A16)", () => {
     assert.deepEqual(await cluster.readAll(lost), values.slice(25));
   });
 
+  for (const [shape, rangeCount] of [
+    ["one range", 1],
+    ["two ranges", 2],
+  ] as const) {
+    test(`${shape} around the log's start: the needed entries are repaired, although the others have deleted the rest`, async () => {
+      await using cluster = await Cluster.start();
+      const leader = await cluster.leader();
+      const follower = cluster.servers.find((each) => each !== leader) as Server;
+      // A replica that receives many entries at once has fewer fences, and other segment boundaries.
+      cluster.isolate(follower.id);
+      const values = await fill(cluster, leader, 0, 5);
+      cluster.heal();
+      await cluster.caughtUp(leader);
+      values.push(...(await fill(cluster, leader, 5, 40)));
+      await cluster.wait(leader.running.retention.removeBefore(DEFAULT_TARGET, 25));
+      await cluster.caughtUp(leader);
+      const startIndex = leader.opened.control.logStart.index;
+      const peers = cluster.servers.filter((each) => each !== follower);
+      await cluster.until(() =>
+        peers.every(({ opened }) => opened.entries.firstIndex === startIndex),
+      );
+      const path = `${DIRECTORY}/${(await segmentsOf(follower))[0]}`;
+      const { medium } = follower.disk;
+      const { length } = medium.bytes(path);
+      if (rangeCount === 1) loseFrom(follower, path, 0, length);
+      else for (const at of [100, length - 100]) medium.flipBit(path, 8 * at);
+      const [found = []] = (await follower.opened.repairs.verify()).values();
+      assert.equal(found.length, rangeCount);
+      assert.ok(found.some(({ fromIndex }) => fromIndex < startIndex));
+      assert.equal(follower.opened.repairs.damage.length, 1);
+
+      await cluster.until(() => follower.opened.repairs.damage.length === 0);
+      const { hiddenDamage } = follower.opened.repairs;
+      assert.equal(hiddenDamage.length, 1);
+      assert.deepEqual(await cluster.readAll(follower), values.slice(25));
+      await cluster.restart(follower);
+      await cluster.caughtUp(leader);
+      assert.deepEqual([...(await follower.opened.repairs.verify()).values()], [hiddenDamage]);
+      assert.deepEqual(await cluster.readAll(follower), values.slice(25));
+    });
+  }
+
   test("in the active segment on a full disk: the replica waits for space, then continues", async () => {
     await using cluster = await Cluster.start();
     const leader = await cluster.leader();

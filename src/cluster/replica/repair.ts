@@ -40,7 +40,8 @@
  * replica does then depends on the damaged segment:
  *
  * - The segment is sealed and applied: the replica stores the skip entries in place of the damaged ones. Entries that
- *   the source has deleted are deleted here too when the log start next advances.
+ *   the source has deleted are below the log start, so no client reads them. They stay damaged until their segment is
+ *   deleted, and the entries after them are repaired.
  * - The segment is active, and the log's state includes the damaged entries: the replica seals the segment, which lets
  *   appends continue, and then proceeds as above.
  * - The damaged entries are not applied, or the log's state was built without them: the replica _gives up_, which means
@@ -326,13 +327,14 @@ export class Repair {
   }
 
   /**
-   * Throws `DATA_LOSS` unless the source can supply the first damaged entry. A repair copies the segment's intact bytes
+   * Throws `DATA_LOSS` unless the source can supply the first needed entry. A repair copies the segment's intact bytes
    * before it fetches anything, so without this check, each attempt could copy most of a segment only to fail.
    */
   async #checkSourceHas(range: DamagedRange, source: EntrySource): Promise<void> {
-    const { fromIndex } = range;
+    const { repairs } = this.#deps.log;
+    const fromIndex = repairs.firstNeededIndexOf(range);
     const [first] = await source(fromIndex, fromIndex);
-    const takesSkips = this.#deps.log.repairs.awaitedForSkips(range) === "nothing";
+    const takesSkips = repairs.awaitedForSkips(range) === "nothing";
     if (first !== undefined && (takesSkips || !isSkip(first))) return;
     throw new ProglogError(
       "DATA_LOSS",

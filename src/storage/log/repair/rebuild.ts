@@ -22,6 +22,8 @@ export interface RebuildOptions extends Pick<ReplacementSetup, "options" | "owne
   readonly source: EntrySource;
   /** The copy ends before the first damaged entry above this index. */
   readonly keepIndex: number;
+  /** Damaged entries below this index stay damaged if the source has deleted them. */
+  readonly neededIndex: number;
   /** If set, the entries that `source` returns are appended to this array for the caller. */
   readonly kept?: Entry[] | undefined;
   /**
@@ -177,7 +179,13 @@ export class Rebuild {
     while (cursor.index <= last) {
       const entries = await source(cursor.index, last);
       if (entries.length === 0) {
-        throw lost(this.#segment, "no other server has the missing entries");
+        const resumed = await cursorAfterDeleted(cursor, end, options);
+        if (resumed === undefined) {
+          throw lost(this.#segment, "no other server has the missing entries");
+        }
+        await endSkip();
+        await this.#file.omit(cursor, resumed);
+        cursor = resumed;
       }
       for (const received of entries) {
         if (isSkip(received) && !takesSkips) {
@@ -245,6 +253,22 @@ function readingAhead({ source, keepIndex }: RebuildOptions, gaps: readonly Gap[
 function ifLost(error: unknown): readonly Entry[] {
   if (!hasCode(error, "DATA_LOSS")) throw error;
   return [];
+}
+
+/**
+ * Where the copy of a gap that ends at `end` continues if the source lacks the entry at `cursor`. Undefined if that
+ * entry is needed. The result keeps the term of `cursor`, which is a lower bound.
+ */
+async function cursorAfterDeleted(
+  cursor: Cursor,
+  end: Cursor,
+  { source, neededIndex }: RebuildOptions,
+): Promise<Cursor | undefined> {
+  if (cursor.index >= neededIndex) return undefined;
+  if (end.index <= neededIndex) return { ...cursor, index: end.index, offset: end.offset };
+  const [first] = await source(neededIndex, neededIndex);
+  const fits = first !== undefined && first.index > cursor.index && first.index <= neededIndex;
+  return fits ? { ...cursor, index: first.index, offset: first.baseOffset } : undefined;
 }
 
 /**

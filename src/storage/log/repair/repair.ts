@@ -31,6 +31,9 @@
  *   has merged that range. They are accepted for a sealed segment that is already applied, because the next `.side`
  *   file stores the resulting state. That file is first marked as following a sparse segment, so that recovery never
  *   replays the segment (`sparse/merge.ts`). For other segments, `cluster/replica/repair.ts` decides what to do.
+ * - **A needed entry never waits for a deleted one.** Segment boundaries differ between replicas, so all others may
+ *   have deleted the entries that this log still has below its start. If the source lacks them, they stay damaged
+ *   (`hiddenDamage`), and the rest of the segment is repaired.
  * - **The repair owns the segment** (`segment/owners.ts`). So it never installs a copy that would bring truncated
  *   entries back or undo a rewrite, and its rename never creates a file for a segment that retention has deleted.
  * - **State that was computed without the lost entries is never persisted** while other replicas can supply them
@@ -190,6 +193,20 @@ export class LogRepair {
   }
 
   /**
+   * The first entry of a target that a source must have. That is the log start if it lies inside the range, unless the
+   * segment may still be replayed.
+   */
+  firstNeededIndexOf(range: DamagedRange): number {
+    return Math.max(range.fromIndex, this.#neededIndexFor(range));
+  }
+
+  /** A repair of `hiddenDamage` needs every entry, or it would achieve nothing. */
+  #neededIndexFor(range: DamagedRange): number {
+    const { index } = this.#deps.start;
+    return range.toIndex >= index && this.awaitedForSkips(range) === "nothing" ? index : 0;
+  }
+
+  /**
    * Seals the active segment, provided that its entries were applied before they were damaged. The next `.side` file
    * then stores their effects, so they never need to be replayed.
    */
@@ -300,6 +317,7 @@ export class LogRepair {
       ...common,
       // Never truncate a sealed segment, because that would leave a gap before the next segment.
       keepIndex: sealed ? Number.MAX_SAFE_INTEGER : keepIndex,
+      neededIndex: this.#neededIndexFor(first),
       removed: dropsRemoved ? skippableFor(this.#deps) : undefined,
       // Keep the received entries in memory only if they are needed to complete the committed topic table. They are not
       // needed if the segment is already applied (`takesSkips`). Keeping them could then use a lot of memory, because

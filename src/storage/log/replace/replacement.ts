@@ -3,6 +3,7 @@ import type { Entry, Job, JobRunner } from "#base";
 import { BACKGROUND_FLOW, CATCH_UP_FLOW, type IoFlow } from "#threads";
 import { atomically } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
+import type { DamagedRange } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { Chunks, type ChunkToScan, scanChunk, type ScannedChunk } from "../segment/chunks.ts";
@@ -28,6 +29,12 @@ import { alertFailedProof, type Expected, Proof, ProofFailed, type Proven } from
 export type ProvenFile = Proven<CheckedFile>;
 
 type ReadBack = NewFile & { readonly result: ScanResult };
+
+/** Entries that a file omits on purpose, and the cursor after them. */
+interface Hole {
+  readonly range: DamagedRange;
+  readonly after: Cursor;
+}
 
 interface CheckedFile extends ReadBack {
   /** Renames the new file over the segment's current file. Resolves once the replacement is durable. */
@@ -90,6 +97,7 @@ export class Replacement {
   readonly #setup: ReplacementSetup;
   readonly #file: DiskFile;
   readonly #sorting: SortingWriter | undefined;
+  readonly #holes: Hole[] = [];
   #isOpen = true;
   #writtenBytes = 0;
   /** The part of `#writtenBytes` that is in the file, and no longer buffered in `#sorting`. */
@@ -182,6 +190,19 @@ export class Replacement {
   }
 
   /**
+   * Omits the entries between two cursors, which must be below the log start. A fence names them, so scans report them
+   * as damage.
+   */
+  async omit(before: Cursor, after: Cursor): Promise<void> {
+    await this.writeFences(before);
+    const position = this.#writtenBytes;
+    const indexes = { fromIndex: before.index, toIndex: after.index - 1 };
+    const offsets = { fromOffset: before.offset, toOffset: after.offset };
+    this.#holes.push({ range: { ...indexes, ...offsets, position, endPosition: position }, after });
+    await this.writeFences(after);
+  }
+
+  /**
    * Fsyncs the file, reads it back, and verifies its content. Returns undefined if the file is damaged or does not end
    * at `end`. Throws `ProofFailed` if a live record is missing. If the writer had read that record and dropped it, also
    * logs an alert.
@@ -234,15 +255,20 @@ export class Replacement {
           : await SortedFile.open(stored, { sizeBytes, salt: head.salt }, options.chunkCache);
       const file = sorted?.restored(stored) ?? stored;
       const chunks = new Chunks(pace.jobs);
+      const holes = [...this.#holes];
       let result: ScanResult | undefined;
       while (result?.isDone !== true) {
         const position = result?.endPosition ?? 0;
-        const at = { sizeBytes, salt: head.salt, position, cursor: result?.cursor ?? start };
+        const hole = holes[0]?.range.position === position ? holes.shift() : undefined;
+        const cursor = hole?.after ?? result?.cursor ?? start;
+        const endPosition = holes[0]?.range.position ?? sizeBytes;
+        const at = { sizeBytes: endPosition, salt: head.salt, position, cursor };
         await chunks.load(file, at, pace.stepBytes());
         const before = indexes.endAt(position);
         const read = await chunks.run(indexChunk, (bytes) => ({ bytes, start: at, before }));
         result = read.result;
         if (result === undefined) return undefined;
+        if (holes.length > 0) result = { ...result, isDone: false };
         await indexes.addRows(read.rows);
         await found.addRows(read.coverage);
         await pace.pause(result.endPosition - position, 0);
@@ -250,7 +276,9 @@ export class Replacement {
       const { cursor } = result;
       const isWhole =
         cursor.index === end.index && cursor.offset === end.offset && cursor.term === end.term;
-      return isWhole ? { sizeBytes, indexes, sorted, result } : undefined;
+      const damage = this.#holes.map(({ range }) => range);
+      indexes.noteDamage(damage);
+      return isWhole ? { sizeBytes, indexes, sorted, damage, result } : undefined;
     } finally {
       await stored.close();
     }

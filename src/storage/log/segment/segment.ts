@@ -39,6 +39,8 @@ export interface NewFile {
   readonly sizeBytes: number;
   readonly indexes: Indexes;
   readonly sorted: SortedFile | undefined;
+  /** See `Replacement.omit`. */
+  readonly damage?: readonly DamagedRange[];
 }
 
 /**
@@ -306,7 +308,7 @@ export class Segment {
       await renameTo(this.path("log"));
       await this.#syncDirectory();
       this.useFile(file);
-      this.#damage = [];
+      this.#damage = file.damage ?? [];
       this.cold = this.kept = undefined;
       this.needsFile = this.hasSparsePack = false;
     });
