@@ -25,6 +25,7 @@ const CELL_MS_MAX = 600_000;
 const START_MS = 5_000;
 const SIDE_HEAD_BYTES = 144;
 const FENCE_BYTES = 64;
+const BLOCK_BYTES = 4_096;
 const DIRECTORY_BYTES_AT = FENCE_BYTES + 12;
 const DIRECTORY_AT = FENCE_BYTES + 32;
 const COLD_FILE = "cold.list";
@@ -43,12 +44,18 @@ export type Harm =
   | "a flipped bit in a range fence"
   | "a flipped bit in a directory"
   | "a flipped bit in a skeleton"
+  | "a zeroed first block"
+  | "a zeroed block in a run"
   | "truncated"
+  | "cut inside a run"
+  | "its last fence cut off"
   | "missing";
 
 const DAMAGED_TOPICS: Partial<Record<Harm, string>> = {
   "a flipped bit in a deleted record": DELETED,
   "a flipped bit in a run": INTERLEAVED[0],
+  "a zeroed block in a run": INTERLEAVED[0],
+  "cut inside a run": INTERLEAVED[1],
 };
 
 /** The damaged byte, unless it is in a record or in the middle of the file. A sorted file has one chunk. */
@@ -57,7 +64,10 @@ const POSITIONS: Partial<Record<Harm, (file: Buffer) => number>> = {
   "a flipped bit in a range fence": () => FENCE_BYTES / 4,
   "a flipped bit in a directory": () => DIRECTORY_AT,
   "a flipped bit in a skeleton": (file) => DIRECTORY_AT + file.readUInt32LE(DIRECTORY_BYTES_AT),
+  "a zeroed first block": () => DIRECTORY_AT,
+  "its last fence cut off": (file) => file.length - FENCE_BYTES,
 };
+const TRUNCATIONS: readonly Harm[] = ["truncated", "cut inside a run", "its last fence cut off"];
 
 export interface Damage {
   readonly place: Place;
@@ -163,7 +173,9 @@ export class Cell {
     }
     assert.ok(position > 0, `${path} has no ${value}`);
     if (harm === "missing") disk.medium.remove(path);
-    else if (harm === "truncated") disk.medium.resize(path, position);
+    else if (TRUNCATIONS.includes(harm)) disk.medium.resize(path, position);
+    else if (harm.startsWith("a zeroed"))
+      disk.medium.zeroBlock(path, Math.floor(position / BLOCK_BYTES));
     else disk.medium.flipBit(path, 8 * position);
     const left = Buffer.from(this.#site.first.files.get(name) ?? []);
     assert.ok(!left.equals(intact), `${path} has not changed`);

@@ -6,16 +6,21 @@ import type { Shape } from "./site.ts";
 
 const HARMS: readonly Harm[] = ["a flipped bit", "truncated", "missing"];
 const SIDE_HARMS: readonly Harm[] = ["a flipped bit in its head", ...HARMS];
-/** In a sorted file, these cost at most one entry. The others can cost a chunk, so their cells have another copy. */
+/** In a sorted file, these cost at most one entry. */
 const CONTAINED_HARMS: readonly Harm[] = [
   "a flipped bit",
   "a flipped bit in a run",
   "a flipped bit in a range fence",
-];
-const CHUNK_HARMS: readonly Harm[] = [
   "a flipped bit in a directory",
   "a flipped bit in a skeleton",
+  "its last fence cut off",
+];
+/** These cost many entries, so their cells have another copy. `test/log/damaged-layouts` has them without one. */
+const WIDE_HARMS: readonly Harm[] = [
+  "a zeroed first block",
+  "a zeroed block in a run",
   "truncated",
+  "cut inside a run",
 ];
 const INDEXES = ["index", "time", "parts"] as const;
 
@@ -95,10 +100,18 @@ describeCells({ servers: 1, isTiered: false, isSorted: true }, [
   ...cross(["parts"], ["plain"], ["a flipped bit"]),
 ]);
 describeCells({ servers: 3, isTiered: false, isSorted: true }, [
-  ...cross(["log"], ["plain"], [...CONTAINED_HARMS, ...CHUNK_HARMS]),
-  ...cross(["log"], ["sparse"], ["a flipped bit in a run", "a flipped bit in a skeleton"]),
+  ...cross(["log"], ["plain"], [...CONTAINED_HARMS, ...WIDE_HARMS]),
+  ...cross(
+    ["log"],
+    ["sparse"],
+    ["a flipped bit in a run", "a flipped bit in a skeleton", "cut inside a run"],
+  ),
 ]);
 describeCells({ servers: 1, isTiered: true, isSorted: true }, [
-  ...cross(["log"], ["last closed"], ["a flipped bit in a run", ...CHUNK_HARMS]),
+  ...cross(
+    ["log"],
+    ["last closed"],
+    ["a flipped bit in a run", "a flipped bit in a skeleton", ...WIDE_HARMS],
+  ),
   ...cross(["parts"], ["plain"], ["a flipped bit"]),
 ]);

@@ -153,9 +153,11 @@ export class Sorter {
   #isCandidate(segment: Segment, isHurried = this.#loop.isHurried): boolean {
     const { policy, owners, appender, awaitsRewrite } = this.#deps;
     const { isCold, isSorted, end } = segment;
+    // After a restart, only the file can show whether it is sorted and flawed.
+    const mayBeFlawed = segment.hasFlawedLayout || (!segment.hasKnownLayout && this.#hasLevel);
     return (
       !isCold &&
-      (segment.hasFlawedLayout || (!isSorted && policy.mayBeWorth(segment))) &&
+      (mayBeFlawed || (!isSorted && policy.mayBeWorth(segment))) &&
       end.index > appender.control.logStart.index &&
       this.#isCommitted(end.index) &&
       lossesIn(segment).length === 0 &&

@@ -17,6 +17,7 @@ import type { Side } from "../format/side-file.ts";
 import type { SyncedMark } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { isShared, lossesIn, rewriteFences } from "../segment/damage.ts";
+import { loadParts } from "../segment/indexed-starts.ts";
 import { indexedBytesOf, Indexes, OffsetIndex } from "../segment/indexes.ts";
 import { PartsIndex } from "../segment/parts-index.ts";
 import type { ScanResult } from "../segment/scan.ts";
@@ -159,8 +160,11 @@ async function openClean(
   if (side?.firstIndex !== mark.index + 1 || side.nextOffset !== mark.nextOffset) return undefined;
   const index = await readReplaceable(disk, segmentPath(directory, link.firstIndex, "index"));
   const time = await readReplaceable(disk, segmentPath(directory, link.firstIndex, "time"));
+  const partsPath = segmentPath(directory, link.firstIndex, "parts");
   const parts =
-    side.featureLevel < TOPICS_LEVEL ? new PartsIndex() : await loadParts(options, link);
+    side.featureLevel < TOPICS_LEVEL
+      ? new PartsIndex()
+      : await loadParts(disk, partsPath, link.fileBytes);
   if (parts === undefined) return undefined;
   const indexes = Indexes.decode({ index, time, parts }, link.head.previousTerm, link.fileBytes);
   if (indexes === undefined) return undefined;
@@ -178,19 +182,6 @@ async function openClean(
     damage: [],
     clean: true,
   };
-}
-
-async function loadParts(
-  { disk, directory }: ResolvedLogOptions,
-  { firstIndex, fileBytes }: ChainLink,
-): Promise<PartsIndex | undefined> {
-  try {
-    const file = await disk.open(segmentPath(directory, firstIndex, "parts"), "read");
-    return await PartsIndex.load(file, fileBytes).finally(() => file.close());
-  } catch {
-    // Returning undefined makes the caller fall back to scanning the segment.
-    return undefined;
-  }
 }
 
 /** Scans the whole active segment and makes its valid part durable. */

@@ -87,10 +87,12 @@ export async function rewriteFences(
   damage: readonly DamagedRange[],
   salt: Uint8Array,
 ): Promise<void> {
-  for (const { fence, position } of damage) {
+  for (const { fence, position, endPosition } of damage) {
     if (fence === undefined) continue;
-    const bytes = new Uint8Array(FENCE_BYTES);
-    writeFence(bytes, 0, fence, salt);
+    const bytes = new Uint8Array(endPosition - position);
+    for (let at = 0; at + FENCE_BYTES <= bytes.length; at += FENCE_BYTES) {
+      writeFence(bytes, at, fence, salt);
+    }
     await file.write(bytes, position);
   }
 }

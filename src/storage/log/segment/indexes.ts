@@ -129,6 +129,11 @@ export class Indexes {
     if (entry.type === ENTRY_TYPE.records) this.times.add(entry.appendedAt, baseOffset);
   }
 
+  /** Gives the next entry a row, because it follows damage. Later scans resume there (`indexedStarts`). */
+  noteGap(): void {
+    this.#lastPosition = Number.NEGATIVE_INFINITY;
+  }
+
   /** Records the damaged ranges that were skipped while scanning the segment to build these indexes. */
   noteDamage(damage: readonly DamagedRange[]): void {
     this.#gaps = damage.filter(({ fromIndex, toIndex }) => fromIndex <= toIndex);

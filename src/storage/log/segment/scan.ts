@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { ENTRY_TYPE } from "#base";
+import { ENTRY_TYPE, firstIndexWhere } from "#base";
 import type { Entry } from "#base";
 import { FileWindow } from "../disk/file-window.ts";
 import type { Allocate, Hole } from "../disk/file-window.ts";
@@ -67,6 +67,8 @@ export interface ScanOptions {
    * Entries whose records were removed can be packed into one frame, and then share the same `position`.
    */
   readonly onEntry?: (entry: Entry, position: number) => unknown;
+  /** Returns the positions at which indexes locate frames, in order. Called only if there is damage. */
+  readonly indexedStarts?: () => Promise<Float64Array>;
   readonly onDamage?: (range: DamagedRange) => void;
   /** Called before more of the file is loaded. Return `true` to stop the scan. */
   readonly enough?: () => boolean;
@@ -109,15 +111,16 @@ export interface ScanResult {
  * are reported as damaged. Without such a fence, and unless `durable` shows otherwise, the remaining bytes are an
  * incomplete write.
  *
- * The frames between the invalid one and that fence are kept only if they begin where the invalid
- * one claims to end, and lead exactly to the fence.
- *
- * A sorted chunk needs no fence, because it stores where its frames begin. One bad block there damages many scattered
- * entries, so losing everything up to the next fence each time would cost much of the chunk.
+ * Frames between the invalid one and that fence are kept in two cases. Either they begin where the invalid one claims to
+ * end, and lead exactly to the fence. Or the server has stored their position, in an index or in a sorted chunk. One bad
+ * block in a chunk damages many scattered entries, so resuming only at fences would cost much of the chunk.
  */
 export async function scanSegment(options: ScanOptions): Promise<ScanResult> {
   return new Scan(options).run();
 }
+
+/** The last entry before a frame, as a fence would describe it. */
+type EntryBefore = Omit<Fence, "commitIndex">;
 
 class Scan {
   readonly #options: ScanOptions;
@@ -129,6 +132,7 @@ class Scan {
   #lastFencePosition = 0;
   #commitIndex = 0;
   #stopped = false;
+  #indexedStarts: Float64Array | undefined;
   /**
    * Entries whose records were removed can be stored packed. `#unpackedBytes` is how many bytes of such entries the
    * scan has unpacked since it last yielded to the event loop. `#unpackedBefore` is the total before that yield.
@@ -155,8 +159,7 @@ class Scan {
         this.#stopped ||= this.#position + unpacked >= until || (this.#options.enough?.() ?? false);
         if (this.#unpackedBytes >= limits.emptiedRunBytesMax) await this.#letOthersRun();
       } else if (!(await this.#skipDamage())) {
-        const { durable } = this.#options;
-        if (durable === undefined || !(await this.#loseOneFrame(durable, sizeBytes))) break;
+        break;
       }
     }
     const { lastHole } = this.#window;
@@ -247,7 +250,7 @@ class Scan {
   }
 
   /** Reports the entries between the cursor and `fence` as damaged, and resumes the scan at `endPosition`. */
-  #lose(fence: Omit<Fence, "commitIndex">, endPosition: number): void {
+  #lose(fence: EntryBefore, endPosition: number): void {
     this.#report({
       fromIndex: this.#cursor.index,
       toIndex: fence.index + fence.unsynced,
@@ -273,32 +276,49 @@ class Scan {
   /** Reports the invalid frame at the current position, and returns whether the scan can continue after it. */
   async #skipDamage(): Promise<boolean> {
     if (await this.#skipDamagedFence()) return true;
-    return (await this.#resumeInChunk()) || this.#resynchronise();
+    if (await this.#resynchronise()) return true;
+    const { durable, sizeBytes } = this.#options;
+    return durable !== undefined && this.#loseLessThanAll(durable, sizeBytes);
   }
 
-  /** Continues at the next intact frame whose position a sorted chunk has stored. Returns false if there is none. */
-  async #resumeInChunk(): Promise<boolean> {
-    const { file, durable, signal } = this.#options;
-    if (file.frameStartsAfter === undefined || durable === undefined) return false;
-    for await (const position of file.frameStartsAfter(this.#position)) {
-      signal?.throwIfAborted();
-      const before = await this.#endBefore(position, durable.index);
-      if (before === undefined) continue;
-      if (before.index >= this.#cursor.index) this.#lose(before, position);
-      else this.#loseFences(position);
-      return true;
+  /** Tries to keep some of the frames between the invalid one and `endPosition`, where the entry `last` ends. */
+  async #loseLessThanAll(
+    last: Pick<Fence, "index" | "nextOffset">,
+    endPosition: number,
+  ): Promise<boolean> {
+    if (await this.#loseOneFrame(last, endPosition)) return true;
+    return this.#loseUpToKnownFrame(last.index, endPosition);
+  }
+
+  /**
+   * Tries to end the damage before `endPosition`, at the first intact frame that a sorted chunk or an index locates.
+   * `lastIndex` is the last entry before `endPosition`. Returns whether it succeeded.
+   */
+  async #loseUpToKnownFrame(lastIndex: number, endPosition: number): Promise<boolean> {
+    const { file, indexedStarts, signal } = this.#options;
+    if (lastIndex < this.#cursor.index) return false;
+    const indexed = (this.#indexedStarts ??= (await indexedStarts?.()) ?? new Float64Array(0));
+    const first = firstIndexWhere(indexed.length, (at) => (indexed[at] as number) > this.#position);
+    let found: { readonly position: number; readonly before: EntryBefore } | undefined;
+    for (const starts of [file.frameStartsAfter?.(this.#position) ?? [], indexed.subarray(first)]) {
+      for await (const position of starts) {
+        signal?.throwIfAborted();
+        if (position >= (found?.position ?? endPosition)) break;
+        const before = await this.#entryBefore(position, lastIndex);
+        if (before !== undefined) found = { position, before };
+      }
     }
-    return false;
+    if (found === undefined) return false;
+    if (found.before.index >= this.#cursor.index) this.#lose(found.before, found.position);
+    else this.#loseFences(found.position);
+    return true;
   }
 
   /**
    * Describes the entry that precedes the frame at `position`. Returns undefined unless that frame is intact and lies
    * between the cursor and the end of the entry `lastIndex`.
    */
-  async #endBefore(
-    position: number,
-    lastIndex: number,
-  ): Promise<Omit<Fence, "commitIndex"> | undefined> {
+  async #entryBefore(position: number, lastIndex: number): Promise<EntryBefore | undefined> {
     const window = this.#window;
     if (!(await window.load(position, ENTRY_HEADER_BYTES))) return undefined;
     // Check the index first. If no frame begins here, the length field can claim megabytes, which are slow to verify.
@@ -311,6 +331,10 @@ class Scan {
     const { baseOffset: nextOffset } = readFrame(window.bytes, at, total);
     const { term, appendedAt } = this.#cursor;
     if (index < this.#cursor.index) return undefined;
+    // If no entry is missing, only fences can lie in between.
+    if (index === this.#cursor.index && (position - this.#position) % FENCE_BYTES !== 0) {
+      return undefined;
+    }
     return { index: index - 1, unsynced: 0, nextOffset, term, appendedAt };
   }
 
@@ -375,7 +399,7 @@ class Scan {
       if (this.#provesDamage(begin)) {
         const fence = readFence(this.#window.bytes, begin);
         const last = { index: fence.index + fence.unsynced, nextOffset: fence.nextOffset };
-        if (!(await this.#loseOneFrame(last, fencePosition))) this.#lose(fence, fencePosition);
+        if (!(await this.#loseLessThanAll(last, fencePosition))) this.#lose(fence, fencePosition);
         return true;
       }
       from = fencePosition + 1;
@@ -385,8 +409,7 @@ class Scan {
 
   /**
    * Tries to limit the reported damage to the invalid frame at the current position. This requires consecutive intact
-   * frames from its end to `endPosition`, ending with the entry `last`. The entries before and after the invalid frame
-   * must also have the same term, or the lost entries' term would be unknown. Returns whether it succeeded.
+   * frames from its end to `endPosition`, ending with the entry `last`. Returns whether it succeeded.
    */
   async #loseOneFrame(
     last: Pick<Fence, "index" | "nextOffset">,
@@ -417,7 +440,8 @@ class Scan {
       position += total;
     }
     const { index, offset, term, appendedAt } = this.#cursor;
-    if (next?.term !== term || next.index <= index || next.offset < offset) return false;
+    if (next === undefined || next.term < term) return false;
+    if (next.index <= index || next.offset < offset) return false;
     if (cursor?.index !== last.index + 1 || cursor.offset !== last.nextOffset) return false;
     const lost = { index: next.index - 1, unsynced: 0, nextOffset: next.offset, term, appendedAt };
     this.#lose(lost, nextPosition);

@@ -14,6 +14,7 @@ import type { FramesFile, SortedFile } from "../sorted/sorted-file.ts";
 import { topicsIn } from "../topics/log-state.ts";
 import { flagsOfTable, type TopicRow } from "../topics/table-layout.ts";
 import type { AbortedRanges } from "./aborted-ranges.ts";
+import { indexedStarts } from "./indexed-starts.ts";
 import { Indexes, writeChunks } from "./indexes.ts";
 import { KeptFile } from "./kept-file.ts";
 import { KnownLayout } from "./known-layout.ts";
@@ -136,7 +137,11 @@ export class Segment {
     return this.#layout.sorted;
   }
 
-  /** Whether the segment's sorted file has damage that requires sorting it again. See `SortedFile.isFlawed`. */
+  get hasKnownLayout(): boolean {
+    return this.#layout.isKnown;
+  }
+
+  /** Whether the segment's sorted file must be sorted again. See `SortedFile.isFlawed`. */
   get hasFlawedLayout(): boolean {
     return this.#layout.sorted?.isFlawed === true;
   }
@@ -387,6 +392,7 @@ export class Segment {
         position,
         cursor,
         onEntry: (entry, at) => indexes.note(entry, at),
+        onDamage: () => indexes.noteGap(),
       });
       damage.push(...result.damage);
       position = result.endPosition;
@@ -415,6 +421,7 @@ export class Segment {
           position: 0,
           cursor: this.start,
           durable: { index: end.index - 1, term: end.term, nextOffset: end.offset },
+          indexedStarts: () => indexedStarts(this.#disk, this),
           ...options,
         }),
       flow,

@@ -15,6 +15,8 @@ import { encodeParts } from "../format/topic-entry.ts";
 import { ChunkCache } from "./chunk-cache.ts";
 import { CHUNK_HEAD_BYTES, decodeDirectory, isIntactRun, literalsStart } from "./chunk-format.ts";
 import { piecesStart, readChunkHead, RunCursor } from "./chunk-format.ts";
+import { CHUNK_TRAILER_BYTES, copySliceOf, correctedHead } from "./chunk-metadata.ts";
+import { mendMetadata, readChunkTrailer, saltChunk } from "./chunk-metadata.ts";
 import { provesChunk } from "./chunk-proof.ts";
 import { ChunkStream } from "./chunk-stream.ts";
 import { RestoredFrames } from "./restored-frames.ts";
@@ -185,6 +187,88 @@ describe("a sorted chunk of random entries", () => {
       assert.equal(restoreChunk(changedAt(below(random, literalsStart(head)))), undefined);
     }),
   );
+});
+
+describe("the metadata of a sorted chunk", () => {
+  function mended(chunk: Buffer, damaged: Buffer): Buffer | undefined {
+    const { head } = partsOf(chunk);
+    const { from, to } = copySliceOf(head);
+    mendMetadata(head, damaged, damaged.subarray(from, to));
+    return restoreChunk(damaged);
+  }
+
+  test(
+    "is restored from its copy, which the proof checks",
+    forEachSeed((random, { frames }, chunk) => {
+      const { head } = partsOf(chunk);
+      const damaged = Buffer.from(chunk).fill(0, CHUNK_HEAD_BYTES, literalsStart(head));
+      assert.ok(mended(chunk, damaged)?.equals(frames));
+      const { from, to } = copySliceOf(head);
+      const at = from + below(random, to + CHUNK_HEAD_BYTES - from);
+      damaged[at] = ~(damaged[at] as number);
+      assert.equal(provesChunk(damaged, frames), false);
+    }),
+  );
+
+  test(
+    "survives a flipped bit without a copy",
+    forEachSeed((random, { frames }, chunk) => {
+      const { head } = partsOf(chunk);
+      const flipped = (from: number, to: number): Buffer => {
+        const damaged = Buffer.from(chunk).fill(0, copySliceOf(head).from);
+        const at = from + below(random, to - from);
+        damaged[at] = (damaged[at] as number) ^ (1 << below(random, 8));
+        return damaged;
+      };
+      assert.deepEqual(correctedHead(flipped(0, CHUNK_HEAD_BYTES), 0), head);
+      assert.ok(mended(chunk, flipped(CHUNK_HEAD_BYTES, piecesStart(head)))?.equals(frames));
+      assert.ok(mended(chunk, flipped(piecesStart(head), literalsStart(head)))?.equals(frames));
+    }),
+  );
+
+  test("is found from the chunk's end only with the segment's salt", () => {
+    const chunk = sorted(sampleOf(seededRandom(1)).frames);
+    const salt = Buffer.from("a secret");
+    const at = chunk.length - CHUNK_TRAILER_BYTES;
+    assert.equal(readChunkTrailer(chunk, at, salt), undefined);
+    saltChunk(chunk, salt);
+    assert.deepEqual(readChunkTrailer(chunk, at, salt), partsOf(chunk).head);
+  });
+
+  /** Entries with one batch for each of several partitions, and `literals` entries of `default` after each. */
+  function framesOf(entries: number, partitions: number, literals: number): Buffer {
+    const frames: Uint8Array[] = [];
+    const header = { index: 1, term: 1, baseOffset: 0, appendedAt: 1, recordCount: 0 };
+    const batchAt = (baseOffset: number) =>
+      encodeBatch([{ value: Buffer.alloc(9) }], { nowMs: 1, baseOffset });
+    for (let at = 0; at < entries; at++, header.index++) {
+      const parts = Array.from({ length: partitions }, (_, partition) => {
+        return { topicId: 1, partition, batch: batchAt(at) };
+      });
+      frames.push(
+        frameOf({ ...header, type: ENTRY_TYPE.topicRecords, payload: encodeParts(parts) }),
+      );
+      for (let left = literals; left > 0; left--, header.baseOffset++) {
+        const entry = { ...header, index: ++header.index, recordCount: 1 };
+        frames.push(
+          frameOf({ ...entry, type: ENTRY_TYPE.records, payload: batchAt(entry.baseOffset) }),
+        );
+      }
+    }
+    return Buffer.concat(frames);
+  }
+
+  test("needs room for its copy, or the frames stay as they are", () => {
+    assert.equal(sortInPlace(framesOf(2, 2_000, 0)), "not-worth");
+    assert.equal(sortInPlace(framesOf(6, 2_000, 0)), "sorted");
+  });
+
+  test("joins adjacent literals if it would otherwise be too large", () => {
+    const piecesBytesWith = (literals: number): number =>
+      partsOf(sorted(framesOf(50, 2, literals))).head.piecesBytes;
+    assert.ok(piecesBytesWith(3) > piecesBytesWith(1));
+    assert.ok(piecesBytesWith(40) < piecesBytesWith(3));
+  });
 });
 
 test("frames stay as they are if no reader would gain", () => {
