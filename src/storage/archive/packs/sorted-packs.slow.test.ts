@@ -8,10 +8,14 @@ import type { PartitionId } from "#storage/log";
 import { settle } from "../../log/testing/tiered-log.ts";
 import { ColdPacks } from "../cold-source/cold-packs.ts";
 import { verifyArchive } from "../restore/verify.ts";
+import { openStore } from "../stores/open-store.ts";
 import { MemoryStore } from "../testing/memory-store.ts";
+import { startMockS3 } from "../testing/mock-s3.ts";
 import { ArchiveWriter } from "../writer/archive-writer.ts";
 import { runBackup } from "../writer/backup.ts";
-import { keyOf, rangeOf, type Row } from "./row.ts";
+import { keyOf, objectOf, rangeOf, type Row } from "./row.ts";
+import { type Download, SortedPacks } from "./sorted-pack.ts";
+import { readEntries, readObject, readRange, readRow } from "./stored.ts";
 
 const SIZES = { segmentBytesMax: 60_000, sortedChunkBytes: 30_000 } as const;
 const PARTITIONS = 8;
@@ -55,6 +59,41 @@ test("sorted packs restore every earlier run and no erased record, for random en
     await verifyArchive({ store });
   }
 });
+
+for (const framing of ["content-length", "chunked"]) {
+  test(`partial and whole reads of sorted packs keep their connection (${framing})`, async (t) => {
+    const { program, ids } = interleaved(40);
+    const server = await (await Server.open(SIZES)).follow(program);
+    const memory = new MemoryStore();
+    await server.log.retention.reclaim.run();
+    await runBackup({ store: memory, source: server.source() });
+    const [row] = (await sortedRowsOf(memory)) as [Row];
+    const object = memory.objects.get(keyOf(row)) ?? assert.fail();
+    const s3 = await startMockS3(t);
+    s3.replyWith((response, { headers }) => {
+      const [first = 0, last = object.length - 1] = headers.range?.match(/\d+/g)?.map(Number) ?? [];
+      response.writeHead(206, {
+        etag: '"1"',
+        "content-range": `bytes ${first}-${last}/${object.length}`,
+        ...(framing === "chunked" ? {} : { "content-length": last + 1 - first }),
+      });
+      response.write(object.subarray(first, last + 1), () => response.end());
+    });
+    const access = { store: openStore("s3://bucket/", { env: s3.env }) };
+
+    const download: Download = (range) => readRange(access, objectOf(row), range);
+    const pack = (await new SortedPacks().open(row, download)) ?? assert.fail();
+    for (const { objectPosition: from, sizeBytes } of ids.flatMap((id) => pack.runsOf(id))) {
+      await download({ from, to: from + sizeBytes });
+    }
+    await readEntries(access, row, { fromIndex: row.before.index, toIndex: row.before.index });
+    await readEntries(access, row, { fromIndex: row.after.index - 1, toIndex: Infinity });
+    await readObject(access, row, { frames: () => undefined });
+    await readRow(access, objectOf(row));
+    assert.ok(s3.requests.length > PARTITIONS);
+    assert.equal(new Set(s3.requests.map(({ socket }) => socket)).size, 1);
+  });
+}
 
 describe("a cold reader of one partition", () => {
   async function evicted() {

@@ -211,8 +211,6 @@ export async function readObject(
       throw damaged("its footer does not match the catalog");
     }
     if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");
-    // Read the body to its end, so that the store can reuse the connection.
-    await reader.isAtEnd();
     if (end !== undefined) await visitor.after?.(end);
   } finally {
     await reader.close();
@@ -391,9 +389,7 @@ export async function* entriesAt(
         yield entries;
         if (next <= lastIndex) continue;
         // If little of the body is left, read it to its end, so that the store can reuse the connection.
-        if (leftBytes <= logLimits.copyStepBytes) {
-          await reader.bytes(leftBytes).then(() => reader.isAtEnd());
-        }
+        if (leftBytes <= logLimits.copyStepBytes) await reader.bytes(leftBytes);
         return;
       }
     }
@@ -427,8 +423,6 @@ export const framesJob: Job<
           bytes.set(chunk, received);
           received += chunk.length;
         }
-        // Read the body to its end, so that the store can reuse the connection.
-        await reader.isAtEnd();
       } finally {
         await reader.close();
       }

@@ -257,6 +257,9 @@ function decodeKey(text: string | undefined): string | undefined {
 /**
  * Yields `lengthBytes` of a body after `skipBytes`, because a server may respond to a range request with the whole
  * object.
+ *
+ * The last slice is held back until the response has ended. Readers that know the length stop at the last byte, and
+ * leaving a response before its end would close the connection.
  */
 async function* part(
   response: S3Response,
@@ -270,11 +273,14 @@ async function* part(
     response.discard();
     return;
   }
+  let last: Uint8Array | undefined;
   for await (const chunk of response.chunks) {
     const slice = chunk.subarray(Math.max(0, skipBytes - at), end - at);
     at += chunk.length;
-    if (slice.length > 0) yield slice;
-    if (at > end) return;
+    if (at >= end) last ??= slice;
+    else if (slice.length > 0) yield slice;
+    if (at > end) break;
   }
-  if (at < end) throw unexpected(action, "the response is truncated");
+  if (last === undefined) throw unexpected(action, "the response is truncated");
+  yield last;
 }
