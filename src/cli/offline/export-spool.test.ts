@@ -3,7 +3,9 @@ import { readdirSync, statfsSync } from "node:fs";
 import { Writable } from "node:stream";
 import { test } from "node:test";
 import { hasPosixUnlink } from "../../../test/support/capabilities.ts";
+import { pretendFuseSpace } from "../../../test/support/fuse-space.ts";
 import { makeFolder } from "../../../test/support/program.ts";
+import * as limits from "../limits.ts";
 import { Output } from "../output/output.ts";
 import { Spool, SpoolStore, TMPFS } from "./export-spool.ts";
 
@@ -50,6 +52,14 @@ test("spools pass their output on whole and in order, and leave no file", async 
   assert.ok((await text()) === [...passed.flatMap(linesOf), ""].join("\n"));
   if (!hasPosixUnlink) await store[Symbol.asyncDispose]();
   assert.deepEqual(readdirSync(TMPDIR), []);
+});
+
+test("the file takes only its share of the free space of a FUSE mount", async (t) => {
+  const shareBytes = 16_384;
+  pretendFuseSpace(t, shareBytes / limits.exportSpoolFreeFraction);
+  await using store = new SpoolStore({ TMPDIR: makeFolder(t) }, 0);
+  assert.notEqual(await store.put(Buffer.alloc(shareBytes)), undefined);
+  assert.equal(await store.put(Buffer.alloc(1)), undefined);
 });
 
 for (const [where, env] of Object.entries({

@@ -9,6 +9,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Writable } from "node:stream";
 import { Deferred, freeChunk, ProglogError } from "#base";
+import { freeBytesOf } from "#storage/log";
 import type { Host } from "../host.ts";
 import * as limits from "../limits.ts";
 import { Output } from "../output/output.ts";
@@ -83,8 +84,8 @@ async function openSpoolFile(env: Host["env"]): Promise<SpoolFile | undefined> {
   // not show.
   if (env["KUBERNETES_SERVICE_HOST"] !== undefined) return undefined;
   const directory = env["TMPDIR"] || tmpdir();
-  const { type, bavail, bsize } = await statfs(directory);
-  if (type === TMPFS) return undefined;
+  const stats = await statfs(directory);
+  if (stats.type === TMPFS) return undefined;
   const path = join(directory, `proglog-export-${randomBytes(8).toString("hex")}`);
   const handle = await open(path, "wx+", 0o600);
   try {
@@ -94,7 +95,7 @@ async function openSpoolFile(env: Host["env"]): Promise<SpoolFile | undefined> {
     await handle.close();
     throw error;
   }
-  const freeBytes = limits.exportSpoolFreeFraction * bavail * bsize;
+  const freeBytes = limits.exportSpoolFreeFraction * freeBytesOf(stats);
   return { handle, bytesMax: Math.min(limits.exportSpoolFileBytesMax, freeBytes) };
 }
 

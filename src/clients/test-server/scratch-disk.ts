@@ -1,5 +1,5 @@
 import * as fs from "node:fs";
-import { type Disk, type DiskFile, withPosixRules } from "#storage/log";
+import { type Disk, type DiskFile, freeBytesOf, withPosixRules } from "#storage/log";
 
 const FLAGS = { read: "r", write: "r+", create: "wx+", replace: "w+" } as const;
 
@@ -19,8 +19,7 @@ export const scratchDisk: Disk = withPosixRules({
   rename: (from, to) => attempt(() => fs.renameSync(from, to)),
   unlink: (path) => attempt(() => fs.unlinkSync(path)),
   syncDirectory: () => Promise.resolve(),
-  free: (directory) =>
-    attempt(() => fs.statfsSync(directory)).then(({ bavail, bsize }) => bavail * bsize),
+  free: (directory) => attempt(() => freeBytesOf(fs.statfsSync(directory))),
 });
 
 function fileOf(descriptor: number): DiskFile {

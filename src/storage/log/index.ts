@@ -112,6 +112,7 @@ export { callsOf, type Disk, type DiskFile, type DurableWriter } from "./disk/di
 export { overlayDisk } from "./disk/overlay-disk.ts";
 export {
   giveToOwner,
+  freeBytesOf,
   ownersDisk,
   realDisk,
   syncDirectory,

@@ -7,6 +7,7 @@ import { buffer } from "node:stream/consumers";
 import { after, describe, test, type TestContext } from "node:test";
 import { Server } from "../../../../test/archive/log-program.ts";
 import { ORDERS, orders } from "../../../../test/archive/writer-rig.ts";
+import { pretendFuseSpace } from "../../../../test/support/fuse-space.ts";
 import { root } from "../../../../test/support/root.ts";
 import * as limits from "../limits.ts";
 import { verifyArchive } from "../restore/verify.ts";
@@ -72,6 +73,16 @@ describe("a pack spool", { skip: statfsSync(folder).type === TMPFS }, () => {
       await spool.close();
     }
   });
+
+  for (const [freeBytes, isUsed] of [
+    [limits.spoolFreeBytesMin, true],
+    [limits.spoolFreeBytesMin / 2, false],
+  ] as const) {
+    test(`${isUsed ? "uses" : "avoids"} a FUSE mount with ${freeBytes} free bytes`, async (t) => {
+      pretendFuseSpace(t, freeBytes);
+      assert.equal(await canSpoolIn([folder]), isUsed);
+    });
+  }
 
   test("closes its file if no pack is built", async (t) => {
     const writes = await watchWrites(t);

@@ -9,6 +9,7 @@ import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";
 import { type FileHandle, open, statfs, unlink } from "node:fs/promises";
 import { join } from "node:path";
 import { errorText, freeChunk, NOT_RETRYABLE, printable, ProglogError, putU64 } from "#base";
+import { freeBytesOf } from "#storage/log";
 import * as limits from "../limits.ts";
 import { inPool } from "../stores/files.ts";
 
@@ -166,8 +167,8 @@ async function openInFirst(directories: readonly string[]): Promise<SpoolFile | 
 }
 
 async function openUnlinked(directory: string): Promise<FileHandle | undefined> {
-  const { type, bavail, bsize } = await statfs(directory);
-  if (type === TMPFS || bavail * bsize < limits.spoolFreeBytesMin) return undefined;
+  const stats = await statfs(directory);
+  if (stats.type === TMPFS || freeBytesOf(stats) < limits.spoolFreeBytesMin) return undefined;
   const path = join(directory, `.proglog-pack-${randomBytes(8).toString("hex")}`);
   const handle = await open(path, "wx+", 0o600);
   try {
