@@ -9,7 +9,8 @@ import * as limits from "./limits.ts";
 
 function setUp(poolThreads = 4) {
   const clock = { nowMs: 0, monotonic: () => clock.nowMs };
-  const { acquire } = new IoScheduler(poolThreads, clock);
+  const scheduler = new IoScheduler(poolThreads, clock);
+  const { acquire } = scheduler;
   const running: (() => void)[] = [];
   const started: string[] = [];
   const add = (kind: IoFlow["kind"], count = 1, name = "") => {
@@ -26,7 +27,7 @@ function setUp(poolThreads = 4) {
     for (let n = 0; n < count; n++) running.shift()?.();
     return started.slice(before);
   };
-  return { clock, acquire, started, add, finish };
+  return { clock, scheduler, acquire, started, add, finish };
 }
 
 const countOf = (names: string[], name: string) => names.filter((each) => each === name).length;
@@ -46,6 +47,24 @@ test("all other calls together leave threads for writes, which never wait", () =
     add("write");
     assert.equal(started.at(-1), "write");
   }
+});
+
+test("an edit's reads borrow the write thread one at a time, until the last loan ends", () => {
+  const { scheduler, acquire, started, add } = setUp();
+  add("client", 10);
+  const releases: (() => void)[] = [];
+  for (let n = 0; n < 10; n++) acquire({ kind: "background" }, (release) => releases.push(release));
+  assert.equal(releases.length, 0);
+  const endFirstLoan = scheduler.lendWriteThread();
+  const endSecondLoan = scheduler.lendWriteThread();
+  assert.equal(releases.length, 1);
+  endFirstLoan();
+  releases[0]?.();
+  assert.equal(releases.length, 2);
+  endSecondLoan();
+  releases[1]?.();
+  assert.equal(releases.length, 2, "a read has taken the write thread after the loans");
+  assert.equal(started.length, 3, "a client has taken the write thread");
 });
 
 test("a follower's read and a short read pass the replays of many topics", () => {
