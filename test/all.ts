@@ -9,7 +9,8 @@
  *     npm test -- --list                  lists the files without running them
  *     npm test -- --verbose               prints a line for each test, and the slowest at the end
  *     npm test -- --workers 1             the number of processes; by default, a spare one uses idle CPU time
- *     npm test -- --patience 10           seconds without a finished test after which a process is ended
+ *     npm test -- --patience 10           seconds without a finished test after which a process is ended;
+ *                                         the timeout of each test changes in proportion
  *     npm test -- --debug-telemetry       servers write metrics-*.log and traces-*.log, and the folder is printed
  *
  * In a folder below the checkout, `npm test` runs the tests of that folder.

@@ -6,7 +6,8 @@ import type { Readable, Writable } from "node:stream";
 import { killTree } from "./kill-tree.ts";
 import type { Progress } from "./progress.ts";
 import { MARKS_OF_FILE } from "./reporter.ts";
-import { addToTally, FILES_FD, TALLY_FD, type Tally, type WorkerLine } from "./tally.ts";
+import { addToTally, FILES_FD, TALLY_FD } from "./tally.ts";
+import type { FileToRun, Tally, WorkerLine } from "./tally.ts";
 
 export interface RunOptions {
   /** After this number of files, the next file gets a new process. */
@@ -89,6 +90,15 @@ function startWorker({ namePattern, root }: RunOptions): ChildProcess {
     env: workerEnvironment(),
     stdio: ["ignore", "inherit", "inherit", "pipe", "pipe"],
   });
+}
+
+/**
+ * The timeout of a file's tests (see `test-timeout.ts`). It is a fraction of `silentMsMax`, so that it expires before
+ * the process is killed, and grows with `--patience`. Deep and system tests wait for builds and other programs.
+ */
+function timeoutMsOf(file: string, { silentMsMax }: RunOptions): number {
+  if (/\.(deep\.test|system)\.ts$/.test(file)) return 0.9 * silentMsMax;
+  return (file.endsWith(".slow.test.ts") ? 0.4 : 0.2) * silentMsMax;
 }
 
 /** Without the settings of the developer's shell, which name real servers, files and collectors. */
@@ -209,6 +219,7 @@ class Run {
     this.#options.progress.beginFile();
     this.#file = file;
     this.#fileStartedAtMs = performance.now();
-    answer.write(`${file}\n`);
+    const next: FileToRun = { path: file, timeoutMs: timeoutMsOf(file, this.#options) };
+    answer.write(`${JSON.stringify(next)}\n`);
   }
 }

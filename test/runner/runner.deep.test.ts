@@ -92,6 +92,44 @@ describe("the test runner", () => {
     assert.match(lastLine ?? "", /, 2 failed$/);
   });
 
+  test("fails a test that waits too long, cleans up after it, and runs the next one", (t) => {
+    const text = `
+      const hang = (t) => new Promise(() => {
+        const timer = setInterval(() => 0, 10);
+        t.after(() => clearInterval(timer));
+      });
+      test("skips", (t) => t.skip());
+      test("hangs", hang);
+      describe("suite", () => test("parent", async (t) => {
+        await t.test("child", hang);
+        await t.test("sibling", () => {});
+      }));
+      ${PASSES}`;
+    const { code, out, lastLine } = runAll(t, { "src/a.test.ts": text }, ["--patience", "15"]);
+    assert.match(out, /✖ hangs .*\n +Error: the test timed out after waiting for 3 s/);
+    assert.match(out, /✖ suite › parent › child .*\n +Error: the test timed out/);
+    assert.deepEqual({ code, lastLine }, { code: 1, lastLine: "2 passed, 2 failed" });
+  });
+
+  test("does not time out a test that is busy, makes progress, or is in a slow file", (t) => {
+    const pause = 'import { setTimeout as pause } from "node:timers/promises";';
+    const files = {
+      "src/busy.test.ts": `${pause} test("x", async () => {
+        for (let n = 0; n < 10; n++) {
+          Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 600);
+          await pause(1);
+        }
+      });`,
+      "src/progress.test.ts": `${pause} test("x", async (t) => {
+        for (let n = 0; n < 10; n++) await t.test("y", () => pause(600));
+      });`,
+      "src/waits.slow.test.ts": `${pause} test("x", () => pause(6_000));`,
+    };
+    // The timeout is 4 s, and 8 s in the slow file.
+    const { out, lastLine } = runAll(t, files, ["src/", "--patience", "20"]);
+    assert.equal(lastLine, "13 passed, 0 failed", out);
+  });
+
   test("exits after SIGTERM with all its descendants, even if they ignore the signal", async (t) => {
     const stubborn = `process.on("SIGTERM", () => {});
       setTimeout(() => { console.log("survived"); process.exit(); }, 30_000);`;

@@ -7,8 +7,7 @@ import { writeSync } from "node:fs";
  */
 export const TALLY_FD = 3;
 /**
- * The file descriptor on which a ready worker gets the path of the next file, or the end of the
- * stream.
+ * The file descriptor on which a ready worker gets the next `FileToRun` as a line of JSON, or the end of the stream.
  */
 export const FILES_FD = 4;
 
@@ -61,4 +60,10 @@ export function addToTally(tally: Tally, line: TallyLine): void {
   tally.slowest.push(line);
   tally.slowest.sort((a, b) => b.durationMs - a.durationMs);
   tally.slowest.length = Math.min(tally.slowest.length, SLOWEST_SHOWN);
+}
+
+/** What the runner sends to a worker on `FILES_FD`. */
+export interface FileToRun {
+  readonly path: string;
+  readonly timeoutMs: number;
 }

@@ -7,12 +7,13 @@ import { promisify } from "node:util";
 
 import { guardPorts } from "./port-guard.ts";
 import { MARKS_OF_FILE } from "./reporter.ts";
-import { FILES_FD, tell } from "./tally.ts";
+import { FILES_FD, type FileToRun, tell } from "./tally.ts";
+import { timeOutTests } from "./test-timeout.ts";
 
 const [BEGINNING, END] = MARKS_OF_FILE;
 /** The interval at which the worker checks whether resources of a file are still open. */
 const LOOK_MS = 5;
-const PATH_BYTES_MAX = 4096;
+const LINE_BYTES_MAX = 4096;
 /**
  * Sockets are listed even if they do not keep the process alive. One that does is detected at the
  * end.
@@ -27,9 +28,11 @@ const MAY_STAY: ReadonlySet<string> = new Set(["TCPSocketWrap", "TLSWrap", "Pipe
 async function runFiles(): Promise<void> {
   const open = stillOpen();
   const beginFile = guardPorts();
-  for (let path = await nextFile(); path !== ""; path = await nextFile()) {
+  const setTimeoutMs = timeOutTests();
+  for (let file = await nextFile(); file !== undefined; file = await nextFile()) {
     beginFile();
-    await load(path);
+    setTimeoutMs(file.timeoutMs);
+    await load(file.path);
     // Node runs tests in the order of their creation.
     await test(END, () => undefined);
     while (hasMore(stillOpen(), open)) await pause(LOOK_MS);
@@ -40,11 +43,12 @@ async function runFiles(): Promise<void> {
  * The worker reads the next path only between files, so that Node can detect a test that waits for
  * something that cannot happen.
  */
-async function nextFile(): Promise<string> {
+async function nextFile(): Promise<FileToRun | undefined> {
   tell({ outcome: "ready" });
-  const buffer = Buffer.alloc(PATH_BYTES_MAX);
+  const buffer = Buffer.alloc(LINE_BYTES_MAX);
   const { bytesRead } = await promisify(read)(FILES_FD, { buffer });
-  return buffer.toString("utf8", 0, bytesRead).trimEnd();
+  if (bytesRead === 0) return undefined;
+  return JSON.parse(buffer.toString("utf8", 0, bytesRead)) as FileToRun;
 }
 
 /** Loads a file completely before its first test starts. */
