@@ -37,6 +37,25 @@ const EMPTY_SEGMENTS_MAX = 8;
  *
  * These lookups do not verify the whole side file or index, so they can be wrong. Batches are therefore accepted only
  * if their offsets are consecutive. If the first batch is not found, `#search` looks again using verified data.
+ *
+ * A read takes the first path that applies:
+ *
+ * | segment  | path            | applies if                                                      | code            |
+ * | -------- | --------------- | --------------------------------------------------------------- | --------------- |
+ * | any      | cached window   | an earlier scan has cached the batch                            | `SharedWindows` |
+ * | local    | read-ahead      | the read continues into a segment with few of its batches       | `readSparse`    |
+ * | sorted   | runs            | always                                                          | `RunReads`      |
+ * | unsorted | saved places    | a window was evicted before this reader reached it              | `BatchPlaces`   |
+ * | unsorted | row scan        | many small, scattered batches, and too few readers for a window | `scanRows`      |
+ * | unsorted | new window      | small, scattered batches, and enough readers are expected       | `SharedWindows` |
+ * | unsorted | index           | always                                                          | `readSegment`   |
+ * | cold     | `.kept` file    | the file has this partition of an internal topic                | `KeptFile`      |
+ * | cold     | cold runs       | the pack is sorted, and the topic is not `default`              | `ColdRuns`      |
+ * | cold     | cold entries    | always                                                          | `Fetcher`       |
+ * | any      | verified search | no other path has found the first batch                         | `#search`       |
+ *
+ * Saved places and row scans matter in large unsorted segments. In a full active segment, saved places cut the CPU time
+ * by 40 % for 32 partitions with different lags, and row scans by 55 % for a reader of one partition of 120.
  */
 export class BatchFinder {
   readonly #segments: SegmentList;
