@@ -182,6 +182,7 @@ export class Segment {
 
   noteDamage(damage: readonly DamagedRange[]): void {
     this.#damage = damage;
+    if (damage.length > 0) this.#layout.sorted?.noteDamage();
   }
 
   /** The indexes, if they are in memory. */
@@ -399,7 +400,7 @@ export class Segment {
       cursor = result.cursor;
     } while (position < this.#sizeBytes && cursor.index < this.#end.index);
     indexes.noteDamage(damage);
-    this.#damage = damage;
+    this.noteDamage(damage);
     this.#indexes = indexes;
     return indexes;
   }
