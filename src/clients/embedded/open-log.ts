@@ -187,7 +187,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
 
   constructor(data: DataDirectory, engine: ReleasedLog, options: OpenLogOptions) {
     const log = realLogOf(engine);
-    const writer = new EmbeddedWriter(log, options.clock ?? systemClock);
+    const writer = new EmbeddedWriter(log, options.clock ?? systemClock, options.observer);
     const partitions = new Partitions(log);
     super(writer, () => partitions.default);
     this.#data = data;

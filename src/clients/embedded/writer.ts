@@ -7,10 +7,11 @@ import {
   problemOf,
   ProglogError,
   putU32,
+  silentObserver,
   SPARSE_LEVEL,
   throwToCaller,
 } from "#base";
-import type { Clock, EntryType, ProducerRecord, TopicPartition } from "#base";
+import type { Clock, EntryType, Observer, ProducerRecord, TopicPartition } from "#base";
 import { diskFull, encodeRemovals, nextAppendedAt, REMOVALS_MAX } from "#storage/log";
 import type { Erasure, Log } from "#storage/log";
 import { fieldWarnings } from "./warnings.ts";
@@ -34,6 +35,7 @@ interface Epoch {
 export class EmbeddedWriter {
   readonly log: Log;
   readonly clock: Clock;
+  readonly #observer: Observer;
   /** Settles when the last queued change to the log's start or end has finished. */
   #changed: Promise<unknown> = Promise.resolve();
   /** A running truncation; appends wait for it. */
@@ -43,7 +45,8 @@ export class EmbeddedWriter {
   /** The error with which `abandon` closed the log after a failed truncation. */
   #failure: ProglogError | undefined;
 
-  constructor(log: Log, clock: Clock) {
+  constructor(log: Log, clock: Clock, observer: Observer = silentObserver) {
+    this.#observer = observer;
     this.log = log;
     this.clock = clock;
   }
@@ -152,10 +155,13 @@ export class EmbeddedWriter {
 
   /** Call this before the first entry that needs the feature level, so that older versions reject the log. */
   raiseLevel(level: number, appendedAt: number = this.#nextTime()): void {
-    if (this.log.control.featureLevel >= level) return;
+    const { featureLevel } = this.log.control;
+    if (featureLevel >= level) return;
     const payload = new Uint8Array(4);
     putU32(payload, 0, level);
     this.put(ENTRY_TYPE.featureLevel, payload, { appendedAt });
+    const fields = { previous_level: featureLevel, feature_level: level };
+    this.#observer.log("info", "log.level-raised", fields);
   }
 
   /**

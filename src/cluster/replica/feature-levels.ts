@@ -1,5 +1,5 @@
 import { PLACEMENT_LEVEL, TOPICS_LEVEL } from "#base";
-import type { ConfigurationMember, ProglogError } from "#base";
+import type { ConfigurationMember, Observer, ProglogError } from "#base";
 import type { Log } from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
 import { levelRejection } from "./appends/topic-rules.ts";
@@ -7,18 +7,24 @@ import type { OlderServer, OlderServers } from "./appends/topic-rules.ts";
 
 export interface FeatureLevelsDeps {
   readonly log: Log;
-  readonly appends: Pick<Appends, "isLeading" | "propose">;
+  readonly appends: Pick<Appends, "isLeading" | "lastRise" | "propose">;
   readonly olderServers: OlderServers;
   readonly leader: () => ConfigurationMember | undefined;
+  readonly observer: Observer;
 }
 
 /** Decides which features a mixed-version cluster can use. */
 export class FeatureLevels {
   readonly #deps: FeatureLevelsDeps;
   #wanted = 0;
+  /** The level that needs no event. It starts at the stored level, so that a restart does not repeat an event. */
+  #loggedLevel: number;
+  /** A level that may not be committed yet. The entry that raised it is at or before `index`. */
+  #pending: { readonly level: number; readonly index: number } | undefined;
 
   constructor(deps: FeatureLevelsDeps) {
     this.#deps = deps;
+    this.#loggedLevel = this.current;
   }
 
   /** The feature level of the log. Versions that support only lower ones cannot read it. */
@@ -46,16 +52,32 @@ export class FeatureLevels {
    * releases, so an idle task must not call this. A task that has work to do should call it each time it runs.
    *
    * Resolves with true once the level is committed, and with false if this replica is not the leader or the level is
-   * not allowed. Rejects with the same errors as an append.
+   * not allowed. Rejects with the same errors as an append. `reason` names the task in the event `log.level-raised`.
    */
-  async raise(level: number): Promise<boolean> {
+  async raise(level: number, reason?: string): Promise<boolean> {
     const { log, appends } = this.#deps;
     this.#wanted = Math.max(this.#wanted, level);
     if (this.current >= level && log.commitIndex >= log.lastIndex) return true;
     if (!appends.isLeading || this.rejection(level) !== undefined) return false;
     // If an entry has already raised the log to this level, this appends nothing and waits until that entry commits.
-    await appends.propose({ kind: "level", level }, {});
+    await appends.propose({ kind: "level", level, reason }, {});
     return true;
+  }
+
+  /** Call this after each commit. Logs a rise of the level once it is committed, and can no longer be truncated. */
+  committed(): void {
+    const { log, appends, observer } = this.#deps;
+    const level = this.current;
+    if (level > this.#loggedLevel) {
+      if (this.#pending?.level !== level) this.#pending = { level, index: log.lastIndex };
+      if (log.commitIndex < Math.min(this.#pending.index, log.lastIndex)) return;
+      const { isLeading, lastRise } = appends;
+      const reason = isLeading && lastRise?.level === level ? lastRise.reason : undefined;
+      const fields = { previous_level: this.#loggedLevel, feature_level: level };
+      observer.log("info", "log.level-raised", { ...fields, ...(reason && { reason }) });
+    }
+    this.#loggedLevel = level;
+    this.#pending = undefined;
   }
 
   /** Why this cluster cannot have topics yet; undefined if it can. */

@@ -137,7 +137,7 @@ export class Forgetter {
       ? await goneErasures(committedTopics.table, (id) => partitions.recordsOf(id))
       : [];
     if (gone.length < countMin) return { processed: 0, waiting: 0 };
-    if (!(await levels.raise(SPARSE_LEVEL))) {
+    if (!(await levels.raise(SPARSE_LEVEL, "dropping the ranges of finished erasures"))) {
       return { processed: 0, waiting: gone.length, waitsFor: "level" };
     }
     const finished = gone.filter(this.archive?.finishedErasures() ?? (() => true));

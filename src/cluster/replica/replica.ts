@@ -133,6 +133,7 @@ export class Replica implements AsyncDisposable {
       appends,
       olderServers,
       leader: () => this.leader,
+      observer,
     }));
     this.#producerExpiry = new ProducerExpiry({ producers, consensus, appends, levels, clock });
     this.transactions = new ReplicaTransactions({
@@ -396,6 +397,7 @@ export class Replica implements AsyncDisposable {
 
   #committed(): void {
     if (this.appends.isLeading) this.#starting?.resolve();
+    this.levels.committed();
     this.appends.committed();
     this.#producerExpiry.committed();
     this.#reads.applied();

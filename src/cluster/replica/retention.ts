@@ -307,12 +307,14 @@ export class Retention {
       // Topics with `retention.unfinished=keep` need `KEEP_UNFINISHED_LEVEL`. A leader of an older release may have
       // stored that setting without raising the feature level, so raise the level now.
       if (hasTopics && this.#log.control.featureLevel < KEEP_UNFINISHED_LEVEL) {
-        await this.#deps.levels.raise(KEEP_UNFINISHED_LEVEL);
+        await this.#deps.levels.raise(KEEP_UNFINISHED_LEVEL, "retention.unfinished=keep");
       }
       await this.#removeFromTopics(finished);
-      if (this.#log.retention.reclaim.needsSparseLevel) await this.#deps.levels.raise(SPARSE_LEVEL);
+      if (this.#log.retention.reclaim.needsSparseLevel) {
+        await this.#deps.levels.raise(SPARSE_LEVEL, "merging segments");
+      }
       if (this.#log.retention.reclaim.sorter.needsLevel) {
-        await this.#deps.levels.raise(SORTED_LEVEL);
+        await this.#deps.levels.raise(SORTED_LEVEL, "sorting small batches by partition");
       }
       if (this.#loop.signal.aborted) return;
       if (this.#total !== undefined) await this.#total.pass(finished);

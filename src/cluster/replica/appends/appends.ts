@@ -185,6 +185,11 @@ export class Appends {
     producers.register({ log, observer, isLeading: () => this.isLeading });
   }
 
+  /** See `Decider.lastRise`. */
+  get lastRise(): Decider["lastRise"] {
+    return this.#decider.lastRise;
+  }
+
   /** Whether this replica is the leader, has committed an entry of its term, and has a log that has not failed. */
   get isLeading(): boolean {
     return this.#failure === undefined && this.#consensus.isEstablished;

@@ -159,7 +159,7 @@ import type { PendingRejections } from "./pending-rejections.ts";
 import { RoundEntries } from "./round-entries.ts";
 import { needsLargeEntry } from "./size-rules.ts";
 import type { TopicCreators } from "./topic-creators.ts";
-import { levelOf, partitionCountRejection, TopicRules } from "./topic-rules.ts";
+import { levelOf, partitionCountRejection, reasonOf, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, NewTopics, OlderServers } from "./topic-rules.ts";
 import { missedValidation } from "./schema-validation.ts";
 import { responseOf, timeOf, timed } from "./append-response.ts";
@@ -181,6 +181,8 @@ export interface DeciderDeps {
 }
 
 export class Decider {
+  /** The latest rise of the feature level that this replica has proposed. */
+  lastRise: LevelContent | undefined;
   readonly #consensus: DeciderDeps["consensus"];
   readonly #producers: ProducerTable;
   readonly #queue: ProposalQueue;
@@ -263,7 +265,7 @@ export class Decider {
       const tooEarly = isLarge ? this.#topics.rejectionOf(LARGE_RECORDS_LEVEL) : undefined;
       if (isLarge && (tooEarly ?? round.admission) === undefined) {
         if (!this.#handOver()) return;
-        this.#raiseLevel(LARGE_RECORDS_LEVEL);
+        this.#raiseLevel(LARGE_RECORDS_LEVEL, "a large record");
         if (!this.#handOver()) return;
       }
       const partition =
@@ -528,7 +530,7 @@ export class Decider {
       parts.push({ topicId, partition: number, batch: timed(batch, partition, round) });
     }
     content.appended = appended;
-    if (hasGaps) this.#raiseLevel(TRANSACTIONS_LEVEL);
+    if (hasGaps) this.#raiseLevel(TRANSACTIONS_LEVEL, "an append that skips offsets");
     // The partition and offset passed here are placeholders. The caller gets the real offsets from `content.appended`.
     this.#awaitBatch(proposal, round, PARTITION_OF_DEFAULT, this.#entries.lastIndex + 1, 0, 0);
     this.#entries.addAtomic(parts, offsets);
@@ -590,7 +592,7 @@ export class Decider {
       this.#respondWhenConfirmed(proposal, round);
       return 0;
     }
-    this.#raiseLevel(TRANSACTIONS_LEVEL);
+    this.#raiseLevel(TRANSACTIONS_LEVEL, "a transaction");
     // Only an `append` step completes the request. Any other step aborts a transaction that blocks the request, so the
     // proposal stays at the front of the queue and is decided again.
     if (step.kind === "append") {
@@ -676,10 +678,10 @@ export class Decider {
         this.#appendTopic(change);
       } else if (content.kind === "level") {
         this.#topics.checkAllowed(content.level);
-        this.#raiseLevel(content.level);
+        this.#raiseLevel(content.level, content.reason);
       } else {
-        const { level, type, payload } = this.#topics.cleanupEntry(content, round);
-        this.#raiseLevel(level);
+        const { level, reason, type, payload } = this.#topics.cleanupEntry(content, round);
+        this.#raiseLevel(level, reason);
         this.#entries.add(type, payload);
       }
       this.#setEmptyResponse(proposal, round, this.#entries.lastIndex);
@@ -691,7 +693,7 @@ export class Decider {
   }
 
   #appendTopic(change: TopicChange): void {
-    this.#raiseLevel(levelOf(change, this.#log));
+    this.#raiseLevel(levelOf(change, this.#log), reasonOf(change, this.#log));
     this.#entries.add(ENTRY_TYPE.topic, encodeTopicChange(change));
     this.#hasTopicChange = true;
   }
@@ -700,9 +702,10 @@ export class Decider {
    * Adds an entry that raises the log's feature level, unless it is high enough already. Call this before adding an
    * entry that needs the level, so that an older server version rejects the log instead of misreading that entry.
    */
-  #raiseLevel(level: number): void {
+  #raiseLevel(level: number, reason: string | undefined): void {
     if (Math.max(this.#log.control.featureLevel, this.#raisedLevel) >= level) return;
     this.#raisedLevel = level;
+    this.lastRise = { kind: "level", level, reason };
     const payload = new Uint8Array(4);
     putU32(payload, 0, level);
     this.#entries.add(ENTRY_TYPE.featureLevel, payload);

@@ -113,6 +113,8 @@ export interface RemovalContent {
 export interface LevelContent {
   readonly kind: "level";
   readonly level: number;
+  /** What needs the level, for the event `log.level-raised`. */
+  readonly reason?: string | undefined;
 }
 
 /** Creates a producer. */

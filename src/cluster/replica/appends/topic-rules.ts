@@ -65,6 +65,14 @@ export interface NewTopics {
   readonly onCreate?: (name: string) => void;
 }
 
+interface CleanupEntry {
+  /** The feature level that the entry needs, and what needs it. */
+  readonly level: number;
+  readonly reason: string;
+  readonly type: EntryType;
+  readonly payload: Uint8Array;
+}
+
 export interface TopicRulesDeps {
   readonly log: Pick<Log, "control" | "topics">;
   readonly olderServers: OlderServers;
@@ -213,14 +221,12 @@ export class TopicRules {
   }
 
   /** Builds the entry for a proposal, with the feature level that it needs. Throws if the proposal must be rejected. */
-  cleanupEntry(
-    content: CleanupContent,
-    round: DecisionRound,
-  ): { readonly level: number; readonly type: EntryType; readonly payload: Uint8Array } {
+  cleanupEntry(content: CleanupContent, round: DecisionRound): CleanupEntry {
     if (content.kind === "expiry") {
       this.checkAllowed(PRODUCER_EXPIRY_LEVEL);
       const payload = encodeProducersExpired(content.throughIndex);
-      return { level: PRODUCER_EXPIRY_LEVEL, type: ENTRY_TYPE.producersExpired, payload };
+      const reason = "the expiry of transient producers";
+      return { level: PRODUCER_EXPIRY_LEVEL, reason, type: ENTRY_TYPE.producersExpired, payload };
     }
     // A removal entry needs `TOPICS_LEVEL`. The log may still be below that feature level, because records of the
     // `default` topic can be erased before any other topic has been created.
@@ -228,9 +234,14 @@ export class TopicRules {
     this.checkAllowed(level);
     if (content.kind === "removal") {
       content.verify?.();
-      return { level, type: ENTRY_TYPE.removal, payload: content.payload };
+      const reason = "the deletion or erasure of records";
+      return { level, reason, type: ENTRY_TYPE.removal, payload: content.payload };
     }
-    return { level, ...compactionEntry(content, round, this.#deps.log.topics) };
+    return {
+      level,
+      reason: "compaction",
+      ...compactionEntry(content, round, this.#deps.log.topics),
+    };
   }
 
   /**
@@ -329,6 +340,12 @@ export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]):
   if (change.kind === "change" && allowsOverlap(change.settings)) return OVERLAP_LEVEL;
   const createsConsumersTopic = change.kind === "create" && change.name === CONSUMERS_TOPIC;
   return createsConsumersTopic ? CONSUMERS_LEVEL : TOPICS_LEVEL;
+}
+
+/** Describes a topic change as the reason for a rise of the feature level. */
+export function reasonOf(change: TopicChange, { topics }: TopicRulesDeps["log"]): string {
+  if (change.kind === "create") return `the creation of topic "${change.name}"`;
+  return `a change of topic "${topics.withId(change.topicId)?.name}"`;
 }
 
 /** The error that prevents raising the log to a feature level; undefined if the level is allowed or already reached. */

@@ -111,7 +111,8 @@ export class ProducerExpiry {
     // ever stays idle long enough to expire.
     if (throughIndex === 0 && !producers.mayHaveOrphans) return;
     try {
-      if (needsLevel && !(await levels.raise(PRODUCER_EXPIRY_LEVEL))) return;
+      const reason = "the expiry of transient producers";
+      if (needsLevel && !(await levels.raise(PRODUCER_EXPIRY_LEVEL, reason))) return;
       await appends.propose({ kind: "expiry", throughIndex }, {});
     } catch (error) {
       // Ignore the failure. The expiry loop retries on its next run, either here or on the next leader.
