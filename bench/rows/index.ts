@@ -83,7 +83,8 @@ export type RowName =
   | "background-backlog"
   | "background-archive"
   | "background-merges"
-  | "background-sorting";
+  | "background-sorting"
+  | "background-sorting-cost";
 
 function memoryRow(limitMiB: number): ListedRow {
   return {
@@ -437,6 +438,12 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     subject: "Background work",
     title: "sorting beside 20,000 single-record appends a second; reads of ten times the backlog",
     load: () => import("./background/background-sorting.ts"),
+    minutesMax: 14,
+  },
+  "background-sorting-cost": {
+    subject: "Background work",
+    title: "disk writes and CPU time of sorting, with few, just enough and only small batches",
+    load: () => import("./background/background-sorting-cost.ts"),
     minutesMax: 14,
   },
 };

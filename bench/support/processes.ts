@@ -37,6 +37,11 @@ export function readBytes(pid: number): number {
   return Number(/^rchar: (\d+)$/m.exec(readFileSync(`/proc/${pid}/io`, "latin1"))?.[1]);
 }
 
+/** The bytes that a process has caused to be written to disks, in whole pages. */
+export function diskWrittenBytes(pid: number): number {
+  return Number(/^write_bytes: (\d+)$/m.exec(readFileSync(`/proc/${pid}/io`, "latin1"))?.[1]);
+}
+
 /** The processor time of a process and of the processes that it has started, also those that have ended. */
 export function familyCpuSeconds(pid: number): number {
   let seconds = 0;
