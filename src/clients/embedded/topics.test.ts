@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
+import { hearing } from "../../../test/support/heard.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { openLog } from "./open-log.ts";
 import type { EmbeddedLog, OpenLogOptions } from "./open-log.ts";
@@ -81,6 +82,17 @@ test("topics are created with partitions and settings, and deleted with their re
     assert.deepEqual(await put(log.topic("orders"), "b"), { baseOffset: 0 });
     assert.deepEqual(await valuesOf(log.topic("orders")), ["b"]);
   }));
+
+test("a rise of the feature level is logged once", async () => {
+  const { observer, events } = hearing();
+  const createTwo = async (log: EmbeddedLog): Promise<void> => {
+    for (const name of ["orders", "stock"]) await log.createTopic(name);
+  };
+  await withLog(createTwo, { observer });
+  const rises = events.filter(({ event }) => event === "log.level-raised");
+  assert.deepEqual(rises[0]?.fields, { previous_level: 0, feature_level: 1 });
+  assert.equal(rises.length, 1);
+});
 
 test("invalid changes of topics are refused and append nothing", () =>
   withLog(async (log) => {

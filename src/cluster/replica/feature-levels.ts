@@ -73,8 +73,11 @@ export class FeatureLevels {
       if (log.commitIndex < Math.min(this.#pending.index, log.lastIndex)) return;
       const { isLeading, lastRise } = appends;
       const reason = isLeading && lastRise?.level === level ? lastRise.reason : undefined;
-      const fields = { previous_level: this.#loggedLevel, feature_level: level };
-      observer.log("info", "log.level-raised", { ...fields, ...(reason && { reason }) });
+      observer.log("info", "log.level-raised", {
+        previous_level: this.#loggedLevel,
+        feature_level: level,
+        ...(reason && { reason }),
+      });
     }
     this.#loggedLevel = level;
     this.#pending = undefined;

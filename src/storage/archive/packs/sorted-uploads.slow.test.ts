@@ -103,9 +103,13 @@ describe("a chunk that fails its proof raises the alert, and stays plain", () =>
     for (let at = 0; at < 400; at++) program.append({ ...ID, partition: at % 8 });
     const server = await Server.open({ segmentBytesMax: 60_000, sortedChunkBytes: 30_000 });
     const { observer, events } = hearing();
-    const counts = t.mock.fn(observer.count);
-    const limits = { maintenanceIntervalMs: 1_000 };
-    const options = { program, limits, observer: { ...observer, count: counts } };
+    const counted: string[] = [];
+    const count = (name: string): void => void counted.push(name);
+    const options = {
+      program,
+      limits: { maintenanceIntervalMs: 1_000 },
+      observer: { ...observer, count },
+    };
     const rig = new Rig(t, await server.follow(program), options);
     const jobNames = inThread ? addThreads(rig.store, server.disk) : [];
     const alerts = () => events.filter(({ event }) => event === "archive.merge-proof-failed");
@@ -113,8 +117,7 @@ describe("a chunk that fails its proof raises the alert, and stays plain", () =>
       const [row] = (await viewOf(rig.store)).packs;
       assert.equal(isSorted(row ?? assert.fail()), false);
       assert.equal(alerts()[0]?.fields["writer"], "sort");
-      const names = counts.mock.calls.map((call) => call.arguments[0]);
-      assert.ok(names.includes("log_merge_proofs_failed_total"));
+      assert.ok(counted.includes("log_merge_proofs_failed_total"));
       await assertRestores(rig.store, program);
     };
     const breakProofs = (): unknown => t.mock.method(RunCursor.prototype, "next", () => false);

@@ -37,12 +37,14 @@ async function sealed(t: TestContext, shape: Shape = {}) {
   if (settings !== undefined) rig.create("a", PARTITIONS, settings);
   // Large batches must exceed `sortedBatchBytesMax`, so several rounds of small ones may share one.
   const largeBytes = SMALL_ROUND_BYTES * (1 / smallFraction - 1);
-  for (let dueBytes = 0; rig.log.entries.segmentCount < 2; await rig.commit()) {
+  for (let dueBytes = 0; rig.log.entries.segmentCount < 2;) {
     services.append(PLACES.slice(0, partitions), { bytes: valueBytes });
     dueBytes += largeBytes;
-    if (dueBytes <= limits.sortedBatchBytesMax) continue;
-    services.append(["c/0"], { bytes: Math.round(dueBytes) });
-    dueBytes = 0;
+    if (dueBytes > limits.sortedBatchBytesMax) {
+      services.append(["c/0"], { bytes: Math.round(dueBytes) });
+      dueBytes = 0;
+    }
+    await rig.commit();
   }
   return { services, rig, ...partsOf(t, services) };
 }
