@@ -35,7 +35,10 @@ export const YEARS_BUGS: readonly Mistake[] = [
     file: MERGE,
     find: RANGES,
     replace: WITHOUT_LAST_RANGE,
-    unguarded: { find: "file.prove(result.end, expected)", replace: "file.prove(result.end)" },
+    unguarded: {
+      find: "file.proveWhole(result.end, expected)",
+      replace: "file.proveWhole(result.end)",
+    },
     why: "an index lacks the row of a live batch, and a merge without its proof drops the batch",
   },
   {

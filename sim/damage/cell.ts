@@ -172,10 +172,10 @@ export class Cell {
       assert.equal(isSortedSegment(intact), snapshot.isSorted, "whether it is sorted");
     }
     assert.ok(position > 0, `${path} has no ${value}`);
+    const block = Math.floor(position / BLOCK_BYTES);
     if (harm === "missing") disk.medium.remove(path);
     else if (TRUNCATIONS.includes(harm)) disk.medium.resize(path, position);
-    else if (harm.startsWith("a zeroed"))
-      disk.medium.zeroBlock(path, Math.floor(position / BLOCK_BYTES));
+    else if (harm.startsWith("a zeroed")) disk.medium.zeroBlock(path, block);
     else disk.medium.flipBit(path, 8 * position);
     const left = Buffer.from(this.#site.first.files.get(name) ?? []);
     assert.ok(!left.equals(intact), `${path} has not changed`);

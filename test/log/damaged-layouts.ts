@@ -175,8 +175,9 @@ export class Stored {
   async #start(options: Partial<LogOptions>): Promise<void> {
     const observer: Observer = {
       ...silentObserver,
-      log: (level, event) =>
-        void ((level === "warn" || level === "error") && this.events.push(event)),
+      log: (level, event) => {
+        if (level === "warn" || level === "error") this.events.push(event);
+      },
     };
     this.log = await openOn(this.disk, { ...SIZES, observer, ...options });
     await this.log.startAsOf(this.log.lastIndex);

@@ -52,11 +52,11 @@ describe("after a restart, a full disk gets back the space of a deleted topic", 
     const { disk, rig } = await filled(["a/0", "a/1", "a/2", "a/3", "debug/0"]);
     await rig.log.retention.reclaim.run();
     assert.ok(isSortedSegment(disk.medium.bytes(PATH)));
-    assert.equal(rig.log.retention.reclaim.status.reclaimedBytes, 0);
+    assert.equal(rig.log.retention.reclaimStatus.reclaimedBytes, 0);
     await remove(rig, "debug");
     await restart(rig, disk);
     await rig.log.retention.reclaim.run();
-    const { reclaimableBytes } = rig.log.retention.reclaim.status;
+    const { reclaimableBytes } = rig.log.retention.reclaimStatus;
     const sizeBytes = disk.medium.bytes(PATH).length;
     assert.ok(reclaimableBytes > sizeBytes / 6, `${reclaimableBytes} of ${sizeBytes} bytes`);
     await reclaimOnFullDisk(rig, disk);

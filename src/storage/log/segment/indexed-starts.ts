@@ -1,15 +1,21 @@
 import type { Disk } from "../disk/disk.ts";
-import { OffsetIndex } from "./indexes.ts";
+import { type Indexes, OffsetIndex } from "./indexes.ts";
 import { PartsIndex, TAIL_FIELDS } from "./parts-index.ts";
 import { readReplaceable } from "./segment-files.ts";
-import type { Segment } from "./segment.ts";
+
+/** The members of `Segment` that are needed here. */
+interface IndexedSegment {
+  readonly sizeBytes: number;
+  readonly loadedIndexes: Indexes | undefined;
+  path(extension: "index" | "parts"): string;
+}
 
 /**
  * Returns the file positions that a segment's indexes point to, in order. Readers begin at these positions, so a scan
  * that ignored them would report readable entries as damaged. Missing or damaged indexes are not rebuilt, because that
  * takes a scan.
  */
-export async function indexedStarts(disk: Disk, segment: Segment): Promise<Float64Array> {
+export async function indexedStarts(disk: Disk, segment: IndexedSegment): Promise<Float64Array> {
   const { loadedIndexes, sizeBytes } = segment;
   const stored = loadedIndexes ? undefined : await readReplaceable(disk, segment.path("index"));
   const offsets = loadedIndexes?.offsets ?? (stored && OffsetIndex.decode(stored, 0, sizeBytes));

@@ -36,7 +36,9 @@ export async function* readableEntries(
       bytesMax: limits.copyStepBytes,
       signal,
       onEntry: (entry) => void found.push(entry),
-      onDamage: (range) => void (range.fence === undefined && found.push(range)),
+      onDamage: (range) => {
+        if (range.fence === undefined) found.push(range);
+      },
     });
     let entries: Entry[] = [];
     for (const each of found) {

@@ -115,7 +115,10 @@ function mend(part: Uint8Array, copy: Uint8Array, checksum: number): void {
 function correctBit(bytes: Uint8Array, checksum: number): void {
   const difference = checksumOf(bytes) ^ checksum;
   for (let bit = 8 * bytes.length - 1, effect = POLYNOMIAL | 0; bit >= 0; bit--) {
-    if (effect === difference) return flip(bytes, bit);
+    if (effect === difference) {
+      flip(bytes, bit);
+      return;
+    }
     effect = (effect >>> 1) ^ (effect & 1 ? POLYNOMIAL : 0);
   }
 }
