@@ -201,9 +201,13 @@ export class FrameReader {
     let decodedBytes = 0;
     let at = 0;
     while (decodedBytes < limits.copyStepBytes) {
+      // End the group before a damaged frame, so that the caller gets the intact frames before the error.
+      const isLater = at > 0 && at + LENGTH_BYTES <= bytes.length;
+      if (isLater && claimedFrameBytes(bytes, at) === BAD_FRAME) break;
       const total = this.#wholeBytesAt(bytes, at);
       if (total === 0) break;
       if (!isChecked && !frameIsIntact(bytes, at, total)) {
+        if (isLater) break;
         throw this.#invalid("has an invalid checksum");
       }
       const frame = readFrame(bytes, at, total);
