@@ -9,15 +9,20 @@ const RESULTS: Readonly<Record<LostRange["kind"], string>> = {
   frozen:
     "are frozen; reads fail with UNAVAILABLE until you restore their archive object from cold storage",
 };
+const MAY_BE_LOST = "may be lost; reads of the damaged ones fail with DATA_LOSS";
 
 export function* lossLines(report: LossReport): Generator<string> {
-  const { lostPacks, frozenPacks, ranges, guessed } = report;
+  const { lostPacks, frozenPacks, ranges, guessed, isUpperBound = false } = report;
+  const results = isUpperBound ? { ...RESULTS, lost: MAY_BE_LOST } : RESULTS;
   for (const key of lostPacks) yield `${key} is missing or damaged`;
   for (const key of frozenPacks) yield `${key} is frozen (in a cold storage class)`;
   for (const { topic, partition, from, to, kind } of ranges) {
-    yield `topic ${topic}, partition ${partition}: offsets ${from} to ${to - 1} ${RESULTS[kind]}`;
+    yield `topic ${topic}, partition ${partition}: offsets ${from} to ${to - 1} ${results[kind]}`;
   }
   if (ranges.length === 0) yield "no known topic has lost records";
+  if (ranges.length > 0 && isUpperBound) {
+    yield 'a damaged object can still have intact records: start the server and run "proglog archive give-up" to list the lost ones';
+  }
   const states = ranges.filter(({ isInternal, kind }) => isInternal && kind === "lost");
   for (const topic of new Set(states.map((range) => range.topic))) {
     yield (

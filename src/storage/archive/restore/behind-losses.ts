@@ -12,10 +12,10 @@ import { markOnlyCopy } from "../catalog/only-copy.ts";
 import { overlaps, storeWithdrawn } from "../catalog/withdrawn.ts";
 import type { Withdrawn } from "../catalog/withdrawn.ts";
 import { undefinedIfDamaged } from "../packs/cleanup.ts";
-import { isSparse, keyOf } from "../packs/row.ts";
+import { isSorted, isSparse, keyOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
-import { readSideAfter } from "../packs/stored.ts";
+import { isMissingObject, readSideAfter } from "../packs/stored.ts";
 import { resetCold, sideBefore, whyUnreadable } from "../cold-source/join-and-restore.ts";
 import { PackRun } from "../writer/pack-run.ts";
 import { guessState } from "./guessed-state.ts";
@@ -53,6 +53,8 @@ export interface LossReport {
   readonly lostPacks: readonly string[];
   readonly frozenPacks: readonly string[];
   readonly ranges: readonly LostRange[];
+  /** Set if `ranges` includes readable records, because a sorted pack is damaged and its intact runs are still read. */
+  readonly isUpperBound?: true;
   /**
    * Set only if the log state had to be guessed, because entries of the last pack are lost. The names of the topics
    * that those entries created are then unknown. `renamedTopics` lists the substitute names that the restore gave them.
@@ -104,7 +106,11 @@ export async function restoreBehindLosses(options: BehindLossesOptions): Promise
   await listLosses(options, withdrawn);
   const keysOf = (why: string): string[] =>
     packs.filter((row) => faults.get(row)?.why === why).map(keyOf);
+  const isUpperBound = [...faults].some(
+    ([row, { why, error }]) => why === "lost" && isSorted(row) && !isMissingObject(error),
+  );
   return {
+    ...(isUpperBound && { isUpperBound }),
     lostPacks: keysOf("lost"),
     frozenPacks: keysOf("frozen"),
     ranges: unread.flatMap((each) => lostRangesOf(log, each)),
