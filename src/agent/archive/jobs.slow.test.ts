@@ -14,7 +14,7 @@ import { ProducerTable } from "#cluster/replica";
 import { logSource, openStore } from "#storage/archive";
 import { DEFAULT_PARTITION, encodeFrames, Log, ReplayedState } from "#storage/log";
 import { connect } from "../../clients/node/index.ts";
-import { mergeInThread } from "../../storage/archive/packs/merge-job.ts";
+import { mergeInThread, rewriteInThread } from "../../storage/archive/packs/merge-job.ts";
 import { mergePacks } from "../../storage/archive/packs/merge.ts";
 import { inThreadFor } from "../../storage/archive/packs/pack.ts";
 import type { NamedPack } from "../../storage/archive/packs/pack.ts";
@@ -241,13 +241,31 @@ describe("the jobs of an archive", () => {
     s3.replyWith(cut, bucket);
     await read();
     assert.ok(Number(/\d+/.exec(s3.requests[2]?.headers.range ?? "")) > 300_000);
-    assert.equal(await checkInThread({ store }, row, 1e12), true);
+    assert.equal(await checkInThread({ store }, row, 1e12), "intact");
 
     objects.set(key, flip(Buffer.from(object), to + 5));
     assert.equal(await checkInThread({ store }, row, Infinity), undefined);
     objects.set(key, flip(Buffer.from(object), from + 500_000));
     await assert.rejects(read(), { code: "DATA_LOSS", message: /invalid checksum/ });
     assert.ok(areSame(found, program.entries.slice(1, 1 + found.length)));
+  });
+
+  test("rewrite a pack with the same entries, and leave a damaged one to the event loop", async (t) => {
+    const { objects, ran, store, pack } = await rig(t);
+    const original = await pack(1, 60);
+    const object = await contentOf(original);
+    objects.set(original.key, object);
+    ran.length = 0;
+    const access = { store, spoolDirectories: [tmpdir()] };
+    const built = (await rewriteInThread(access, original.row, 1e12)) ?? assert.fail();
+    const named = built.named({ ...NAME, serial: 99 });
+    await putObject(store, named, undefined);
+    await built.release?.();
+    assert.deepEqual(ran, ["archive.rewrite", "archive.put-merged"]);
+    assert.deepEqual(named.row.sha256, original.row.sha256);
+    assert.equal(await checkInThread({ store }, named.row, Infinity), "intact");
+    flip(object, 500_000);
+    assert.equal(await rewriteInThread(access, original.row, 1e12), undefined);
   });
 
   test("merge packs as the event loop would, and keep the result if its upload fails", async (t) => {

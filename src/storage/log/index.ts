@@ -227,7 +227,8 @@ export {
   type Run,
   type SortedChunk,
 } from "./sorted/chunk-format.ts";
-export { ChunkStream } from "./sorted/chunk-stream.ts";
+export { type ChunkCondition, ChunkStream } from "./sorted/chunk-stream.ts";
+export { remainsOfChunk } from "./copy/chunk-remains.ts";
 export { RestoredFrames } from "./sorted/restored-frames.ts";
 export { sortInPlace } from "./sorted/sort-chunk.ts";
 export { runsOfPartition } from "./sorted/sorted-file.ts";

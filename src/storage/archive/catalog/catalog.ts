@@ -14,7 +14,7 @@ import type { Pack } from "../packs/pack.ts";
 import { keyOf } from "../packs/row.ts";
 import type { Row, RowName } from "../packs/row.ts";
 import type { SpoolOptions } from "../packs/spool.ts";
-import { checkInThread, isMissingObject, readObject } from "../packs/stored.ts";
+import { checkInThread, damagedObject, isMissingObject, readObject } from "../packs/stored.ts";
 import { putObject } from "../packs/upload-jobs.ts";
 import { bodyOf } from "../stores/body.ts";
 import type { ObjectStore, Retry } from "../stores/object-store.ts";
@@ -287,9 +287,12 @@ export class Catalog {
 
   async #readBack(row: Row): Promise<void> {
     const checking = checkInThread(this.ports, row, Infinity);
-    if (checking !== undefined && (await checking) === true) return;
+    if (checking !== undefined && (await checking) === "intact") return;
     try {
-      await this.ports.retry(() => readObject(this.ports, row, { frames: () => undefined }));
+      const read = () => readObject(this.ports, row, { frames: () => undefined });
+      if ((await this.ports.retry(read)) === "damaged") {
+        throw damagedObject(this.ports.store, keyOf(row), "its sorted data is invalid");
+      }
     } catch (error) {
       if (!hasCode(error, "DATA_LOSS")) throw error;
       const message = `${keyOf(row)} was missing or damaged when it was read back from ${this.ports.store.location} after the upload`;

@@ -1,7 +1,8 @@
-import type { PartitionId, RunPack, RunSource } from "#storage/log";
+import { type PartitionId, remainsOfChunk, type RunPack, type RunSource } from "#storage/log";
+import { undefinedIfDamaged } from "../packs/cleanup.ts";
 import { isSorted, keyOf, objectOf, type Row } from "../packs/row.ts";
-import type { SortedPacks } from "../packs/sorted-pack.ts";
-import { type ReadAccess, readRange } from "../packs/stored.ts";
+import type { Download, SortedPacks } from "../packs/sorted-pack.ts";
+import { type ReadAccess, readOffsetIndex, readRange } from "../packs/stored.ts";
 import type { ListedPacks } from "./listed-packs.ts";
 
 interface Listing {
@@ -26,7 +27,8 @@ export class PackRuns implements RunSource {
 
   mayBeSorted(index: number): boolean {
     const row = sortedRowWith(this.#listing.known(), index);
-    return row !== undefined && (this.#packs.known(row)?.isSorted(index) ?? true);
+    const pack = row && this.#packs.known(row);
+    return row !== undefined && (pack === undefined || pack.chunkWith(index) !== undefined);
   }
 
   async runsAt(index: number, id: PartitionId): ReturnType<RunSource["runsAt"]> {
@@ -43,6 +45,36 @@ export class PackRuns implements RunSource {
       read: (from, to, signal) => readRange({ store, signal }, object, { from, to }),
     };
     return { runs: sorted.runsOf(id).map((run) => ({ ...run, pack })), nextIndex: row.after.index };
+  }
+
+  async remainsAt(index: number, signal: AbortSignal): ReturnType<RunSource["remainsAt"]> {
+    const row = sortedRowWith(await this.#listing.load(), index);
+    return row && this.#remainsIn(row, index, signal).catch(undefinedIfDamaged);
+  }
+
+  async #remainsIn(
+    row: Row,
+    index: number,
+    signal: AbortSignal,
+  ): ReturnType<RunSource["remainsAt"]> {
+    const access = { store: this.#access.store, signal };
+    const download: Download = (range) => readRange(access, objectOf(row), range);
+    const pack = await this.#packs.open(row, download);
+    const chunk = pack?.chunkWith(index);
+    if (pack === undefined || chunk === undefined) return undefined;
+    const bytes = Buffer.allocUnsafeSlow(chunk.sizeBytes);
+    await pack.read(download, bytes, chunk.position);
+    const offsets = await readOffsetIndex(access, row).catch(undefinedIfDamaged);
+    const starts = Array.from(
+      { length: offsets?.rows ?? 0 },
+      (_, at) => offsets?.row(at)?.position ?? 0,
+    );
+    const { requiredCommitIndex } = row;
+    return {
+      ...remainsOfChunk(chunk, bytes, starts),
+      nextIndex: chunk.entries.to,
+      requiredCommitIndex,
+    };
   }
 }
 

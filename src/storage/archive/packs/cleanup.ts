@@ -315,6 +315,8 @@ export interface RewriteOptions {
    * it drops any, the pack's `requiredCommitIndex` is raised to the state's last index.
    */
   readonly removed?: ReplayedState | undefined;
+  /** Whether to build the replacement even if no entry changes. */
+  readonly isForced?: boolean | undefined;
   /** Throttles the rewrite. Awaited after each step, with the number of bytes that the step processed. */
   readonly pause?: ((bytes: number) => Promise<void>) | undefined;
 }
@@ -347,7 +349,7 @@ async function rewriteInto(
   const rules = { removed: removed && removedIn(removed), erasures, requiredErasures: erasures };
   const proof = new Proof(rules.removed);
   const written = new Coverage();
-  const found = { hasDropped: false, isChanged: false };
+  const found = { hasDropped: false, isChanged: options.isForced === true };
   let builder: PackBuilder | undefined;
   const side = async (start: PrefixMarker): Promise<void> => {
     builder = await PackBuilder.after(start, { sortedChunkBytes: chunkBytesLike([row]) });

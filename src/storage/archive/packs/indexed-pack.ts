@@ -126,11 +126,11 @@ export class IndexedPack {
   /**
    * Calls `take` for every entry, and verifies the whole object. Also works for tail objects, which have no indexes.
    */
-  readAll(take: TakeEntry): Promise<void> {
+  async readAll(take: TakeEntry): Promise<void> {
     const frames = async ({ entries }: Frames): Promise<void> => {
       for (const entry of entries) await take(entry);
     };
-    return downloads.run(() => readObject(this.#access, this.#row, { frames }));
+    await downloads.run(() => readObject(this.#access, this.#row, { frames }));
   }
 
   async #rowsFrom(
@@ -150,6 +150,9 @@ export class IndexedPack {
 
   async #read(lookups: Lookup[], take: TakeEntry): Promise<void> {
     if (lookups.length === 0) return;
+    if (isSorted(this.#row) && (await openSorted(this.#access, this.#row)) === undefined) {
+      return this.readAll(take);
+    }
     const offsets = await this.#openOffsets();
     const runs: Run[] = [];
     for (const lookup of lookups.sort((a, b) => a.position - b.position)) {
@@ -247,9 +250,9 @@ export class IndexedPack {
   }
 
   async #frames(from: number, to: number): Promise<Uint8Array> {
-    const read = await openSorted(this.#access, this.#row);
-    if (read === undefined) throw this.#damaged("the index of its sorted data is invalid");
-    return read({ from, to });
+    const pack = await openSorted(this.#access, this.#row);
+    if (pack === undefined) throw this.#damaged("the index of its sorted data is invalid");
+    return pack.read({ from, to });
   }
 
   #bytes(section: Section, from: number, to: number): Promise<Uint8Array> {

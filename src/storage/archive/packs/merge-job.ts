@@ -1,13 +1,14 @@
 /**
- * Runs `mergePacks` in a worker thread. The merged pack stays in that thread until it has been uploaded. See
- * `stores/threads.ts`.
+ * Runs `mergePacks` or `rewritePack` in a worker thread. The new pack stays in that thread until it has been uploaded.
+ * See `stores/threads.ts`.
  */
 import { assert, hasCode, JobSession, NOT_RETRYABLE, ProglogError } from "#base";
 import type { Job } from "#base";
 import { ReplayedState } from "#storage/log";
 import type { PrefixMarker } from "#storage/log";
 import type { StoreThreads } from "../stores/object-store.ts";
-import { pauseAt, storeAt, type StoreInput, tryInThread } from "../stores/threads.ts";
+import { isForThread, pauseAt, storeAt, type StoreInput, tryInThread } from "../stores/threads.ts";
+import { rewritePack } from "./cleanup.ts";
 import { type MergedPack, type MergeInput, mergePacks } from "./merge.ts";
 import type { NamedPack, Pack } from "./pack.ts";
 import { keyOf, objectBytes, type Row, type RowName } from "./row.ts";
@@ -20,8 +21,11 @@ interface Input extends SpoolOptions {
   readonly bytesPerSecond: number;
 }
 
+/** A pack without its body, which stays in the worker thread. */
+type PackFields = Omit<MergedPack["pack"], "named" | "release">;
+
 interface Output extends Pick<MergedPack, "states"> {
-  readonly pack: Omit<MergedPack["pack"], "named" | "release">;
+  readonly pack: PackFields;
 }
 
 interface Kept {
@@ -33,19 +37,37 @@ interface Kept {
 const mergeJob: Job<Input & StoreInput, Output | "too-large"> = {
   name: "archive.merge",
   async run({ store, inputs, state, bytesPerSecond, spoolDirectories }, signal, session) {
-    assert(session !== undefined, "a merge has a session");
     const access = { store: storeAt(store), signal, spoolDirectories };
     const pause = pauseAt(store, bytesPerSecond, signal);
     const result = await mergePacks(access, inputs, new ReplayedState(state), pause);
     if (result === "too-large") return result;
-    const { named: _, release, ...pack } = result.pack;
-    session.kept = { pack: result.pack, readers: new Map() } satisfies Kept;
-    session.onEnd(() => void release?.());
-    // Return a copy. Returned buffers are transferred to the main thread and become unusable here, but the pack in
-    // `session.kept` still needs them.
-    return structuredClone({ pack, states: result.states });
+    return { pack: keep(session, result.pack), states: structuredClone(result.states) };
   },
 };
+
+const rewriteJob: Job<
+  StoreInput & SpoolOptions & { row: Row; bytesPerSecond: number },
+  PackFields
+> = {
+  name: "archive.rewrite",
+  async run({ store, row, bytesPerSecond, spoolDirectories }, signal, session) {
+    const access = { store: storeAt(store), signal, spoolDirectories };
+    const pause = pauseAt(store, bytesPerSecond, signal);
+    const pack = await rewritePack(access, row, { erasures: [], isForced: true, pause });
+    assert(pack !== undefined, "a forced rewrite has a result");
+    return keep(session, pack);
+  },
+};
+
+function keep(session: JobSession | undefined, pack: MergedPack["pack"]): PackFields {
+  assert(session !== undefined, "a job that builds a pack has a session");
+  const { named: _, release, ...fields } = pack;
+  session.kept = { pack, readers: new Map() } satisfies Kept;
+  session.onEnd(() => void release?.());
+  // Return a copy. Returned buffers are transferred to the main thread and become unusable here, but the pack in
+  // `session.kept` still needs them.
+  return structuredClone(fields);
+}
 
 const putMergedJob: Job<StoreInput & { name: RowName }, boolean> = {
   name: "archive.put-merged",
@@ -74,7 +96,12 @@ const readMergedJob: Job<{ name: RowName; pass: number }, Uint8Array | undefined
   },
 };
 
-export const mergeJobs: readonly Job<never, unknown>[] = [mergeJob, putMergedJob, readMergedJob];
+export const mergeJobs: readonly Job<never, unknown>[] = [
+  mergeJob,
+  rewriteJob,
+  putMergedJob,
+  readMergedJob,
+];
 
 function keptIn(session: JobSession | undefined): Kept {
   // This is not an assertion, because a failed upload can still request a chunk after the merge session has ended.
@@ -107,13 +134,32 @@ export async function mergeInThread(
     if (typeof result !== "object") merge.end();
   }
   if (typeof result !== "object") return result;
-  const { pack, states } = result;
-  const named = ({ epoch, serial }: RowName) => merge.packWith({ ...pack.facts, epoch, serial });
-  const release = (): Promise<void> => {
-    merge.end();
-    return Promise.resolve();
-  };
-  return { pack: { ...pack, named, release }, states };
+  return { pack: merge.packOf(result.pack), states: result.states };
+}
+
+/**
+ * Rewrites a pack with the same entries in a worker thread, which sorts larger chunks than the event loop. Returns
+ * undefined if the job fails, or if no thread is used for this pack.
+ */
+export async function rewriteInThread(
+  { store: { threads }, signal, spoolDirectories }: ReadAccess & SpoolOptions,
+  row: Row,
+  bytesPerSecond: number,
+): Promise<MergedPack["pack"] | undefined> {
+  if (!isForThread(threads, objectBytes(row))) return undefined;
+  const rewrite = new MergeSession(threads);
+  let fields: PackFields | undefined;
+  try {
+    fields = await tryInThread(
+      rewrite,
+      rewriteJob,
+      { row, bytesPerSecond, spoolDirectories },
+      signal,
+    );
+  } finally {
+    if (fields === undefined) rewrite.end();
+  }
+  return fields && rewrite.packOf(fields);
 }
 
 /** Runs all jobs of one merge in the same thread. */
@@ -132,7 +178,16 @@ class MergeSession implements StoreThreads {
     this.address = () => threads.address();
   }
 
-  packWith(row: Row): NamedPack {
+  packOf(fields: PackFields): MergedPack["pack"] {
+    const named = ({ epoch, serial }: RowName) => this.#named({ ...fields.facts, epoch, serial });
+    const release = (): Promise<void> => {
+      this.end();
+      return Promise.resolve();
+    };
+    return { ...fields, named, release };
+  }
+
+  #named(row: Row): NamedPack {
     return {
       key: keyOf(row),
       row,

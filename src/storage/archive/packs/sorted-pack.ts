@@ -22,6 +22,12 @@ interface ListedChunk extends SortedChunk {
   runs?: readonly Run[] | undefined;
 }
 
+/** Verifies the checksum of a pack's section `runs`. */
+export function isIntactRunsSection(section: Uint8Array): boolean {
+  const end = section.length - 4;
+  return end > 0 && crc32(section.subarray(0, end)) === getU32(section, end);
+}
+
 export class SortedPack {
   readonly #chunks: readonly ListedChunk[];
   readonly #frames: RestoredFrames;
@@ -36,7 +42,7 @@ export class SortedPack {
   /** Undefined if the section is damaged. */
   static decode(row: Row, section: Uint8Array, cache: ChunkCache): SortedPack | undefined {
     const end = section.length - 4;
-    if (end < 0 || crc32(section.subarray(0, end)) !== getU32(section, end)) return undefined;
+    if (!isIntactRunsSection(section)) return undefined;
     const chunks: ListedChunk[] = [];
     for (let at = 0; at < end;) {
       const head = readChunkHead(section, at + CHUNK_ROW_BYTES);
@@ -63,8 +69,8 @@ export class SortedPack {
     for (const chunk of this.#chunks) chunk.runs = undefined;
   }
 
-  isSorted(index: number): boolean {
-    return this.#chunks.some(({ entries }) => entries.from <= index && index < entries.to);
+  chunkWith(index: number): ListedChunk | undefined {
+    return this.#chunks.find(({ entries }) => entries.from <= index && index < entries.to);
   }
 
   /**
@@ -84,19 +90,26 @@ export class SortedPack {
 
   /** Reads a byte range of the `log` section. Both the range and the result are in the original, unsorted order. */
   async frames(download: Download, { from, to }: ByteRange): Promise<Uint8Array> {
-    const read = async (into: Uint8Array, position: number): Promise<number> => {
-      const start = this.#logPosition + position;
-      into.set(await download({ from: start, to: start + into.length }));
-      return into.length;
-    };
     const stored = {
-      read,
+      read: (into: Uint8Array, position: number) => this.read(download, into, position),
       gapBytes: logLimits.fetchGapBytesMax,
       slicesMax: limits.chunkRequestsMax,
     };
     const bytes = Buffer.allocUnsafeSlow(to - from);
     await this.#frames.read(stored, bytes, from);
     return bytes;
+  }
+
+  /**
+   * Fills `into` with stored bytes of the `log` section. A read from the start of a chunk gets the verified directory
+   * from the section `runs`, which is the only other copy for a chunk of release 0.7.0.
+   */
+  async read(download: Download, into: Uint8Array, position: number): Promise<number> {
+    const start = this.#logPosition + position;
+    into.set(await download({ from: start, to: start + into.length }));
+    const chunk = this.#chunks.find((each) => each.position === position);
+    if (chunk !== undefined) into.set(chunk.directory, CHUNK_HEAD_BYTES);
+    return into.length;
   }
 }
 

@@ -1,10 +1,11 @@
 /** Reads packs and tail objects from a store. Any corruption is reported as `DATA_LOSS`. */
-import { createHash } from "node:crypto";
+import { createHash, type Hash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { equalBytes, onAbort, ProglogError, throwIfAborted } from "#base";
+import { equalBytes, hasCode, onAbort, ProglogError, throwIfAborted } from "#base";
 import type { Entry, Job } from "#base";
 import {
   ChunkStream,
+  cursorAfter,
   cursorOfMarker,
   decodeSide,
   FrameReader,
@@ -13,7 +14,7 @@ import {
   markerOf,
   OffsetIndex,
 } from "#storage/log";
-import type { Frames, KnownErasure, PrefixMarker } from "#storage/log";
+import type { ChunkCondition, Frames, KnownErasure, PrefixMarker, SortedChunk } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
@@ -48,7 +49,7 @@ import {
   ROW_BYTES,
 } from "./row.ts";
 import type { Row, Section } from "./row.ts";
-import { type Download, SortedPacks } from "./sorted-pack.ts";
+import { type Download, isIntactRunsSection, SortedPacks } from "./sorted-pack.ts";
 
 /** The store to read from, and a signal to abort the reads. `CatalogPorts` and `Reading` both satisfy this type. */
 export interface ReadAccess extends CallOptions {
@@ -72,6 +73,16 @@ export function isMissingObject(error: unknown): error is ProglogError {
 
 export function damagedObject(store: ReadableStore, key: string, why: string): ProglogError {
   const message = `${key} in the archive ${store.location} is damaged: ${why}; replace it if you have a copy`;
+  return new ProglogError("DATA_LOSS", message, { details: { key } });
+}
+
+/** Describes packs whose `PackCondition` is `damaged`. */
+export function harmlessDamage(store: ReadableStore, keys: readonly string[]): ProglogError {
+  const [key = "", ...others] = keys;
+  const what = others.length > 0 ? `${key} and ${others.length} more` : key;
+  const message =
+    `${what} in the archive ${store.location} ${others.length > 0 ? "are" : "is"} damaged, but no record is lost, and reads and restores still work. ` +
+    "The leader rewrites such an object when its scrub reaches it";
   return new ProglogError("DATA_LOSS", message, { details: { key } });
 }
 
@@ -167,16 +178,25 @@ export interface ObjectVisitor {
 }
 
 /**
- * Reads and verifies a whole object, passing its content to `visitor`. The object is known to be intact only once this
+ * The condition of an object whose entries and log states are all intact. Only a sorted pack can be `unprotected` or
+ * `damaged`: in the metadata of a chunk, or in the section `runs`. A rewrite makes it `intact`.
+ */
+export type PackCondition = ChunkCondition;
+
+/**
+ * Reads and verifies a whole object, passing its content to `visitor`. The content is known to be intact only once this
  * resolves, because damage can still be found after `visitor` has been called.
+ *
+ * A wrong digest is accepted only if a sorted pack is `damaged`, which explains it. The checksums of the frames and log
+ * states then prove the content, as they do in a partial read.
  */
 export async function readObject(
   access: ReadAccess,
   row: Row,
   visitor: ObjectVisitor,
-): Promise<void> {
+): Promise<PackCondition> {
   const damaged = (why: string): ProglogError => damagedObject(access.store, keyOf(row), why);
-  const { side, log, index, time, parts, copies, after, runs } = row.sectionBytes;
+  const { side, index, time, parts, copies, after, runs } = row.sectionBytes;
   const hash = row.kind === "pack" ? createHash("sha256") : undefined;
   const reader = await open(access, objectOf(row));
   const nextSide = async (end: "before" | "after", length: number): Promise<PrefixMarker> => {
@@ -189,80 +209,154 @@ export async function readObject(
       const start = await nextSide("before", side);
       await visitor.side?.(start);
     }
-    const decoder = new FrameReader(row.before, damaged);
-    const decode = decoderOf(row, decoder);
-    for await (const chunk of reader.chunks(log)) {
-      // The digest covers the bytes in storage order, so a sorted pack must be hashed before decoding. An unsorted pack
-      // is hashed one group of frames at a time, which blocks the event loop for less time.
-      if (isSorted(row)) hash?.update(chunk);
-      for await (const frames of inTurns(decode(chunk), access.signal)) {
-        if (!isSorted(row)) hash?.update(frames.bytes);
-        await visitor.frames(frames);
-      }
-    }
-    const isSame = isSparse(row) ? isSamePlace : isSameCursor;
-    if (!isSame(decoder.end() ?? row.before, row.after)) {
-      throw damaged("its entries do not end at the position recorded in the catalog");
+    const stream = new LogStream(access, row, reader);
+    for await (const frames of stream.frames(hash)) await visitor.frames(frames);
+    if (stream.isAbandoned) {
+      if (isSparse(row)) await visitor.after?.(await readSideAfter(access, row));
+      return "damaged";
     }
     for await (const chunk of reader.chunks(index + time + parts + copies)) hash?.update(chunk);
     const end = isSparse(row) ? await nextSide("after", after) : undefined;
-    for await (const chunk of reader.chunks(runs)) hash?.update(chunk);
-    if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row))) {
+    const directories = await reader.bytes(runs);
+    for await (const step of inTurns(inSteps(directories), access.signal)) hash?.update(step);
+    const hasBadRuns = isSorted(row) && !isIntactRunsSection(directories);
+    const footer = await reader.bytes(ROW_BYTES);
+    // A bad block in `runs` often reaches the footer too, of which the catalog has a copy.
+    const isOwn = equalBytes(footer, encodeRow(row));
+    if (!isOwn && !(hasBadRuns && decodeRow(footer) === undefined)) {
       throw damaged("its footer does not match the catalog");
     }
-    if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");
+    const found = stream.conditions;
+    // One release writes all chunks of a pack, so a chunk that alone lacks the copy of its metadata has lost it.
+    const isDamaged = hasBadRuns || found.has("damaged") || found.size > 1;
+    if (!isDamaged && hash?.digest().equals(row.sha256) === false) {
+      throw damaged("its SHA-256 is wrong");
+    }
     if (end !== undefined) await visitor.after?.(end);
+    if (isDamaged) return "damaged";
+    return found.has("unprotected") ? "unprotected" : "intact";
   } finally {
     await reader.close();
   }
 }
 
-/**
- * Returns a function that decodes successive chunks of an object's `log` section. For a sorted pack, the input must
- * start at the beginning of the section. For other objects, it may start at any frame.
- */
-function decoderOf(row: Row, decoder: FrameReader): (chunk: Uint8Array) => Iterable<Frames> {
-  if (!isSorted(row)) return (chunk) => decoder.take(chunk);
-  const chunks = new ChunkStream();
-  return function* (chunk) {
-    for (const bytes of chunks.take(chunk)) yield* decoder.take(bytes);
-  };
+/** Decodes the whole `log` section of an object from `reader`, which must be at the start of that section. */
+class LogStream {
+  /** Whether `reader` was closed at a damaged chunk, and the remaining frames came from range requests. */
+  isAbandoned = false;
+  readonly #access: ReadAccess;
+  readonly #row: Row;
+  readonly #reader: ChunkReader;
+  readonly #chunks = new ChunkStream();
+
+  constructor(access: ReadAccess, row: Row, reader: ChunkReader) {
+    this.#access = access;
+    this.#row = row;
+    this.#reader = reader;
+  }
+
+  get conditions(): ReadonlySet<ChunkCondition> {
+    return this.#chunks.conditions;
+  }
+
+  /** Yields the verified frames, and adds the stored bytes to `hash`. */
+  async *frames(hash?: Hash): AsyncGenerator<Frames, void> {
+    const row = this.#row;
+    const { store } = this.#access;
+    const damaged = (why: string): ProglogError => damagedObject(store, keyOf(row), why);
+    let decoder = new FrameReader(row.before, damaged);
+    let cursor = row.before;
+    let position = 0;
+    try {
+      for await (const frames of this.#decode(decoder, hash)) {
+        position += frames.bytes.length;
+        cursor = cursorAfter(frames.entries.at(-1) as Entry);
+        yield frames;
+      }
+      decoder.end();
+    } catch (error) {
+      if (!isSorted(row) || !hasCode(error, "DATA_LOSS")) throw error;
+      // A stream cannot pass a chunk without its head. The section `runs` has another copy of that.
+      this.isAbandoned = true;
+      await this.#reader.close();
+      const pack = await openSorted(this.#access, row);
+      if (pack?.chunks.some((chunk) => chunk.position === position) !== true) throw error;
+      decoder = new FrameReader(cursor, damaged);
+      const rest = { from: position, to: row.sectionBytes.log };
+      yield* restoredFrames(this.#access, pack, rest, decoder);
+    }
+    const isSame = isSparse(row) ? isSamePlace : isSameCursor;
+    if (!isSame(decoder.end() ?? row.before, row.after)) {
+      throw damaged("its entries do not end at the position recorded in the catalog");
+    }
+  }
+
+  async *#decode(decoder: FrameReader, hash: Hash | undefined): AsyncGenerator<Frames, void> {
+    const isPlain = !isSorted(this.#row);
+    const chunks = this.#chunks;
+    function* restored(stored: Uint8Array): Generator<Frames, void> {
+      for (const bytes of chunks.take(stored)) yield* decoder.take(bytes);
+    }
+    for await (const stored of this.#reader.chunks(this.#row.sectionBytes.log)) {
+      // The digest covers the bytes in storage order, so a sorted pack must be hashed before decoding. An unsorted pack
+      // is hashed one group of frames at a time, which blocks the event loop for less time.
+      if (!isPlain) hash?.update(stored);
+      const steps = isPlain ? decoder.take(stored) : restored(stored);
+      for await (const frames of inTurns(steps, this.#access.signal)) {
+        if (isPlain) hash?.update(frames.bytes);
+        yield frames;
+      }
+    }
+  }
 }
 
-/**
- * Opens a sorted pack, and returns a function that reads byte ranges of its `log` section in the original, unsorted
- * order. Returns undefined if the chunk directories (the `runs` section) are damaged.
- */
-export async function openSorted(
-  access: ReadAccess,
-  row: Row,
-): Promise<((range: ByteRange) => Promise<Uint8Array>) | undefined> {
+export interface OpenedPack {
+  readonly chunks: readonly SortedChunk[];
+  /** Reads a byte range of the `log` section in the original, unsorted order. */
+  readonly read: (range: ByteRange) => Promise<Uint8Array>;
+}
+
+async function* restoredFrames(
+  { signal }: ReadAccess,
+  { read }: OpenedPack,
+  { from, to }: ByteRange,
+  decoder: FrameReader,
+): AsyncGenerator<Frames, void> {
+  for (let at = from; at < to; at += limits.chunkRestoreBytes) {
+    const step = { from: at, to: Math.min(to, at + limits.chunkRestoreBytes) };
+    yield* inTurns(decoder.take(await read(step)), signal);
+  }
+}
+
+/** Opens a sorted pack. Returns undefined if the chunk directories (the `runs` section) are damaged. */
+export async function openSorted(access: ReadAccess, row: Row): Promise<OpenedPack | undefined> {
   const { sortedPacks = new SortedPacks() } = access;
   const download: Download = (range) => readRange(access, objectOf(row), range);
   const pack = await sortedPacks.open(row, download);
-  return pack && ((range) => sortedPacks.frames(pack, download, range));
+  return (
+    pack && { chunks: pack.chunks, read: (range) => sortedPacks.frames(pack, download, range) }
+  );
 }
 
-export const checkJob: Job<StoreInput & { row: Row; bytesPerSecond: number }, boolean> = {
+export const checkJob: Job<StoreInput & { row: Row; bytesPerSecond: number }, PackCondition> = {
   name: "archive.check",
-  async run({ store, row, bytesPerSecond }, signal) {
+  run({ store, row, bytesPerSecond }, signal) {
     const pause = pauseAt(store, bytesPerSecond, signal);
-    await readObject({ store: storeAt(store), signal }, row, {
+    return readObject({ store: storeAt(store), signal }, row, {
       frames: ({ bytes }) => pause?.(bytes.length),
     });
-    return true;
   },
 };
 
 /**
- * Verifies an object with `readObject` in a worker thread, and resolves with true if it is intact. Returns undefined
+ * Verifies an object with `readObject` in a worker thread, and resolves with undefined if that fails. Returns undefined
  * immediately if no thread is available or the object is too small to justify one.
  */
 export function checkInThread(
   { store: { threads }, signal }: ReadAccess,
   row: Row,
   bytesPerSecond: number,
-): Promise<boolean | undefined> | undefined {
+): Promise<PackCondition | undefined> | undefined {
   if (!isForThread(threads, objectBytes(row))) return undefined;
   return tryInThread(threads, checkJob, { row, bytesPerSecond }, signal);
 }
@@ -336,8 +430,8 @@ export async function* entriesAt(
   const damaged = (why: string): ProglogError => damagedObject(access.store, keyOf(row), why);
   const all = { from: 0, to: row.sectionBytes.log };
   const isSortedPart = isSorted(row) && wantedBytes.to - wantedBytes.from < all.to;
-  const readFrames = isSortedPart ? await openSorted(access, row) : undefined;
-  const byteRange = isSortedPart && readFrames === undefined ? all : wantedBytes;
+  const pack = isSortedPart ? await openSorted(access, row) : undefined;
+  const byteRange = isSortedPart && pack === undefined ? all : wantedBytes;
   const { from } = rangeOf(row, "log");
   const to = from + byteRange.to;
   const decoder = new FrameReader(byteRange.from === 0 ? row.before : undefined, damaged);
@@ -354,19 +448,17 @@ export async function* entriesAt(
     next = indexAfter(entries.at(-1) as Entry);
     return entries;
   };
-  if (readFrames !== undefined) {
-    for (let at = byteRange.from; at < byteRange.to; at += limits.chunkRestoreBytes) {
-      const step = { from: at, to: Math.min(byteRange.to, at + limits.chunkRestoreBytes) };
-      for await (const frames of inTurns(decoder.take(await readFrames(step)), access.signal)) {
-        const entries = wantedIn(frames);
-        if (entries.length > 0) yield entries;
-        if (next > lastIndex) return;
-      }
+  if (isSorted(row)) {
+    const steps = pack ? restoredFrames(access, pack, byteRange, decoder) : allFrames(access, row);
+    for await (const frames of steps) {
+      const entries = wantedIn(frames);
+      if (entries.length > 0) yield entries;
+      if (next > lastIndex) return;
     }
     throw damaged("its entries do not end at the position recorded in the catalog");
   }
   const { threads } = access.store;
-  if (!isSorted(row) && isForThread(threads, leftBytes) && leftBytes <= limits.jobRangeBytesMax) {
+  if (isForThread(threads, leftBytes) && leftBytes <= limits.jobRangeBytesMax) {
     const input = { object: objectOf(row), range: { from: to - leftBytes, to } };
     const checked = (await tryInThread(threads, framesJob, input, access.signal)) ?? NO_FRAMES;
     leftBytes -= checked.length;
@@ -379,11 +471,10 @@ export async function* entriesAt(
     }
   }
   const reader = await open(access, objectOf(row), { from: to - leftBytes, to });
-  const decode = decoderOf(row, decoder);
   try {
     for await (const chunk of reader.chunks(leftBytes)) {
       leftBytes -= chunk.length;
-      for await (const frames of inTurns(decode(chunk), access.signal)) {
+      for await (const frames of inTurns(decoder.take(chunk), access.signal)) {
         const entries = wantedIn(frames);
         if (entries.length === 0) continue;
         yield entries;
@@ -397,6 +488,15 @@ export async function* entriesAt(
     await reader.close();
   }
   throw damaged("its entries do not end at the position recorded in the catalog");
+}
+
+async function* allFrames(access: ReadAccess, row: Row): AsyncGenerator<Frames, void> {
+  const reader = await open(access, objectOf(row), rangeOf(row, "log"));
+  try {
+    yield* new LogStream(access, row, reader).frames();
+  } finally {
+    await reader.close();
+  }
 }
 
 const NO_FRAMES = new Uint8Array(0);

@@ -4,7 +4,7 @@ import type { Control, Frames, PrefixMarker, TopicTable } from "#storage/log";
 import { isIncomplete } from "../catalog/head.ts";
 import { isSparse, keyOf, objectBytes, objectOf, PACK_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
-import { damagedObject, readObject, readRow } from "../packs/stored.ts";
+import { damagedObject, harmlessDamage, readObject, readRow } from "../packs/stored.ts";
 import { isFrozen, type ReadableStore } from "../stores/object-store.ts";
 import type { Link } from "./chain.ts";
 import { withAdvice } from "./damage.ts";
@@ -22,8 +22,9 @@ export interface VerifyOptions extends ReadOptions {
  * Reads every byte that a restore could use, up to the archive's current end. Entries are also replayed, except those
  * in sparse packs.
  *
- * Throws `DATA_LOSS` at the first damaged or missing object. Throws `UNAVAILABLE` if all objects are intact, but the
- * latest backup run or a continuous archive's initial upload has not completed.
+ * Throws `DATA_LOSS` at the first damaged or missing object. Damage that costs no record is reported last, so that it
+ * hides no loss. Throws `UNAVAILABLE` if all objects are intact, but the latest backup run or a continuous archive's
+ * initial upload has not completed.
  */
 export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDescription> {
   const { onProgress } = options;
@@ -33,6 +34,7 @@ export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDesc
   const end = reading.chain.links.at(-1)?.lastIndex ?? 0;
   let state: ReplayedState | undefined;
   let doneBytes = 0;
+  const damaged = new Set<string>();
   const choose = (index: number): Link => {
     const link = reading.chain.from(index);
     assert(link !== undefined, "an archive that is read again is not shorter");
@@ -58,7 +60,8 @@ export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDesc
       onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes, index });
     };
     const after = (marker: PrefixMarker): void => void (state = new ReplayedState(marker));
-    await readObject(reading, row, { side, frames, after });
+    const condition = await readObject(reading, row, { side, frames, after });
+    if (condition === "damaged") damaged.add(keyOf(row));
     doneBytes += objectBytes(row);
   };
   await withAdvice(reading, async () => {
@@ -66,6 +69,7 @@ export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDesc
     if (reading.view.damage !== undefined) throw reading.view.damage;
   });
   onProgress?.({ doneBytes: totalBytes, totalBytes, index: end });
+  if (damaged.size > 0) throw harmlessDamage(store, [...damaged]);
   const { head, nextIndex } = reading.view;
   if (!isIncomplete(head, nextIndex)) return describe(reading);
   const message = `the objects in ${store.location} are intact, but the archive is not complete: ${whyIncomplete(head)}`;

@@ -21,6 +21,8 @@
  * and 4. From feature level 6 on, it merges neighbours into one sparse pack (`pack-merger.ts`). Below that level, it
  * rewrites each pack on its own.
  *
+ * A sorted pack whose metadata is damaged, or lacks its copy, is rewritten with the same entries by steps 1, 2 and 4.
+ *
  * A merge need not update the pending erasures: the merged pack contains nothing that its inputs did not, and an
  * erasure is applied to whichever packs `head` lists at the time. One atomic update of `head` replaces all inputs with
  * the merged pack. In a tiered archive, the merged pack is read back before that update, which preserves the invariant
@@ -34,6 +36,7 @@ import { isDeposed } from "../catalog/catalog.ts";
 import { erasuresInKept, sweepAll } from "../catalog/sweep.ts";
 import * as limits from "../limits.ts";
 import { packsWithErased, packsWithRemoved, rewritePack, stateAfter } from "../packs/cleanup.ts";
+import { rewriteInThread } from "../packs/merge-job.ts";
 import type { Pack } from "../packs/pack.ts";
 import { isBelowLogStart } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
@@ -47,6 +50,8 @@ export interface CleanerOptions extends PackMergerOptions {
   /** How far back a restore can go; 0 means unlimited. */
   readonly retentionMs: number;
   readonly ages: PackAges;
+  /** The packs to rewrite although no record is removed (see `Scrubber.flawed`). */
+  readonly flawed?: Set<Row>;
   /**
    * Returns true if erasures or repairs may be waiting for `clean` to finish. The retention pass then stops at the end
    * of its time slice, so that they can run. Without this callback, the retention pass always runs to completion.
@@ -92,8 +97,8 @@ export class Cleaner {
   }
 
   /**
-   * Applies pending erasures, applies retention, and deletes unreferenced objects. Returns true if retention made
-   * progress but did not finish, so that the caller should call again.
+   * Applies pending erasures and retention, rewrites flawed packs, and deletes unreferenced objects. Returns true if
+   * it made progress but did not finish, so that the caller should call again.
    */
   async clean(): Promise<boolean> {
     const { catalog, clock } = this.#options;
@@ -109,9 +114,32 @@ export class Cleaner {
     const erasingMs = clock.monotonic() - begunAtMs;
     this.#turnEndMs = clock.monotonic() + erasingMs;
     const hasMore = await this.#expire().catch(note);
+    const hasFlawed = await this.#rewriteFlawed().catch(note);
     if (catalog.hasGarbage) await sweepAll(catalog);
     if (failures[0] !== undefined) throw failures[0];
-    return hasMore === true;
+    return hasMore === true || hasFlawed === true;
+  }
+
+  /** Returns whether work remains, like `clean`. */
+  async #rewriteFlawed(): Promise<boolean> {
+    const { catalog, flawed, pause, bytesPerSecond = Infinity } = this.#options;
+    if (flawed === undefined || flawed.size === 0) return false;
+    const { ports } = catalog;
+    await catalog.settle();
+    const listed = new Set(catalog.packs);
+    for (const row of flawed) if (!listed.has(row)) flawed.delete(row);
+    const rewrites = [...flawed].map((row) => ({
+      originals: [row],
+      make: async () =>
+        (await rewriteInThread(ports, row, bytesPerSecond)) ??
+        ports.retry(() => rewritePack(ports, row, { erasures: [], isForced: true, pause })),
+    }));
+    const failures = new Map<Row, ProglogError>();
+    await this.#replaceAll(this.#takeInTurn(rewrites), failures);
+    // Leave a pack that cannot be rewritten alone, until the scrub finds it readable and flawed again.
+    for (const row of failures.keys()) flawed.delete(row);
+    throwFirst(failures);
+    return rewrites.length > 0;
   }
 
   /** Applies the pending erasures in `head` by rewriting each pack that contains erased records. */

@@ -8,7 +8,8 @@ import type { Page } from "../catalog/pages.ts";
 import { inParallel } from "../catalog/view.ts";
 import { isBelowLogStart, objectOf, PACK_PREFIX, ROW_BYTES, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
-import { checkInThread, isMissingObject, readObject, readRow } from "../packs/stored.ts";
+import { checkInThread, harmlessDamage, isMissingObject, readObject } from "../packs/stored.ts";
+import { type PackCondition, readRow } from "../packs/stored.ts";
 import { isFrozen, type ListedObject } from "../stores/object-store.ts";
 import { isLasting } from "./cleaner.ts";
 import * as limits from "./limits.ts";
@@ -44,6 +45,8 @@ export interface ScrubberOptions {
   readonly bytesPerSecond?: number;
   /** Called when the scrubber finds newly lost objects. Losses that it has already reported are not included. */
   readonly onLost: (losses: readonly Loss[]) => void;
+  /** Called when a pack is added to `flawed` because of damage. */
+  readonly onDamaged?: (object: Needed, damage: ProglogError) => void;
 }
 
 /**
@@ -54,6 +57,8 @@ export interface ScrubberOptions {
  * if two reads fail, and afterwards this leader still owns `head` and the archive still needs the object.
  */
 export class Scrubber {
+  /** The packs that have all their entries, but need a rewrite (see `PackCondition`). The cleaner removes them. */
+  readonly flawed: Set<Row> = new Set();
   readonly #options: ScrubberOptions;
   readonly #losses = new Map<string, Loss>();
   /**
@@ -228,10 +233,16 @@ export class Scrubber {
       return;
     }
     const row = object.row ?? (await readRow(ports, object));
-    const { bytesPerSecond = Infinity } = this.#options;
-    const checking = checkInThread(ports, row, pause === undefined ? Infinity : bytesPerSecond);
-    if (checking !== undefined && (await checking) === true) return;
-    await readObject(ports, row, { frames: ({ bytes }) => pause?.(bytes.length) });
+    const { bytesPerSecond = Infinity, onDamaged } = this.#options;
+    const read = async (): Promise<PackCondition> =>
+      (await checkInThread(ports, row, pause === undefined ? Infinity : bytesPerSecond)) ??
+      readObject(ports, row, { frames: ({ bytes }) => pause?.(bytes.length) });
+    let condition = await read();
+    // The first download may have been corrupted in transit.
+    if (condition === "damaged") condition = await read();
+    if (condition === "intact" || this.flawed.has(row)) return;
+    this.flawed.add(row);
+    if (condition === "damaged") onDamaged?.(object, harmlessDamage(ports.store, [object.key]));
   }
 }
 

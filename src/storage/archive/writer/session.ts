@@ -203,11 +203,21 @@ export class Session {
     this.#tail = [...chain.objects];
     this.#tailEnd = chain.nextIndex;
     this.#handledPacksEnd = catalog.head.packsEnd;
+    this.#scrubber = new Scrubber({
+      catalog,
+      clock,
+      tail: () => this.#tail.filter(({ nextIndex }) => nextIndex > this.#packsEnd),
+      roundMs: limits.scrubRoundMs,
+      bytesPerSecond: options.scrubBytesPerSecond,
+      onLost: (losses) => this.#handleDamage(losses, this.damage),
+      onDamaged: (object, damage) => this.#handleDamage([object], damage),
+    });
     this.#cleaner = new Cleaner({
       catalog,
       clock,
       retentionMs,
       ages: options.ages,
+      flawed: this.#scrubber.flawed,
       pause: (bytes) =>
         this.#tasks.maintenance.pause((1_000 * bytes) / limits.rewriteBytesPerSecond),
       bytesPerSecond: limits.rewriteBytesPerSecond,
@@ -227,14 +237,6 @@ export class Session {
         this.#reportGap({ fromIndex: before.index, toIndex: after.index - 1 }, LOST_REASON),
       onErased: (ranges) => observer.log("info", "archive.erased", { ranges }),
       onExpired: (packs) => observer.log("info", "archive.packs-expired", { packs }),
-    });
-    this.#scrubber = new Scrubber({
-      catalog,
-      clock,
-      tail: () => this.#tail.filter(({ nextIndex }) => nextIndex > this.#packsEnd),
-      roundMs: limits.scrubRoundMs,
-      bytesPerSecond: options.scrubBytesPerSecond,
-      onLost: (losses) => this.#handleLosses(losses),
     });
     this.#tasks = {
       tail: this.#start("tail", () => this.#uploadTail()),
@@ -659,10 +661,10 @@ export class Session {
     return this.losses.flatMap(({ row }) => (row?.kind === "pack" ? row : []));
   }
 
-  #handleLosses(losses: readonly Loss[]): void {
-    const fields = { objects: losses.length, reason: this.damage?.message ?? "" };
+  #handleDamage(objects: readonly Needed[], damage: ProglogError | undefined): void {
+    const fields = { objects: objects.length, reason: damage?.message ?? "" };
     this.#options.observer.log("error", "archive.damaged", fields);
-    if (losses.some(({ key }) => key.startsWith(TAIL_PREFIX))) this.#replaceTail();
+    if (objects.some(({ key }) => key.startsWith(TAIL_PREFIX))) this.#replaceTail();
     this.#tasks.maintenance.wake();
   }
 

@@ -61,6 +61,7 @@ function setUp(t: TestContext, packs: Pack[]) {
   const runs = new ColdRuns(fetcher, clock);
   runs.source = {
     mayBeSorted: () => true,
+    remainsAt: () => Promise.resolve(undefined),
     runsAt(index, { partition }) {
       const own = packs[index]?.runs.filter((run) => run.partition === partition);
       return Promise.resolve(own && { runs: own, nextIndex: index + 1 });

@@ -2,6 +2,7 @@
 import { type Entry, hasCode, type ProglogError } from "#base";
 import type { PrefixMarker } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
+import type { IntactParts } from "../segment/readable-entries.ts";
 import type { Cursor } from "../segment/scan.ts";
 import type { Run } from "../sorted/chunk-format.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
@@ -78,6 +79,23 @@ export interface RunSource {
     index: number,
     id: PartitionId,
   ): Promise<{ readonly runs: readonly ArchivedRun[]; readonly nextIndex: number } | undefined>;
+  /**
+   * Downloads the sorted chunk that contains the entry `index`, and returns what is intact in it. Returns undefined if
+   * the archive has no such chunk. Throws a `ProglogError` if the store fails.
+   */
+  remainsAt(index: number, signal: AbortSignal): Promise<ArchivedRemains | undefined>;
+}
+
+/** What the checksums prove to be intact in a damaged chunk. Both lists are in log order. */
+export interface ChunkRemains {
+  readonly entries: readonly Entry[];
+  /** The batches in intact runs, for each entry that is not in `entries`. */
+  readonly partial: readonly IntactParts[];
+}
+
+export interface ArchivedRemains extends ChunkRemains, Pick<RunPack, "requiredCommitIndex"> {
+  /** The index after the chunk's last entry. */
+  readonly nextIndex: number;
 }
 
 export interface ArchivedRun extends Run {

@@ -116,6 +116,21 @@ export class Coverage {
     return this.#runs.get(id)?.at(-1)?.to ?? 0;
   }
 
+  /**
+   * Returns the numbers of the entries in holes that lie between the batches before and after a gap. These entries are
+   * numbered from 0, in the order of `add`. The range is empty if a lost skip entry outside the holes explains the gap.
+   */
+  holesAround(gap: PartitionRange): { readonly from: number; readonly to: number } {
+    const runs = this.#runs.get(gap) ?? [];
+    const later = firstIndexWhere(runs.length, (at) => (runs[at] as Run).from >= gap.to);
+    const before = runs[later - 1] ?? { lostSkips: 0, holes: 0 };
+    const after = runs[later] ?? this.#losses;
+    return {
+      from: after.lostSkips > before.lostSkips ? after.holes : before.holes,
+      to: after.holes,
+    };
+  }
+
   gapsIn(range: PartitionRange): OffsetGap[] {
     const { topicId, partition } = range;
     const gaps: OffsetGap[] = [];

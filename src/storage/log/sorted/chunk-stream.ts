@@ -1,16 +1,24 @@
 import { freeBuffer } from "#base";
-import { BAD_FRAME, claimedFrameBytes } from "../format/entry.ts";
-import { CHUNK_HEAD_BYTES, readChunkHead, startsSortedChunk } from "./chunk-format.ts";
+import { BAD_FRAME, claimedFrameBytes, SALT_BYTES } from "../format/entry.ts";
+import { CHUNK_HEAD_BYTES, type ChunkHead, decodeDirectory, isIntactRun } from "./chunk-format.ts";
+import { hasIntactPieces, piecesStart, readChunkHead, runsStart } from "./chunk-format.ts";
+import { startsSortedChunk } from "./chunk-format.ts";
+import { copySliceOf, hasMetadataCopy, mendMetadata } from "./chunk-metadata.ts";
 import { restoreChunk } from "./skeleton.ts";
 
 const LENGTH_BYTES = 4;
 
+/** An `unprotected` chunk is intact, but has zeros in place of the copy of its metadata, as release 0.7.0 wrote it. */
+export type ChunkCondition = "intact" | "unprotected" | "damaged";
+
 /**
  * Converts a byte stream of frames and sorted chunks back into plain frames. The input can be split at any byte. Frames
- * are not verified here. Damaged bytes are output unchanged, so that the code that parses the frames reports the
- * damage.
+ * are not verified here. A chunk that cannot be restored is output unchanged, so that the code that parses the frames
+ * reports the damage.
  */
 export class ChunkStream {
+  /** The conditions of the chunks so far. */
+  readonly conditions: Set<ChunkCondition> = new Set();
   /** How many bytes of the current frame are still to arrive. They are output unchanged. */
   #plainBytes = 0;
   /**
@@ -62,11 +70,42 @@ export class ChunkStream {
       return undefined;
     }
     [this.#buffer, this.#length] = [undefined, 0];
-    const frames = isChunk ? restoreChunk(buffer) : undefined;
+    const frames = isChunk ? this.#restore(buffer) : undefined;
     if (frames === undefined) this.#plainBytes = frameBytesAt(buffer, 0) - buffer.length;
     else freeBuffer(buffer.buffer);
     return frames ?? buffer;
   }
+
+  #restore(chunk: Buffer): Buffer | undefined {
+    const head = readChunkHead(chunk, 0);
+    if (head === undefined) return undefined;
+    const condition = conditionOf(head, chunk);
+    this.conditions.add(condition);
+    const { from, to } = copySliceOf(head);
+    if (condition === "damaged") mendMetadata(head, chunk, chunk.subarray(from, to));
+    return restoreChunk(chunk);
+  }
+}
+
+/** Checks every byte of a pack's chunk after its head, except for the literals, which only their frames can verify. */
+function conditionOf(head: ChunkHead, chunk: Buffer): ChunkCondition {
+  const runs = decodeDirectory(head, chunk.subarray(CHUNK_HEAD_BYTES, piecesStart(head)));
+  if (runs === undefined || !hasIntactPieces(head, chunk)) return "damaged";
+  let end = runsStart(head);
+  for (const run of runs) {
+    if (!isIntactRun(run, chunk.subarray(end, (end += run.sizeBytes)))) return "damaged";
+  }
+  if (isZero(chunk.subarray(end))) return "unprotected";
+  const isIntact =
+    hasMetadataCopy(head, chunk, chunk) &&
+    isZero(chunk.subarray(end, copySliceOf(head).from)) &&
+    isZero(chunk.subarray(-SALT_BYTES));
+  return isIntact ? "intact" : "damaged";
+}
+
+function isZero(bytes: Buffer): boolean {
+  // A native comparison of each byte with its neighbour is much faster than a loop.
+  return (bytes[0] ?? 0) === 0 && bytes.subarray(1).equals(bytes.subarray(0, -1));
 }
 
 function frameBytesAt(bytes: Uint8Array, at: number): number {

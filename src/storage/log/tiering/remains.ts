@@ -1,18 +1,21 @@
 /**
  * Builds a gapless sequence of entries from the surviving parts of a cold segment. A *hole* is a range of entries that
- * neither the archive nor another replica has. Within a hole, entries of internal topics are rebuilt from the local
- * `.kept` file, and skip entries cover the remaining indexes.
+ * neither the archive nor another replica has intact. Within a hole, entries are rebuilt from the batches in the local
+ * `.kept` file and in the intact runs of a sorted pack. Skip entries cover the remaining indexes.
  */
-import { firstIndexWhere } from "#base";
+import { ENTRY_TYPE, firstIndexWhere } from "#base";
 import type { Entry } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import type { Cursor } from "../format/cursor.ts";
 import { decodeSkip, isSkip, skipBetween } from "../format/skip-entry.ts";
 import type { SkipCause } from "../format/skip-entry.ts";
-import { partsIn } from "../format/topic-entry.ts";
+import { comparePartitions, encodeParts, offsetsOf, partsIn } from "../format/topic-entry.ts";
 import type { TopicPart } from "../format/topic-entry.ts";
-import type { AbortedRanges } from "../segment/aborted-ranges.ts";
+import { abortedIn } from "../format/transaction-entry.ts";
+import { AbortedRanges } from "../segment/aborted-ranges.ts";
 import type { IndexRow } from "../segment/indexes.ts";
-import { rebuiltContent } from "../segment/rebuilt-entry.ts";
+import type { IntactParts } from "../segment/readable-entries.ts";
+import { isAbortMarker, rebuiltContent } from "../segment/rebuilt-entry.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
 
@@ -23,49 +26,60 @@ export interface RemainsOptions {
    */
   readonly cause: () => SkipCause;
   /**
-   * Whether every hole must contain a skip entry, on which the loss can be recorded. If entries rebuilt from the
-   * `.kept` file would fill a hole completely, the last of them is replaced by a skip entry.
+   * The indexes in holes that get a skip entry, even if their entries could be rebuilt. Only a skip entry can record a
+   * loss, and rebuilt entries can take every index between the batches before and after the lost ones.
    */
-  readonly marksHoles: boolean;
+  readonly marks: ReadonlySet<number>;
+  /** Whether the surviving batches of a marked entry move to the next entry that has batches, if possible. */
+  readonly movesBatches: boolean;
   readonly onEntry: (entry: Entry, isInHole: boolean) => void;
 }
 
 export class Remains {
-  /**
-   * True if the output may be missing records without a skip entry to report the loss. This happens when every entry in
-   * a hole is rebuilt from the `.kept` file: no index is left for a skip entry, yet only the records of internal topics
-   * were recovered. If records were in fact lost, the caller starts over with `marksHoles` set.
-   */
-  hasUnmarkedHole = false;
   readonly #options: RemainsOptions;
   readonly #end: Cursor;
   /** The rows of the segment's offset index. Empty if the segment is only a placeholder for lost archive packs. */
   readonly #rows: readonly IndexRow[];
-  /** The entries that were rebuilt from the `.kept` file, in order. Their terms are not set. */
-  readonly #rebuilt: readonly Entry[];
+  /** The batches in the `.kept` file, in order. */
+  readonly #kept: readonly IntactParts[];
+  /** Undefined if the segment's index does not know which records its entries abort. */
+  readonly #aborted: AbortedRanges | undefined;
+  /** The batches from intact runs that `takeParts` got since the last entry, in order. */
+  #partial: IntactParts[] = [];
+  /** The batches of marked entries that wait for the next entry with batches. */
+  #moved: TopicPart[] = [];
   #cursor: Cursor;
 
   private constructor(
     { start, end }: Segment,
     rows: readonly IndexRow[],
-    rebuilt: readonly Entry[],
+    kept: readonly IntactParts[],
+    aborted: AbortedRanges | undefined,
     options: RemainsOptions,
   ) {
     this.#options = options;
     this.#end = end;
     this.#rows = rows;
-    this.#rebuilt = rebuilt;
+    this.#kept = kept;
+    this.#aborted = aborted;
     this.#cursor = start;
   }
 
   static async of(segment: Segment, options: RemainsOptions): Promise<Remains> {
-    if (segment.cold?.indexBytes === 0) return new Remains(segment, [], [], options);
+    if (segment.cold?.indexBytes === 0) return new Remains(segment, [], [], undefined, options);
     const { offsets } = await segment.indexes();
     const rows = Array.from({ length: offsets.rows }, (_, at) => offsets.row(at) as IndexRow);
     const kept = (await segment.kept?.entries()) ?? [];
-    const rebuilt = kept.length > 0 ? rebuiltFrom(kept, await segment.abortedRanges()) : [];
+    const aborted = await segment.abortedRanges();
     if (segment.isCold) segment.dropIndexes();
-    return new Remains(segment, rows, rebuilt, options);
+    const parts = joined(kept.map((entry) => ({ ...entry, parts: [...partsIn(entry)] })));
+    return new Remains(
+      segment,
+      rows,
+      parts,
+      aborted.lastDamagedIndex > 0 ? undefined : aborted,
+      options,
+    );
   }
 
   /** The index of the first entry that has not been passed to `onEntry`. */
@@ -91,40 +105,66 @@ export class Remains {
     this.#fill(after.index < this.#end.index ? after : this.#end, () => skip, false);
   }
 
+  /** Takes the surviving batches of a damaged entry, which must come after all entries that were taken. */
+  takeParts(intact: IntactParts): void {
+    this.#partial.push(intact);
+  }
+
   end(): void {
     this.#fill(this.#end, this.#options.cause, true);
   }
 
-  #pass(entry: Entry, isInHole: boolean): void {
+  #pass(given: Entry, isInHole: boolean): void {
+    const entry = this.#moved.length > 0 ? this.#withMoved(given) : given;
     this.#options.onEntry(entry, isInHole);
     this.#cursor = cursorAfter(entry);
+  }
+
+  /** Moved batches that the next entry with batches cannot take are lost, because batches must stay in order. */
+  #withMoved(entry: Entry): Entry {
+    const parts = partsIn(entry);
+    if (parts.length === 0) return entry;
+    const payload = encodeParts([...this.#moved.splice(0), ...parts]);
+    const isAbort = entry.type === ENTRY_TYPE.transaction && abortedIn(entry).length > 0;
+    const fits = !isAbort && payload.length <= baseLimits.entryPayloadBytesMax;
+    return fits ? { ...entry, type: ENTRY_TYPE.topicRecords, payload } : entry;
   }
 
   #fill(to: Cursor, cause: () => SkipCause, isHole: boolean): void {
     const from = this.#cursor.index;
     if (to.index <= from) return;
-    const all = this.#rebuilt;
+    const { marks, movesBatches } = this.#options;
+    const all = this.#kept;
     const firstFrom = (index: number): number =>
-      firstIndexWhere(all.length, (at) => (all[at] as Entry).index >= index);
-    const rebuilt = isHole || cause().isLost ? all.slice(firstFrom(from), firstFrom(to.index)) : [];
-    if (rebuilt.length === to.index - from) {
-      if (this.#options.marksHoles || !isHole) rebuilt.pop();
-      else this.hasUnmarkedHole = true;
-    }
+      firstIndexWhere(all.length, (at) => (all[at] as IntactParts).index >= index);
+    const kept = isHole || cause().isLost ? all.slice(firstFrom(from), firstFrom(to.index)) : [];
+    const rebuilt = joined([...this.#partial.splice(0), ...kept]);
+    if (!isHole && rebuilt.length === to.index - from) rebuilt.pop();
     for (const entry of rebuilt) {
-      const { index } = entry;
+      const { index, parts } = entry;
+      // An abort marker without its aborted ranges must count as lost, or the aborted records would look committed.
+      if (this.#aborted === undefined && parts.some(isAbortMarker)) continue;
+      if (marks.has(index)) {
+        if (movesBatches) this.#moved.push(...parts.filter((part) => !isAbortMarker(part)));
+        continue;
+      }
       // `.kept` files written by release 0.4.0 store no base offsets, so fall back to the offset of the preceding index
       // row. That is a lower bound, and it is exact unless the `default` topic has records between that row and this
       // entry.
-      const { term, baseOffset: rowOffset } = this.#rows[this.#rowOf(index)] as IndexRow;
-      const offset = this.#within(Math.max(entry.baseOffset, rowOffset), to);
+      const row = this.#rows[this.#rowOf(index)];
+      const term = row?.term ?? Math.min(to.term, this.#end.term);
+      const offset = this.#within(Math.max(entry.baseOffset, row?.baseOffset ?? 0), to);
       const { appendedAt } = this.#cursor;
       this.#skipTo({ index, offset, term, appendedAt }, cause, isHole);
       const baseOffset = this.#cursor.offset;
-      this.#pass(
-        { ...entry, term, baseOffset, appendedAt: Math.max(appendedAt, entry.appendedAt) },
-        isHole,
-      );
+      const header = {
+        index,
+        term,
+        baseOffset,
+        appendedAt: Math.max(appendedAt, entry.appendedAt),
+      };
+      const content = rebuiltContent(parts, this.#aborted ?? new AbortedRanges());
+      this.#pass({ ...header, recordCount: 0, ...content }, isHole);
     }
     this.#skipTo(to, cause, isHole);
   }
@@ -156,18 +196,15 @@ export class Remains {
   }
 }
 
-/**
- * Reconstructs entries from a `.kept` file by grouping its batches by entry index. The results are partial: they
- * contain only batches of internal topics.
- */
-function rebuiltFrom(kept: readonly Entry[], aborted: AbortedRanges): Entry[] {
-  const byIndex = new Map<number, { entry: Entry; parts: TopicPart[] }>();
-  for (const entry of kept) {
-    const known = byIndex.get(entry.index) ?? { entry, parts: [] };
-    known.parts.push(...partsIn(entry));
-    byIndex.set(entry.index, known);
+/** Groups batches by the index of their entry, in order. A batch that is given twice is kept once. */
+function joined(all: readonly IntactParts[]): IntactParts[] {
+  const byIndex = new Map<number, IntactParts>();
+  const isSame = (a: TopicPart, b: TopicPart): boolean =>
+    comparePartitions(a, b) === 0 && offsetsOf(a.batch).from === offsetsOf(b.batch).from;
+  for (const each of all) {
+    const known = byIndex.get(each.index) ?? { ...each, parts: [] };
+    known.parts.push(...each.parts.filter((part) => !known.parts.some((own) => isSame(own, part))));
+    byIndex.set(each.index, known);
   }
-  return [...byIndex.values()]
-    .sort((a, b) => a.entry.index - b.entry.index)
-    .map(({ entry, parts }) => ({ ...entry, ...rebuiltContent(parts, aborted) }));
+  return [...byIndex.values()].sort((a, b) => a.index - b.index);
 }

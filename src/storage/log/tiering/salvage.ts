@@ -1,7 +1,7 @@
 /**
  * A *salvage* replaces a cold segment whose entries the archive has lost with a local sparse segment. It recovers what
- * it can from the intact packs, the other voters and the `.kept` file. The log then no longer depends on the lost
- * objects, and the leader can upload the entries again.
+ * it can from the intact parts of packs, the other voters and the `.kept` file. The log then no longer depends on the
+ * lost objects, and the leader can upload the entries again.
  *
  * It has two steps. The read-only *survey* finds the *holes* (entries that exist nowhere, see `remains.ts`) and the
  * live offsets in them. The installation reads the surviving entries again, writes them to a new file, and replaces the
@@ -26,7 +26,13 @@ import { ProglogError } from "#base";
 import type { Entry } from "#base";
 import type { Fetcher } from "../cold/fetcher.ts";
 import { behindArchive } from "../cold/reads.ts";
-import { absentRangeOf, type IndexRange, lostRangeOf } from "../cold/source.ts";
+import {
+  absentRangeOf,
+  type ArchivedRemains,
+  type IndexRange,
+  lostRangeOf,
+  type RunSource,
+} from "../cold/source.ts";
 import { decodeSide, encodeSide } from "../format/side-file.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
@@ -48,10 +54,13 @@ import { Remains, type RemainsOptions } from "./remains.ts";
 
 export interface SalvageDeps extends MergeDeps {
   readonly fetcher: Fetcher;
+  readonly runs: () => RunSource | undefined;
 }
 
 interface Hole extends IndexRange {
   readonly isArchiveAbsent: boolean;
+  /** Whether the range lies in a sorted chunk. It then also has intact entries between the damaged ones. */
+  readonly isInChunk?: boolean;
 }
 
 type Take = (entries: readonly Entry[]) => Promise<void> | void;
@@ -70,7 +79,9 @@ export class Salvage {
   readonly #span: LogSpan;
   readonly #holes: Hole[] = [];
   #gaps: OffsetGap[] = [];
-  #marksHoles = false;
+  /** See `RemainsOptions` for these two. */
+  readonly #marks = new Set<number>();
+  #movesBatches = true;
 
   private constructor(deps: SalvageDeps, inputs: readonly Segment[], span: LogSpan) {
     this.#deps = deps;
@@ -145,6 +156,8 @@ export class Salvage {
         for (const hole of this.#holes) {
           if (hole.from < from || hole.from >= segment.end.index) continue;
           await this.#read(segment, { from, to: hole.from }, take);
+          const chunk = hole.isInChunk === true ? await this.#chunkWith(hole.from) : undefined;
+          if (chunk !== undefined) takeChunk(remains, chunk, hole);
           from = hole.to;
         }
         await this.#read(segment, { from, to: segment.end.index }, take);
@@ -158,11 +171,12 @@ export class Salvage {
 
   async #survey(): Promise<void> {
     const found = new Coverage();
-    let hasUnmarkedHole = false;
+    const inHoles: { readonly index: number; readonly isSkip: boolean }[] = [];
     this.foundBytes = this.#holes.length = 0;
     for (const segment of this.inputs) {
       const remains = await this.#remainsOf(segment, (entry, isInHole) => {
         found.add(entry, isInHole);
+        if (isInHole) inHoles.push({ index: entry.index, isSkip: isSkip(entry) });
         this.foundBytes += entry.payload.length;
         this.isWhole &&= !isInHole && !isSkip(entry);
       });
@@ -171,21 +185,43 @@ export class Salvage {
       for (let from = segment.firstIndex; from < to;) {
         const reported = await this.#holeIn(segment, { from, to }, take);
         if (reported === undefined) break;
-        const hole = { ...reported, to: Math.min(to, await this.#endOf(segment, reported)) };
+        const chunk = reported.isArchiveAbsent ? undefined : await this.#chunkWith(reported.from);
+        const end = chunk
+          ? Math.min(chunk.nextIndex, reported.to)
+          : await this.#endOf(segment, reported);
+        const hole = { ...reported, to: Math.min(to, end), isInChunk: chunk !== undefined };
+        if (chunk !== undefined) takeChunk(remains, chunk, hole);
         this.#holes.push(hole);
         from = hole.to;
       }
       remains.end();
-      hasUnmarkedHole ||= remains.hasUnmarkedHole;
     }
     const live = await liveRanges(this.#span, skippableFor(this.#deps));
     this.#gaps = live.flatMap((range) => found.gapsIn(range));
+    const unmarked = this.lost.flatMap((gap) => {
+      const { from, to } = found.holesAround(gap);
+      const around = inHoles.slice(from, to);
+      return around.some((each) => each.isSkip) ? [] : (around[0]?.index ?? []);
+    });
+    const isUnexplained = this.#gaps.some(({ cause }) => cause === "nothing");
+    if (this.#movesBatches && this.#marks.size > 0 && (isUnexplained || unmarked.length > 0)) {
+      // A moved batch has passed the skip entry that marks a later gap in its own partition.
+      this.#movesBatches = false;
+      return this.#survey();
+    }
     // The cause `nothing` means that records are missing although their entries were not lost. The archive or a peer
     // must then have dropped the records because of a removal that this replica has not committed yet.
-    if (this.#gaps.some(({ cause }) => cause === "nothing")) throw behindArchive();
-    if (!hasUnmarkedHole || this.lost.length === 0) return;
-    this.#marksHoles = true;
-    await this.#survey();
+    if (isUnexplained) throw behindArchive();
+    for (const index of unmarked) this.#marks.add(index);
+    if (unmarked.length > 0) await this.#survey();
+  }
+
+  async #chunkWith(index: number): Promise<ArchivedRemains | undefined> {
+    const { fetcher, committed } = this.#deps;
+    const runs = this.#deps.runs();
+    const chunk = runs && (await fetcher.inTime((signal) => runs.remainsAt(index, signal)));
+    if ((chunk?.requiredCommitIndex ?? 0) <= committed.index) return chunk;
+    throw behindArchive(chunk?.requiredCommitIndex);
   }
 
   #remainsOf(segment: Segment, onEntry: RemainsOptions["onEntry"]): Promise<Remains> {
@@ -194,7 +230,12 @@ export class Salvage {
       requiredCommitIndex: this.#deps.committed.index,
       isLost,
     });
-    return Remains.of(segment, { cause, marksHoles: this.#marksHoles, onEntry });
+    return Remains.of(segment, {
+      cause,
+      marks: this.#marks,
+      movesBatches: this.#movesBatches,
+      onEntry,
+    });
   }
 
   async #read(segment: Segment, { from, to }: IndexRange, take: Take): Promise<void> {
@@ -233,7 +274,7 @@ export class Salvage {
   }
 
   /**
-   * Returns the index at which a hole really ends.
+   * Returns the index at which a hole outside sorted chunks really ends.
    *
    * For a damaged pack, the archive reports the whole rest of the request as lost, although most of it may be intact.
    * So this method probes single entries, with an exponential and then a binary search for the first readable one. For
@@ -277,6 +318,16 @@ export class Salvage {
     if (after === undefined) throw damagedFile(next.path("side"), "is damaged");
     const side = { ...after, followsSparse: false, ...first.head, state: new Uint8Array() };
     return new Map([[first.path("side"), encodeSide(side)]]);
+  }
+}
+
+/** Passes what a sorted chunk still has of the entries in `hole` to `remains`. */
+function takeChunk(remains: Remains, chunk: ArchivedRemains, { from, to }: IndexRange): void {
+  const entries = chunk.entries.filter((entry) => indexAfter(entry) > from && entry.index < to);
+  const partial = chunk.partial.filter(({ index }) => from <= index && index < to);
+  for (const each of [...entries, ...partial].sort((a, b) => a.index - b.index)) {
+    if ("parts" in each) remains.takeParts(each);
+    else remains.take(each);
   }
 }
 

@@ -212,6 +212,7 @@ export class Tiering {
       fetcher,
       tiering: () => this,
       lost: this.#lost,
+      runs: () => this.#source?.runs,
       allowsSparse: () => deps.reclaim.allowsSparse,
       install: (salvage) => this.#salvage(salvage),
     });
