@@ -17,6 +17,7 @@ import { untilArchived } from "../support/archived-server.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
 import { mergedEndIn } from "../fixtures/level-6.ts";
+import { sortedPacksIn } from "../fixtures/level-7.ts";
 import {
   addFiller,
   commitOpen,
@@ -142,7 +143,19 @@ test("the archives of release-0.5.0 have merged packs", async (t) => {
   }
 });
 
-for (const release of ["release-0.3.0", "release-0.4.0", "release-0.5.0", "release-0.6.0"]) {
+test("the archives of release-0.7.0 have a sorted pack", async (t) => {
+  for (const name of ["archive", "tiered-archive"]) {
+    assert.deepEqual(await sortedPacksIn(copyOf(t, "release-0.7.0", name)), [19], name);
+  }
+});
+
+for (const release of [
+  "release-0.3.0",
+  "release-0.4.0",
+  "release-0.5.0",
+  "release-0.6.0",
+  "release-0.7.0",
+]) {
   for (const source of ["archive", "backup"]) {
     test(`the ${source} of ${release} restores whole, and its open transaction is aborted`, async (t) => {
       const { killed, restored } = expectedOf(release);
@@ -189,7 +202,7 @@ function tieredFixture(t: TestContext, release: string) {
   return { tiered, restored, settings, setClock: continueClock(t, tiered) };
 }
 
-for (const release of ["release-0.4.0", "release-0.5.0"]) {
+for (const release of ["release-0.4.0", "release-0.5.0", "release-0.7.0"]) {
   test(`the tiered archive of ${release} restores whole`, async (t) => {
     const { tiered, restored, settings, setClock } = tieredFixture(t, release);
     await using server = await startRestored(t, openStore(settings.archive, { env: {} }));

@@ -2,11 +2,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startAgent } from "../../src/agent/index.ts";
+import { CONSUMERS_TOPIC } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { HEARTBEAT, SYNC_GROUP } from "../../src/protocols/kafka/messages/index.ts";
 import { offsetOf } from "../kafka/raw-producer.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { sparseSegmentsIn } from "../fixtures/level-6.ts";
+import { sortedSegmentsIn } from "../fixtures/level-7.ts";
 import {
   commitOpen,
   continueClock,
@@ -30,6 +32,13 @@ const VARIANTS = [
   ["killed", true],
   ["tiered", true],
 ] as const;
+
+/** A topic in the result of `storedState`. */
+interface StoredTopic {
+  readonly name: string;
+  readonly settings: Record<string, string>;
+  readonly partitions: { readonly records: [offset: number, timestampMs: number][] }[];
+}
 
 /** Members keep their generation and their partitions, without a rebalance. */
 async function continueMembers(kafka: KafkaClient, { members }: StoredFixture): Promise<void> {
@@ -68,12 +77,39 @@ test("the directories of release-0.5.0 have local and cold sparse segments", (t)
   }
 });
 
+test("the first segment of release-0.7.0 is sorted, and cold in the tiered directory", (t) => {
+  assert.deepEqual(sortedSegmentsIn(copyOf(t, "release-0.7.0", "killed")), [1]);
+  assert.deepEqual(sortedSegmentsIn(copyOf(t, "release-0.7.0", "tiered")), []);
+});
+
+test("the directories of release-0.7.0 have kept jobs, and the outcomes of deleted ones", () => {
+  const { killed, tiered = assert.fail() } = expectedOf("release-0.7.0");
+  for (const { state, level7, endedAtMs = 0 } of [killed, tiered]) {
+    const { topics } = state as { topics: StoredTopic[] };
+    const topic = (name: string) => topics.find((each) => each.name === name) ?? assert.fail(name);
+    const { settings, partitions } = topic("exports");
+    assert.equal(settings["retention.unfinished"], "keep");
+    const expiredMs = endedAtMs - Number(settings["retention.ms"]);
+    const expired = partitions[0]?.records.filter(([, timestampMs]) => timestampMs < expiredMs);
+    assert.deepEqual(
+      expired?.map(([offset]) => offset),
+      [3, 4],
+    );
+    assert.deepEqual(
+      (level7 as { state: string }[]).map((job) => job.state),
+      ["finished", "dead", "finished", "waiting", "waiting"],
+    );
+    assert.match(JSON.stringify(topic(CONSUMERS_TOPIC)), /\["outcomes",/);
+  }
+});
+
 for (const release of [
   "release-0.2.0",
   "release-0.3.0",
   "release-0.4.0",
   "release-0.5.0",
   "release-0.6.0",
+  "release-0.7.0",
 ]) {
   const fixtures = expectedOf(release);
   for (const [name, isMerged] of VARIANTS) {

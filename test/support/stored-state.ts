@@ -1,5 +1,6 @@
 /** What a server's data directory holds, as its clients see it. Servers of all versions since 0.2.0 can be asked. */
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { CONSUMERS_TOPIC, encodeBatch, GROUPS_TOPIC } from "../../src/base/index.ts";
 import type { ProducerStamp } from "../../src/base/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
@@ -43,7 +44,12 @@ export interface StoredFixture {
   readonly endedAtMs?: number;
   /** The result of `level5State`, since 0.4.0. */
   readonly level5?: unknown;
+  /** The result of `level7State`, since 0.7.0. */
+  readonly level7?: unknown;
 }
+
+/** This topic fills a sorted segment. Its state has a digest instead of the records, to keep fixtures small. */
+export const CLICKS = "clicks";
 
 const text = (bytes: Uint8Array | null): string | null =>
   bytes === null ? null : Buffer.from(bytes).toString();
@@ -78,6 +84,10 @@ async function partitionOf(client: Client, name: string, partition: number): Pro
   for await (const { offset, timestampMs, key, value, headers } of topic.records()) {
     const plain = headers.map((header) => [header.key, text(header.value)]);
     records.push([offset, timestampMs, text(key), text(value), plain]);
+  }
+  if (name === CLICKS) {
+    const sha256 = createHash("sha256").update(JSON.stringify(records)).digest("hex");
+    return { lowest, next, sha256 };
   }
   // With delayed records, each new leader appends a record of state that has only its version.
   let end: unknown = next;

@@ -12,7 +12,7 @@ import { Acks } from "../support/acks.ts";
 import { MAIN, proglog } from "../support/agent.ts";
 import type { ClusterProcesses } from "../support/cluster.ts";
 
-export const RELEASES = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"] as const;
+export const RELEASES = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"] as const;
 export type Release = (typeof RELEASES)[number];
 
 /** The compiled programs of a version. */
@@ -44,6 +44,10 @@ export function installRelease(folder: string, version: Release): Version {
   const main = join(dist, "cli", "main.js");
   const client = join(dist, "client", "index.js");
   return { release: version, main, client };
+}
+
+export function isAtLeast({ release }: Version, first: Release): boolean {
+  return RELEASES.slice(RELEASES.indexOf(first)).some((each) => each === release);
 }
 
 /** Installs a version on one server after another, on the leader last. Clients make progress around each step. */
