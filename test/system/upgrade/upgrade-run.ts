@@ -7,7 +7,7 @@ import { KafkaProgram } from "../kafka/kafka-clients.ts";
 import { GroupRun } from "../kafka/kafka-group-run.ts";
 import { ACKNOWLEDGEMENTS, startLoad, stopLoad } from "../kafka/kafka-leader-kills.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
-import { HOLD, PRESENT, replaceAll, retryOnRelease, VersionClient } from "./upgrade.ts";
+import { HOLD, isAtLeast, PRESENT, replaceAll, retryOnRelease, VersionClient } from "./upgrade.ts";
 import type { Version } from "./upgrade.ts";
 
 /** Small segments, so that each version opens finished ones of the other. */
@@ -55,7 +55,7 @@ export async function upgradeAndGoBack(
 ): Promise<void> {
   const { released, isModern = false } = plan;
   // The rollback to 0.5.0 or later must work without a setting: these few clients do not raise the level to 7.
-  const hold = released.release === "0.5.0" || released.release === "0.6.0" ? [] : HOLD;
+  const hold = isAtLeast(released, "0.5.0") ? [] : HOLD;
   const upgraded = { ...plan.upgraded, flags: [...(plan.upgraded.flags ?? []), ...hold] };
   const { addresses, kafkaAddresses: servers } = cluster;
   await using program = await KafkaProgram.start("confluent");
@@ -121,7 +121,7 @@ export async function upgradeAndGoBack(
 
   await Promise.all([old.finish(), present.finish(), stopLoad(program, cluster, "orders")]);
   // From 0.6.0 on, `produce()` is idempotent, so the client retries it after a leader change.
-  if (released.release === "0.6.0") {
+  if (isAtLeast(released, "0.6.0")) {
     assert.deepEqual([old.unknown, present.unknown], [0, 0], "appends with an unknown outcome");
   }
   const count = await group.complete();
