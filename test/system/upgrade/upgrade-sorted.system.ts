@@ -1,63 +1,70 @@
-/** Sorted segments and packs end the rollback to 0.6.0, unless `feature-level-max` holds the level. */
+/**
+ * Sorted segments and packs end the rollback to 0.6.0, unless `feature-level-max` holds the level. Afterwards, only a
+ * restore to an earlier time gives a log that 0.6.0 opens.
+ */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { encodeBatch } from "../../../src/base/index.ts";
 import { connect } from "../../../src/clients/node/index.ts";
-import { PRODUCE } from "../../../src/protocols/kafka/messages/index.ts";
+import {
+  appendClicks,
+  assertClicks,
+  CLICK_PARTITIONS,
+  CLICKS_PER_SEGMENT,
+  SORT_FLAGS,
+  sortedPacksIn,
+  sortedSegmentsIn,
+} from "../../fixtures/level-7.ts";
 import { KafkaClient } from "../../support/kafka-client.ts";
 import { makeFolder, runProgram } from "../../support/program.ts";
+import { CLICKS } from "../../support/stored-state.ts";
 import { until } from "../kafka/tools/until.ts";
-import { AgentProcess } from "../support/agent.ts";
+import { AgentProcess, MAIN } from "../support/agent.ts";
+import type { AgentProcessOptions } from "../support/agent.ts";
 import { installRelease } from "./upgrade.ts";
 
-const PARTITIONS = 16;
-const RECORDS = 600;
+/** The records of each partition before and after the level rises. The rise is in the middle of a segment. */
+const EARLIER = 2.5 * CLICKS_PER_SEGMENT;
+const ALL = 4 * CLICKS_PER_SEGMENT;
 
-const valueAt = (partition: number, offset: number): string => `${partition} ${offset}`.padEnd(500);
-
-async function appendInterleaved(server: AgentProcess): Promise<void> {
-  await using client = connect(await server.ready);
-  await client.createTopic("t", { partitions: PARTITIONS });
+async function append(server: AgentProcess, from: number, to: number): Promise<void> {
   using kafka = await KafkaClient.open(
     /Kafka clients connect to (\S+:\d+)/.exec(server.stderr)?.[1] ?? "",
   );
-  for (let offset = 0; offset < RECORDS; offset++) {
-    const partitionData = Array.from({ length: PARTITIONS }, (_, index) => ({
-      index,
-      records: encodeBatch([{ value: Buffer.from(valueAt(index, offset)) }], { nowMs: 1 }),
-    }));
-    await kafka.ask(PRODUCE, 9, {
-      acks: -1,
-      timeoutMs: 30_000,
-      topicData: [{ name: "t", partitionData }],
-    });
-  }
+  for (let offset = from; offset < to; offset++) await appendClicks(kafka, offset);
+}
+
+async function appendUntilHeld(server: AgentProcess): Promise<void> {
+  await using client = connect(await server.ready);
+  await client.createTopic(CLICKS, { partitions: CLICK_PARTITIONS });
+  await append(server, 0, EARLIER);
   await until("the leader wants to sort", async () => {
     const { warnings } = await client.status();
     return warnings.find(({ advice }) => advice.includes("--feature-level-max"));
   });
 }
 
-async function assertHasAllRecords(server: AgentProcess): Promise<void> {
+async function assertHas(server: AgentProcess, count: number): Promise<void> {
   await using client = connect(await server.ready);
-  let count = 0;
-  for await (const record of client.topic("t", { partition: "all" }).records()) {
-    assert.equal(record.text(), valueAt(record.partition, record.offset));
-    count++;
-  }
-  assert.equal(count, PARTITIONS * RECORDS);
+  await assertClicks(client, count);
 }
 
 async function withServer(
-  server: AgentProcess,
+  options: AgentProcessOptions,
   work: (server: AgentProcess) => Promise<void>,
 ): Promise<void> {
-  await using running = server;
-  await running.ready;
-  await work(running);
-  running.signal("SIGTERM");
-  assert.equal(await running.ended, 0);
+  await using server = new AgentProcess(options);
+  await server.ready;
+  await work(server);
+  server.signal("SIGTERM");
+  assert.equal(await server.ended, 0);
+}
+
+/** Finds the last rise of the feature level as `docs/upgrades.md` describes. */
+function lastRiseIn(dataDir: string): { index: number; appended_at: number } {
+  const lines = runProgram(process.execPath, [MAIN, "log", "dump", dataDir]).split("\n");
+  const line = lines.findLast((each) => each.includes("feature_level")) ?? assert.fail();
+  return JSON.parse(line) as ReturnType<typeof lastRiseIn>;
 }
 
 test("0.6.0 opens the directory and the archive of a server with feature-level-max 6", async (t) => {
@@ -66,24 +73,35 @@ test("0.6.0 opens the directory and the archive of a server with feature-level-m
   const dataDir = join(folder, "data");
   const archive = join(folder, "archive");
   const restored = join(folder, "restored");
-  const flags = ["--archive", archive, "--segment-bytes", "2MiB", "--kafka-port", "auto"];
-  const held = [...flags, "--feature-level-max", "6"];
-  await withServer(new AgentProcess({ dataDir, flags: held }), appendInterleaved);
+  const released = { dataDir, main, flags: ["--archive", archive] };
+  const flags = [...SORT_FLAGS, "--archive", archive, "--kafka-port", "auto"];
+  await withServer({ dataDir, flags: [...flags, "--feature-level-max", "6"] }, appendUntilHeld);
 
   runProgram(process.execPath, [main, "restore", archive, "--data-dir", restored]);
-  await withServer(new AgentProcess({ dataDir: restored, main }), assertHasAllRecords);
-  await withServer(new AgentProcess({ dataDir, flags, main }), assertHasAllRecords);
+  await withServer({ dataDir: restored, main }, (server) => assertHas(server, EARLIER));
+  await withServer(released, (server) => assertHas(server, EARLIER));
 
   await t.test("without the setting, the same data is sorted, and 0.6.0 rejects it", async () => {
-    await withServer(new AgentProcess({ dataDir, flags }), async (server) => {
-      const metrics = `http://${await server.ready}/metrics`;
-      await until("a segment is sorted", async () => {
-        const text = await (await fetch(metrics)).text();
-        return /^proglog_log_sorted_bytes_total [1-9]/m.test(text) || undefined;
-      });
-      await assertHasAllRecords(server);
+    await withServer({ dataDir, flags }, async (server) => {
+      await until("a segment is sorted", () => Promise.resolve(sortedSegmentsIn(dataDir)[0]));
+      await append(server, EARLIER, ALL);
+      await until("a pack is sorted", async () => (await sortedPacksIn(archive))[0]);
+      await assertHas(server, ALL);
     });
-    await using released = new AgentProcess({ dataDir, flags, main });
-    await assert.rejects(released.ready, /feature level 7/);
+    await using rejecting = new AgentProcess(released);
+    await assert.rejects(rejecting.ready, /feature level 7/);
   });
+
+  await t.test(
+    "0.6.0 opens a restore to a time before the rise, without the later records",
+    async () => {
+      const rise = lastRiseIn(dataDir);
+      const [firstSorted = Infinity] = await sortedPacksIn(archive);
+      assert.ok(firstSorted < rise.index, "the restore ends inside a sorted pack");
+      const before = join(folder, "before");
+      const to = new Date(rise.appended_at - 1).toISOString();
+      runProgram(process.execPath, [MAIN, "restore", archive, "--data-dir", before, "--to", to]);
+      await withServer({ dataDir: before, main }, (server) => assertHas(server, EARLIER));
+    },
+  );
 });
