@@ -51,6 +51,11 @@ export class BatchCursor {
    * The header of the batch that a resumed stream is expected to resend first. Cleared when the first batch arrives.
    */
   #awaited: BatchHeader | undefined;
+  /**
+   * Whether `last` had lost records, so that its checksum is not the original one. The next server can still return the
+   * original, if it has not applied the erasure yet.
+   */
+  #isLastIncomplete = false;
 
   constructor(next: number) {
     this.next = next;
@@ -78,14 +83,19 @@ export class BatchCursor {
       checkContinues(first, this.next - 1);
       const isSame = isDecoded
         ? mayHaveSameSource(readBatchHeader(first), known)
-        : isIncompleteBatch(first) || isSameBatch(readBatchHeader(first), known);
+        : this.#isLastIncomplete ||
+          isIncompleteBatch(first) ||
+          isSameBatch(readBatchHeader(first), known);
       if (!isSame) throw wasSetBack(this.next - 1);
       // Drop the repeated batch, unless it now covers more offsets because empty batches were merged.
       if (batchEndOffset(first) === this.next) batches.shift();
     }
     this.next = batches.reduce((next, batch) => checkContinues(batch, next), this.next);
     const last = batches.at(-1);
-    if (last !== undefined) this.last = readBatchHeader(last);
+    if (last !== undefined) {
+      this.last = readBatchHeader(last);
+      this.#isLastIncomplete = isIncompleteBatch(last);
+    }
     return batches;
   }
 
