@@ -1,6 +1,6 @@
-import { type Entry, ProglogError } from "#base";
+import { type Entry, ENTRY_TYPE, hasErasedRecords, ProglogError } from "#base";
 import type { ChunkRemains } from "../cold/source.ts";
-import { BAD_FRAME, claimedFrameBytes, ENTRY_HEADER_BYTES, frameIndex } from "../format/entry.ts";
+import { claimedFrameBytes, ENTRY_HEADER_BYTES, frameIndex, frameType } from "../format/entry.ts";
 import { PART_HEAD_BYTES } from "../format/topic-entry.ts";
 import { addIntactParts, type IntactParts } from "../segment/readable-entries.ts";
 import {
@@ -27,33 +27,39 @@ export function remainsOfChunk(
   mendMetadata(chunk, bytes, bytes.subarray(from, to));
   const byIndex = new Map<number, IntactParts>();
   const directory = bytes.subarray(CHUNK_HEAD_BYTES, piecesStart(chunk));
+  let hasAllRuns = true;
   for (const run of decodeDirectory(chunk, directory) ?? []) {
     const own = bytes.subarray(run.position, run.position + run.sizeBytes);
     if (isIntactRun(run, own)) addIntactParts(byIndex, run, own);
+    else hasAllRuns = false;
   }
   const skeleton = Skeleton.decode(chunk, bytes);
+  const literals = bytes.subarray(literalsStart(chunk), runsStart(chunk));
   const frames =
     skeleton === undefined
-      ? literalFrames(bytes.subarray(literalsStart(chunk), runsStart(chunk)), byIndex)
+      ? literalFrames(literals, hasAllRuns ? byIndex : new Map())
       : restoredFrames(chunk, bytes, skeleton, indexed);
   const entries = frames.flatMap(entriesIn);
   for (const { index } of entries) byIndex.delete(index);
   return { entries, partial: [...byIndex.values()].sort((a, b) => a.index - b.index) };
 }
 
-/** Finds the intact frames in the literals without the pieces. Each frame there lacks its batches that are in runs. */
+/**
+ * Finds the intact frames in the literals without the pieces. It stops at the first literal whose length is uncertain,
+ * because a wrong length could lead into a record, which a client can make look like a frame.
+ */
 function literalFrames(literals: Buffer, byIndex: ReadonlyMap<number, IntactParts>): Buffer[] {
-  const starts: number[] = [];
-  for (let at = 0; at + ENTRY_HEADER_BYTES <= literals.length;) {
-    const total = claimedFrameBytes(literals, at);
+  const starts = [0];
+  for (let at = intactFramesBytes(literals); at + ENTRY_HEADER_BYTES <= literals.length;) {
+    // A transaction entry is a literal without its batches, which are in runs.
     const { parts = [] } = byIndex.get(frameIndex(literals, at)) ?? {};
-    const ownBytes = parts.reduce(
-      (rest, { batch }) => rest - PART_HEAD_BYTES - batch.length,
-      total,
-    );
-    if (total === BAD_FRAME || ownBytes < ENTRY_HEADER_BYTES) break;
-    starts.push(at);
-    at += ownBytes;
+    const isKnown = parts.length > 0 && !parts.some(({ batch }) => hasErasedRecords(batch));
+    if (!isKnown || frameType(literals, at) !== ENTRY_TYPE.transaction) break;
+    const inRuns = parts.reduce((sum, { batch }) => sum + PART_HEAD_BYTES + batch.length, 0);
+    const ownBytes = claimedFrameBytes(literals, at) - inRuns;
+    if (ownBytes < ENTRY_HEADER_BYTES) break;
+    starts.push((at += ownBytes));
+    at += intactFramesBytes(literals.subarray(at));
   }
   return framesFrom(literals, starts);
 }
