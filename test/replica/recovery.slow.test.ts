@@ -370,6 +370,38 @@ describe("damage (A14 to A16)", () => {
     });
   }
 
+  test("below the log's start, which no peer can repair: an erasure still rewrites the segment", async () => {
+    await using cluster = await Cluster.start();
+    const leader = await cluster.leader();
+    const follower = cluster.servers.find((each) => each !== leader) as Server;
+    cluster.isolate(follower.id);
+    await fill(cluster, leader, 0, 5);
+    cluster.heal();
+    await cluster.caughtUp(leader);
+    await fill(cluster, leader, 5, 40);
+    await cluster.wait(leader.running.retention.removeBefore(DEFAULT_TARGET, 13));
+    await cluster.caughtUp(leader);
+    const startIndex = leader.opened.control.logStart.index;
+    const peers = cluster.servers.filter((each) => each !== follower);
+    await cluster.until(() =>
+      peers.every(({ opened }) => opened.entries.firstIndex === startIndex),
+    );
+    const path = `${DIRECTORY}/${(await segmentsOf(follower))[0]}`;
+    const { medium } = follower.disk;
+    medium.flipBit(path, 8 * 100);
+    await follower.opened.repairs.verify();
+    const hasErased = (): boolean => Buffer.from(medium.bytes(path)).includes("value 13 ");
+    assert.deepEqual([follower.opened.repairs.hiddenDamage.length, hasErased()], [1, true]);
+
+    await cluster.wait(leader.running.eraser.eraseRecords(DEFAULT_TARGET, { from: 13, to: 14 }));
+    await cluster.caughtUp(leader);
+    await cluster.wait(follower.opened.retention.reclaim.run());
+    assert.deepEqual([follower.opened.repairs.hiddenDamage.length, hasErased()], [1, false]);
+    await cluster.restart(follower);
+    await cluster.caughtUp(leader);
+    assert.deepEqual(await cluster.readAll(follower), await cluster.readAll(leader));
+  });
+
   test("in the active segment on a full disk: the replica waits for space, then continues", async () => {
     await using cluster = await Cluster.start();
     const leader = await cluster.leader();

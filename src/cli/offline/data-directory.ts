@@ -57,11 +57,11 @@ export async function openOffline(
 }
 
 interface ReadableOptions {
-  /** Called for each damaged range, or with `hasPartial` once for each damaged segment. */
+  /** Called for each damaged range, or with `keepsIntactBatches` once for each damaged segment. */
   readonly onDamage?: (error: ProglogError) => void;
   readonly onCold?: (after: TopicRows) => void;
   /** Whether to replace a damaged entry by one with the batches that clients can still read, instead of skipping it. */
-  readonly hasPartial?: boolean;
+  readonly keepsIntactBatches?: boolean;
 }
 
 /**
@@ -71,7 +71,7 @@ interface ReadableOptions {
 export async function* readableEntries(
   log: Log,
   signal: AbortSignal,
-  { onDamage, onCold, hasPartial = false }: ReadableOptions,
+  { onDamage, onCold, keepsIntactBatches = false }: ReadableOptions,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   let ranges: readonly DamagedRange[] | undefined;
   for (let index = log.entries.firstIndex; index <= log.lastIndex;) {
@@ -89,7 +89,7 @@ export async function* readableEntries(
     } catch (caught) {
       const error = ProglogError.from(caught);
       if (error.code !== "DATA_LOSS") throw caught;
-      if (hasPartial) {
+      if (keepsIntactBatches) {
         onDamage?.(error);
         index = yield* log.repairs.readableFrom(index, signal);
         continue;
@@ -228,7 +228,7 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
     }
   };
   const onDamage = (): void => void (isDamaged = true);
-  const options = { onDamage, onCold: skipCold, hasPartial: true };
+  const options = { onDamage, onCold: skipCold, keepsIntactBatches: true };
   for await (const entries of readableEntries(log, signal, options)) {
     for (const entry of entries) {
       if (isSkip(entry)) skipped(entry);
@@ -275,7 +275,7 @@ export interface UnreadableBatch extends TopicGap {
 export async function findUnreadable(log: Log, signal: AbortSignal): Promise<UnreadableBatch[]> {
   const found: UnreadableBatch[] = [];
   if (log.topics.size === 0) return found;
-  for await (const entries of readableEntries(log, signal, { hasPartial: true })) {
+  for await (const entries of readableEntries(log, signal, { keepsIntactBatches: true })) {
     const parts = entries.flatMap(partsIn);
     for (const part of parts.filter(({ batch }) => isCompressed(batch))) {
       const read = readersOf(log.topics, part);

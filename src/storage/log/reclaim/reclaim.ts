@@ -2,7 +2,7 @@ import { TOPICS_LEVEL } from "#base";
 import type { ReclaimStatus } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { lossesIn } from "../segment/damage.ts";
+import { blocksRewrite, lossesIn } from "../segment/damage.ts";
 import { sizesOf } from "../segment/segment-sizes.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { MergeDeps } from "../sparse/merge.ts";
@@ -338,11 +338,12 @@ export class Reclaim {
 
   /** Whether the segment's space is reclaimed by a merge rather than a rewrite. */
   #isMerged(removed: RemovedSegment): boolean {
-    return this.#merger.isAllowed && this.#merger.takes(removed);
+    const isIntact = lossesIn(removed.segment).length === 0;
+    return isIntact && this.#merger.isAllowed && this.#merger.takes(removed);
   }
 
   #mayRewrite(segment: Segment): boolean {
-    if (segment.isCold || lossesIn(segment).length > 0) return false;
+    if (segment.isCold || blocksRewrite(segment, this.#deps.start.index)) return false;
     return this.#freeing.isHurried || this.#deps.owners.isDue(segment, "rewrite");
   }
 

@@ -3,6 +3,7 @@ import { type Entry, isEmptiedBatch } from "#base";
 import { batchesOf, offsetsOf, type PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import { type LogParts, removedFor } from "../parts.ts";
+import { lossesIn, reportDamage } from "../segment/damage.ts";
 import { sizesOf } from "../segment/segment-sizes.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
@@ -61,7 +62,7 @@ interface Settled {
 
 type RemovedSegmentsDeps = Pick<
   LogParts,
-  "appender" | "committed" | "segments" | "space" | "start"
+  "appender" | "committed" | "options" | "segments" | "space" | "start"
 >;
 
 /** A partition's head: where its live records began when it was last examined. */
@@ -283,7 +284,11 @@ export class RemovedSegments {
         if (isStored) storedBytes += batch.length;
       }
     };
-    await segment.scan({ signal, onEntry });
+    const { damage } = await segment.scan({ signal, onEntry });
+    if (damage.length > segment.damage.length) {
+      segment.noteDamage(damage);
+      reportDamage(this.#deps.options.observer, "log.damage-found", segment, lossesIn(segment));
+    }
     const bytes = Math.max(0, look.removedBytes - storedBytes);
     const settled = { generation: look.generation, bytes, isUncertain: false };
     this.#settled.set(segment, settled);

@@ -3,7 +3,7 @@ import { type LogParts, removedFor } from "../parts.ts";
 import { ProofFailed } from "../replace/proof.ts";
 import type { Pace, ProvenFile } from "../replace/replacement.ts";
 import { type Dropping, rewrite, type RewriteSetup } from "../replace/rewrite.ts";
-import { lossesIn, reportDamage } from "../segment/damage.ts";
+import { blocksRewrite, lossesIn, reportDamage } from "../segment/damage.ts";
 import type { Owner } from "../segment/owners.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { CleanupLoop } from "./cleanup-loop.ts";
@@ -53,7 +53,7 @@ export class Rewriter {
   async rewrite(segment: Segment, job: RewriteJob, isErasing: boolean): Promise<RewriteResult> {
     const { owners, hold } = this.#deps;
     // The copy would end at the damage. The repair makes reclaiming look at the segment again.
-    if (lossesIn(segment).length > 0) return "skipped";
+    if (blocksRewrite(segment, this.#deps.start.index)) return "skipped";
     // Cancel a merge that holds this segment if the merge includes cold segments. It may be blocked on the archive,
     // which must not delay an erasure.
     if (isErasing && owners.ownerOf(segment)?.segments.some(({ isCold }) => isCold) === true) {
@@ -109,7 +109,8 @@ export class Rewriter {
   }
 
   #setupOf(owner: Owner, pace: Pace): Omit<RewriteSetup, "drops"> {
-    return { options: this.#deps.options, removed: removedFor(this.#deps), owner, pace };
+    const { options, start } = this.#deps;
+    return { options, removed: removedFor(this.#deps), logStartIndex: start.index, owner, pace };
   }
 
   /**

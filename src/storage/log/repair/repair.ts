@@ -87,9 +87,9 @@ import type { Reclaim } from "../reclaim/reclaim.ts";
 import type { AppendedState } from "../recovery/appended-state.ts";
 import type { CommittedState } from "../recovery/committed-state.ts";
 import type { RecoveryReport } from "../recovery/recovery.ts";
-import { damagedChunks, harmlessRange, lossesBefore, lossesIn } from "../segment/damage.ts";
+import { damagedChunks, rangeWithoutEntries, lossesBefore, lossesIn } from "../segment/damage.ts";
 import { type Owner } from "../segment/owners.ts";
-import { readableEntries } from "../segment/readable-entries.ts";
+import { readableIn } from "../segment/readable-entries.ts";
 import { retryAfterEdits, SegmentChanged } from "../segment/segment-changed.ts";
 import { damagedFile, readReplaceable } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -246,7 +246,7 @@ export class LogRepair {
       await segment.readSide();
       if (segment.sideFault === "damaged") {
         const bytes = await readReplaceable(options.disk, segment.path("side"));
-        damaged.set(segment.path("side"), [harmlessRange(segment, 0, bytes?.length ?? 0)]);
+        damaged.set(segment.path("side"), [rangeWithoutEntries(segment, 0, bytes?.length ?? 0)]);
       }
       if (!segment.isCold) segment.noteDamage((await segment.scan({ signal })).damage);
       const checksChunks = segment.isSorted && segment.damage.length === 0;
@@ -262,11 +262,11 @@ export class LogRepair {
 
   /**
    * Yields what clients can read in the local segment with the entry `index`, beginning with that entry. See
-   * `readableEntries`, which also explains the result. Returns the index after the segment.
+   * `readableIn`, which also explains the result. Returns the index after the segment.
    */
   async *readableFrom(index: number, signal: AbortSignal): AsyncGenerator<Entry[], number> {
     const segment = this.#deps.segments.forIndex(index) as Segment;
-    for await (const entries of readableEntries(segment, signal)) {
+    for await (const entries of readableIn(segment, signal)) {
       yield entries.filter((entry) => entry.index >= index);
     }
     return segment.end.index;

@@ -8,7 +8,7 @@ import { Coverage } from "../replace/coverage.ts";
 import { liveRanges } from "../replace/live-ranges.ts";
 import { Proof } from "../replace/proof.ts";
 import { lossesIn } from "../segment/damage.ts";
-import { readableEntries } from "../segment/readable-entries.ts";
+import { readableIn } from "../segment/readable-entries.ts";
 import type { Segment } from "../segment/segment.ts";
 import { IncompleteTopics, lacksEntries } from "./incomplete-topics.ts";
 import { recomputeSide, type SideRepairDeps, writePlaceholderSide } from "./side-repair.ts";
@@ -186,7 +186,7 @@ export class SelfRepair implements LocalRepairs {
     if (known?.key === key) return known.coverage;
     const coverage = new Coverage();
     for (const each of inputs) {
-      for await (const entries of readableEntries(each, signal)) {
+      for await (const entries of readableIn(each, signal)) {
         for (const entry of entries) coverage.add(entry);
       }
     }

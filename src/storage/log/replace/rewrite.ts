@@ -1,8 +1,9 @@
 import type { Entry, Job } from "#base";
+import type { DamagedRange } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import { Chunks } from "../segment/chunks.ts";
 import type { Chunk } from "../segment/chunks.ts";
-import { lossesIn } from "../segment/damage.ts";
+import { blocksRewrite } from "../segment/damage.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
 import { damagedFile } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -28,11 +29,12 @@ export interface RewriteSetup extends Pick<
   readonly removed: RemovalRules;
   readonly drops: Dropping;
   readonly pace: Pace;
+  readonly logStartIndex: number;
 }
 
 /**
  * Writes a sealed segment without its removed and erased records into a second file, and passes that to `install`.
- * Each entry keeps its index, term, offsets and time. Returns false if entries are damaged, after recording that in the
+ * Each entry keeps its index, term, offsets and time. Returns false if needed entries are damaged, after recording that in the
  * segment, so that they are repaired.
  */
 export function rewrite(
@@ -45,7 +47,7 @@ export function rewrite(
     if (await copy(segment, file, setup)) return install(await file.proveWhole(segment.end));
     const { damage } = await segment.scan({ signal: setup.pace.signal });
     segment.noteDamage(damage);
-    if (lossesIn(segment).length > 0) return false;
+    if (blocksRewrite(segment, setup.logStartIndex)) return false;
     throw damagedFile(segment.path("log"), "returned damaged data once, but is intact when reread");
   });
 }
@@ -58,7 +60,7 @@ function rulesOf(removed: RemovalRules, drops: Dropping): CopyRules {
 
 /** Copies the segment into the file, and returns whether all entries were copied. */
 async function copy(segment: Segment, file: Replacement, setup: RewriteSetup): Promise<boolean> {
-  const { removed, drops, pace } = setup;
+  const { removed, drops, pace, logStartIndex } = setup;
   const { sizeBytes } = segment;
   const { salt } = segment.head;
   const { writer } = file;
@@ -70,11 +72,17 @@ async function copy(segment: Segment, file: Replacement, setup: RewriteSetup): P
     await segment.withFile((old) => chunks.load(old, start, bytesMax));
     const survey = await chunks.run(surveyChunk, (bytes) => ({ bytes, start, wanted }));
     if (survey.result === undefined) {
-      // The chunk failed verification, so fall back to a scan that can read past damage. If only fences are damaged,
-      // all entries are still copied, and the rewrite succeeds.
-      const onEntry = (entry: Entry): void => file.copy(entry);
-      const scan = { position, cursor, bytesMax, chunkBytes: limits.replacementStepBytes, onEntry };
-      return segment.scan(scan);
+      // The chunk failed verification, so fall back to a scan that can read past damage.
+      const found: (Entry | DamagedRange)[] = [];
+      const add = (each: Entry | DamagedRange): void => void found.push(each);
+      const scan = { position, cursor, bytesMax, chunkBytes: limits.replacementStepBytes };
+      const result = await segment.scan({ ...scan, onEntry: add, onDamage: add });
+      if (blocksRewrite(segment, logStartIndex, result.damage)) return result;
+      for (const each of found) {
+        if ("payload" in each) file.copy(each);
+        else if (each.toIndex >= each.fromIndex) await omit(file, each);
+      }
+      return result;
     }
     const taskOf = (): RewriteTask => ({ salt, drops, writer: writer.save() });
     const copied = await copyChunk(chunks, survey, { job: rewriteChunk, taskOf, removed, file });
@@ -86,12 +94,21 @@ async function copy(segment: Segment, file: Replacement, setup: RewriteSetup): P
     const position = result?.endPosition ?? 0;
     const { writtenBytes } = file;
     result = await step(position, result?.cursor ?? segment.start);
-    if (result.damage.some(({ fence }) => fence === undefined)) return false;
+    if (blocksRewrite(segment, logStartIndex, result.damage)) return false;
     await writer.flush();
     await pace.pause(result.endPosition - position, file.writtenBytes - writtenBytes);
   }
   await writer.end();
   return true;
+}
+
+/** Ends the entries that were copied so far, and continues after a damaged range. */
+async function omit(file: Replacement, { toIndex, toOffset }: DamagedRange): Promise<void> {
+  const { writer } = file;
+  await writer.end();
+  const cursor = { ...writer.cursor, index: toIndex + 1, offset: toOffset };
+  await file.omit(writer.cursor, cursor);
+  writer.restore({ ...writer.save(), cursor });
 }
 
 export interface RewriteTask {

@@ -152,7 +152,7 @@ export class TotalSize {
     // removed batches. Assume the maximum, so that the live size is not overestimated.
     const liveBytes = Math.max(
       keptBytes + sums.keptDefaultBytes,
-      sums.originalBytes - removedBytes * FRAMED_RATIO_MAX,
+      sums.unreclaimedBytes - removedBytes * FRAMED_RATIO_MAX,
     );
     // `Reclaim` rewrites a segment only if that frees at least `reclaimFractionMin` of the file. Use the same threshold
     // here: local segments that will not be rewritten must count with their full file size, or the files would still
@@ -174,7 +174,7 @@ export class TotalSize {
     const { lowestOffset } = this.#log.start;
     const sums = {
       fileBytes: 0,
-      originalBytes: 0,
+      unreclaimedBytes: 0,
       savedBytes: 0,
       damagedBytes: 0,
       topicBytes: 0,
@@ -188,9 +188,10 @@ export class TotalSize {
       const { head, end, sizeBytes, isCold, damage } = segment;
       const next = this.#segments[at + 1]?.head;
       const sizes = sizesOf(segment, next ?? { topicBytes: this.#endTopicBytes });
-      const { originalBytes, topicBytes: inTopics, defaultBytesLow, defaultBytesHigh } = sizes;
+      const { droppedBytes, topicBytes: inTopics, defaultBytesLow, defaultBytesHigh } = sizes;
       sums.fileBytes += sizeBytes;
-      sums.originalBytes += originalBytes;
+      // The original size would also count the fences that a sort has dropped.
+      sums.unreclaimedBytes += sizeBytes + droppedBytes;
       sums.topicBytes += inTopics;
       sums.hasCold ||= isCold;
       if (damage.length > 0) sums.damagedBytes += sizeBytes;
@@ -200,7 +201,7 @@ export class TotalSize {
       const isSparse = next?.followsSparse === true;
       sums.hasSparse ||= isSparse;
       const savedBytesMax = isSparse ? inTopics + defaultBytesHigh : Infinity;
-      sums.savedBytes += Math.min(sizes.droppedBytes, savedBytesMax);
+      sums.savedBytes += Math.min(droppedBytes, savedBytesMax);
       const fraction = fractionBelow(lowestOffset, head.nextOffset, end.offset);
       sums.removedDefaultBytes += defaultBytesHigh * fraction;
       sums.keptDefaultBytes += defaultBytesLow * (1 - fraction);

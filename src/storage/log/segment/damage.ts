@@ -24,6 +24,19 @@ export function lossesIn({ damage }: Segment, fromIndex = 0): readonly DamagedRa
 }
 
 /**
+ * Whether a rewrite of the segment must wait for the repair of these ranges. Damage below the log start is carried into
+ * the new file instead, because all other replicas may have deleted those entries. A file must have its last entry.
+ */
+export function blocksRewrite(
+  segment: Segment,
+  logStartIndex: number,
+  damage: readonly DamagedRange[] = segment.damage,
+): boolean {
+  const neededIndex = Math.min(logStartIndex, segment.end.index - 1);
+  return damage.some(({ fence, toIndex }) => fence === undefined && toIndex >= neededIndex);
+}
+
+/**
  * Returns the damaged ranges that lie entirely before `index`, the log start. Clients cannot read those entries, so the
  * damage matters only if another server copies the whole segment.
  */
@@ -48,7 +61,7 @@ export function reportDamage(
 }
 
 /** Describes damage that has cost no entries, such as in a `.side` file or in the metadata of a sorted chunk. */
-export function harmlessRange(
+export function rangeWithoutEntries(
   { start }: Segment,
   position: number,
   endPosition: number,
@@ -72,7 +85,7 @@ export function damagedChunks(
     for (const chunk of sorted?.frames.chunks ?? []) {
       const { position } = chunk;
       if (position < from || position >= to || (await sorted?.check(file, chunk))) continue;
-      damaged.push(harmlessRange(segment, position, endOf(chunk)));
+      damaged.push(rangeWithoutEntries(segment, position, endOf(chunk)));
     }
     return damaged;
   });

@@ -21,9 +21,10 @@ export interface IntactParts extends EntryPlace {
 
 /**
  * Yields a local segment's entries in order, in steps. A damaged entry is replaced by one with its intact batches, or
- * omitted if it has none. Such a substitute must never be replayed.
+ * omitted if it has none. Such a substitute lacks the entry's other effects, so only a sparse segment, which is never
+ * replayed, may store it.
  */
-export async function* readableEntries(
+export async function* readableIn(
   segment: Segment,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Entry[], void> {

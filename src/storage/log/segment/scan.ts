@@ -278,11 +278,11 @@ class Scan {
     if (await this.#skipDamagedFence()) return true;
     if (await this.#resynchronise()) return true;
     const { durable, sizeBytes } = this.#options;
-    return durable !== undefined && this.#loseLessThanAll(durable, sizeBytes);
+    return durable !== undefined && this.#narrowDamage(durable, sizeBytes);
   }
 
   /** Tries to keep some of the frames between the invalid one and `endPosition`, where the entry `last` ends. */
-  async #loseLessThanAll(
+  async #narrowDamage(
     last: Pick<Fence, "index" | "nextOffset">,
     endPosition: number,
   ): Promise<boolean> {
@@ -399,7 +399,7 @@ class Scan {
       if (this.#provesDamage(begin)) {
         const fence = readFence(this.#window.bytes, begin);
         const last = { index: fence.index + fence.unsynced, nextOffset: fence.nextOffset };
-        if (!(await this.#loseLessThanAll(last, fencePosition))) this.#lose(fence, fencePosition);
+        if (!(await this.#narrowDamage(last, fencePosition))) this.#lose(fence, fencePosition);
         return true;
       }
       from = fencePosition + 1;

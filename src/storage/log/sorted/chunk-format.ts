@@ -1,7 +1,7 @@
 /**
  * A *sorted chunk* stores a sequence of frames with their batches grouped by partition, so that one partition can be
- * read without loading the others. The chunk is padded to the exact length of the original frames. Sorting therefore
- * changes neither the file's length nor the positions stored in indexes.
+ * read without loading the others. The chunk is padded to the exact length of those frames, so indexes can store the
+ * positions of the frames. A sorted file is still shorter than the plain one, because it is written with fewer fences.
  *
  *     head · directory · pieces · literals · runs · zeros · copy
  *

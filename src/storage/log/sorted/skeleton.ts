@@ -154,14 +154,17 @@ export class Skeleton {
   }
 
   /**
-   * Yields the positions after `position` at which a piece begins, except for batches, whose bytes a client has chosen.
-   * Frames begin at some of these positions.
+   * Yields the positions after `position` at which an entry header or a literal begins. Most of them are the start of a
+   * frame, and none lies inside a batch, whose bytes a client has chosen.
    */
   *pieceStartsAfter(head: ChunkHead, position: number): Generator<number, void> {
     const starts = this.#starts;
     const first = firstIndexWhere(starts.length, (step) => (starts[step] as number) > position);
     for (let at = first; at < this.#sources.length; at++) {
-      if ((this.#sources[at] as number) < runsStart(head)) yield starts[at] as number;
+      const source = this.#sources[at] as number;
+      const start = starts[at] as number;
+      const isPartHead = source < 0 && starts[at + 1] === start + PART_HEAD_BYTES;
+      if (source < runsStart(head) && !isPartHead) yield start;
     }
   }
 

@@ -28,7 +28,7 @@ export interface Layout {
 /** A segment's file as frames in log order. */
 export interface FramesFile extends DiskFile {
   /**
-   * Yields, in order, the positions after `position` at which a frame may begin, and whose bytes no client has chosen.
+   * Yields, in order, the positions after `position` at which a frame may begin. None lies inside a batch.
    * Only sorted chunks store such positions, so it ends at the first range of plain frames.
    */
   frameStartsAfter?(position: number): AsyncIterable<number>;

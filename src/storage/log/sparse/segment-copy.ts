@@ -12,7 +12,7 @@ import type { Pace, Replacement } from "../replace/replacement.ts";
 import { removedIn } from "../replace/table-excerpt.ts";
 import type { Chunk, Chunks, ChunkStart } from "../segment/chunks.ts";
 import type { IndexRow } from "../segment/indexes.ts";
-import { readableEntries } from "../segment/readable-entries.ts";
+import { readableIn } from "../segment/readable-entries.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { RemovalRules } from "../topics/removed.ts";
 import { indexAfterAll, liveReads } from "./live-entries.ts";
@@ -76,7 +76,7 @@ export class SegmentCopy {
    * verification of the merged file fails.
    */
   async *stepsAroundDamage({ signal }: Pace): AsyncGenerator<number, void> {
-    for await (const entries of readableEntries(this.#segment, signal)) {
+    for await (const entries of readableIn(this.#segment, signal)) {
       const readBytes = await this.#take(entries);
       if (this.isBehind) return;
       yield readBytes;
