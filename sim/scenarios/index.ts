@@ -35,7 +35,7 @@ import { aBA, replacedOnItsWay } from "./replica/a-b-a.ts";
 import { crashInCatchUp } from "./replica/catch-up.ts";
 import { cutWithoutRoom, markerWithoutRoom } from "./replica/cut-without-room.ts";
 import { damagedAndBehind } from "./replica/damaged-and-behind.ts";
-import { deletions, uncommittedDeletion } from "./replica/deletions.ts";
+import { deletions, interruptedDeletion, uncommittedDeletion } from "./replica/deletions.ts";
 import { diskFromBefore } from "./replica/disk-from-before.ts";
 import {
   readAfterAPause,
@@ -103,6 +103,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "lost-marker": lostMarker,
   deletions,
   "uncommitted-deletion": uncommittedDeletion,
+  "interrupted-deletion": interruptedDeletion,
   "one-turn": oneTurn,
   "retention-after-deletion": retentionAfterDeletion,
   "deletion-and-power": deletionAndPower,

@@ -61,3 +61,25 @@ function settle(lab: ReplicaLab, before: number): void {
     lab.violations.push({ rule: "I12", message });
   }
 }
+
+/**
+ * A follower keeps the segments below the log start for the archive, and is killed. Its next start does not know that its
+ * last entry is committed, and no further entry moves the log start.
+ */
+export async function interruptedDeletion(): Promise<readonly Violation[]> {
+  const lab = new ReplicaLab(3);
+  const machine = await lab.follower();
+  const firstIndex = (): number | undefined => machine.log?.entries.firstIndex;
+  machine.log?.entries.committed.hold(1);
+  await lab.append(60);
+  await lab.deleteBefore(50);
+  await lab.append(3);
+  await lab.untilAgreed();
+  lab.cluster.crash(machine, "kill");
+  lab.cluster.restart(machine);
+  await lab.untilAgreed();
+  lab.expect("V2", firstIndex() === 1, "the follower has no segment left to delete");
+  await lab.run(30_000, () => firstIndex() !== 1);
+  lab.expect("X4", firstIndex() !== 1, "the follower keeps the segments below the log start");
+  return lab.violations;
+}

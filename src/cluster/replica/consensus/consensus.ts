@@ -437,14 +437,13 @@ export class Consensus {
 
   /**
    * Resumes the deletion of segments before the log start. If no deletion has run since startup, this starts one,
-   * provided that some segments exist only in the archive. A restart may have interrupted their deletion, and the log
-   * would otherwise keep depending on the archive for segments that it no longer needs.
+   * because a restart may have interrupted the last, and no further entry may move the log start.
    */
   trimMore(): void {
-    const { lastIndex, tiering } = this.#log;
+    const { lastIndex } = this.#log;
     const { syncedIndex } = this.#log.entries;
     if (this.trimmer.hasStarted) this.trimmer.more();
-    else if (syncedIndex === lastIndex && tiering.status.coldSegments > 0) this.trim();
+    else if (syncedIndex === lastIndex) this.trim();
   }
 
   /** Stops all input and output. Resolves when no operation on the log is running. */
