@@ -469,6 +469,8 @@ export const forgottenWhileAway: Script = script(async (lab) => {
 export const forgottenAndRepaired: Script = script(async (lab) => {
   const { stage, play, follower: away } = lab;
   const { cluster } = stage;
+  // Otherwise the segment with the erased record fits into a merge with the first, and its repair would skip the record.
+  await lab.pin();
   await lab.forgetWithout(away);
   const repaired = lab.members.find((each) => each !== away && each !== stage.leader) as Server;
   const { machine } = repaired;
