@@ -12,7 +12,17 @@ describe("the command", () => {
     );
 
   test("prints the same transcript in another process, as JSON in its last line", () => {
-    const args = ["--seeds", "7", "--replicas", "3", "--minutes", "0.2", "--json"];
+    const args = [
+      "--seeds",
+      "7",
+      "--replicas",
+      "3",
+      "--minutes",
+      "0.2",
+      "--sorting",
+      "on",
+      "--json",
+    ];
     const summary = JSON.parse(
       sim(...args)
         .trimEnd()

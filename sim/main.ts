@@ -4,6 +4,7 @@
  *     npm run sim -- --seeds 1..200 --replicas 3,5        many short storms
  *     npm run sim -- --seeds 42 --replicas 3 --minutes 5  one longer storm
  *     npm run sim -- --subject core,replica               only these subjects
+ *     npm run sim -- --sorting on                         only with sorted segments; the default is on,off
  *     npm run sim -- --bug double-vote --seeds 1..100     with a planted bug
  *     npm run sim -- --list-bugs                          the planted bugs, with their effects
  *
@@ -26,9 +27,11 @@ import {
   print,
   readBugName,
   readMinutes,
+  readSorting,
   readSubjects,
   refuse,
   replayCommand,
+  withSorting,
 } from "./command-line.ts";
 import { run, type RunOptions, type RunResult, type Subject } from "./run.ts";
 import { hashText } from "./world/index.ts";
@@ -38,6 +41,7 @@ interface Arguments {
   readonly replicas: readonly number[];
   readonly subjects: readonly Subject[];
   readonly minutes: number;
+  readonly sorting: readonly boolean[];
   readonly bug: string | undefined;
   readonly json: boolean;
   readonly keepGoing: boolean;
@@ -63,6 +67,7 @@ function readOptions() {
       replicas: { type: "string", default: "3,5" },
       subject: { type: "string" },
       minutes: { type: "string" },
+      sorting: { type: "string" },
       bug: { type: "string" },
       json: { type: "boolean", default: false },
       "keep-going": { type: "boolean", default: false },
@@ -89,6 +94,7 @@ function readArguments(): Arguments {
     replicas,
     subjects: readSubjects(values.subject),
     minutes: readMinutes(values.minutes),
+    sorting: readSorting(values.sorting),
     bug: readBugName(values.bug),
     json: values.json,
     keepGoing: values["keep-going"],
@@ -106,10 +112,12 @@ function printFailure(result: RunResult, options: RunOptions, args: Arguments): 
 }
 
 function* plan(args: Arguments): Generator<RunOptions> {
-  const { seeds, replicas, subjects, minutes } = args;
+  const { seeds, replicas, subjects, minutes, sorting } = args;
   for (const seed of seeds) {
     for (const count of replicas) {
-      for (const subject of subjects) yield { seed, replicas: count, subject, minutes };
+      for (const subject of subjects) {
+        yield* withSorting({ seed, replicas: count, subject, minutes }, sorting);
+      }
     }
   }
 }

@@ -31,6 +31,8 @@ export interface RunOptions {
   readonly replicas: number;
   /** The duration of the storm in simulated time. */
   readonly minutes: number;
+  /** Whether the real log sorts its segments; if absent, it does in half of the seeds. */
+  readonly sorts?: boolean;
   /**
    * The event loop runs after every event; if absent, the seed decides. Does not change the
    * transcript.

@@ -25,6 +25,19 @@ export const SUBJECTS: readonly Subject[] = [
   "queues",
 ];
 
+/** The others run above a model of the log. */
+export const SUBJECTS_WITH_LOG: readonly Subject[] = [
+  "replica",
+  "cluster",
+  "slow",
+  "archive",
+  "transactions",
+  "compaction",
+  "tiering",
+  "years",
+  "queues",
+];
+
 /** Runs one seed. */
 export function run(options: RunOptions): Promise<RunResult> {
   return withRequiredEvents(options, runOnce);

@@ -74,6 +74,7 @@ export class Archiver implements Companion {
     this.#source = source;
     this.#hasClaimed = false;
     const client = stage.archive.bucket.clientOf(machine.process, () => this.#look());
+    client.steps = machine.steps;
     this.writer = new ArchiveWriter({
       ...{ source, intervalMs, retentionMs, limits, random, scrubBytesPerSecond, onLost },
       store: this.jobs
@@ -82,7 +83,10 @@ export class Archiver implements Companion {
       clock: machine.process.clock,
       observer: {
         ...silentObserver,
-        log: (_, event, fields) => this.#logged(event, fields),
+        log: (level, event, fields) => {
+          machine.steps.logged(level);
+          this.#logged(event, fields);
+        },
         gauge: (name, value) => {
           if (name === "archive_damaged_objects") this.damagedObjects = value ?? 0;
         },

@@ -2,12 +2,15 @@ import type { StoredObject, StoreThreads } from "../../src/storage/archive/index
 import { MemoryStore, storeDown } from "../../src/storage/archive/testing/memory-store.ts";
 import type { StoreRequest } from "../../src/storage/archive/testing/memory-store.ts";
 import { below, chance, type Random } from "../../src/base/index.ts";
+import type { SilentFailures } from "../checkers/index.ts";
 import { exponential, hashText, type Process, type World } from "../world/index.ts";
 
 /** A late or slow request takes at most this long. */
 const LATE_MS_MAX = 4_000;
 /** A client gives up a request without an answer after this time. */
 const TIMEOUT_MS = 500;
+/** All requests count as one step, because a retry can have another key. */
+const STEP = "reach the store";
 
 /** The share of requests with each fault. */
 export interface StoreFaults {
@@ -51,6 +54,8 @@ export class Client extends MemoryStore {
   /** How many bytes of a download arrive. */
   arrivingBytes: (sizeBytes: number) => number = (sizeBytes) => sizeBytes;
   threads: StoreThreads | undefined;
+  /** Set for a background task, which has no caller to return an error to. */
+  steps: SilentFailures | undefined;
   readonly #failingSinceMs = new Map<string, number>();
 
   override async get(
@@ -69,12 +74,14 @@ export class Client extends MemoryStore {
 
   answered({ key }: StoreRequest): void {
     this.#failingSinceMs.delete(key);
+    this.steps?.succeeded(STEP);
   }
 
   failed({ key }: StoreRequest, nowMs: number): void {
     const sinceMs = this.#failingSinceMs.get(key) ?? nowMs;
     this.#failingSinceMs.set(key, sinceMs);
     this.longestFailureMs = Math.max(this.longestFailureMs, nowMs - sinceMs);
+    this.steps?.failed(STEP, nowMs);
   }
 
   async *#download(key: string, { chunks }: StoredObject): AsyncGenerator<Uint8Array> {

@@ -8,7 +8,8 @@ import { below, DEFAULT_TARGET, ProglogError, type Random } from "../../src/base
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
 import { DEFAULT_MINUTES, type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { finale } from "../replica/finale.ts";
-import { type DiskCluster, startStorageFaults } from "../replica/storage-faults.ts";
+import { removeAndFree } from "../replica/freed-space.ts";
+import { startStorageFaults } from "../replica/storage-faults.ts";
 import { ReplicaCluster } from "../replica/cluster.ts";
 import type { ReplicaMachine } from "../replica/machine.ts";
 import { Archiver, CLUSTER_ID, isExpected } from "./archiver.ts";
@@ -43,6 +44,9 @@ export async function runArchive(options: RunOptions): Promise<RunResult> {
     await run.settle();
     await finale(play);
     if (violations.length === 0) await run.settle(false);
+    if (options.minutes >= DEFAULT_MINUTES) {
+      await removeAndFree(play, { heldIndex: () => run.heldIndex });
+    }
   } catch (error) {
     violations.push(violationOf(error));
   } finally {
@@ -65,7 +69,7 @@ export async function runArchive(options: RunOptions): Promise<RunResult> {
 export class ArchiveRun {
   readonly stage: Stage;
   readonly cluster: ReplicaCluster;
-  readonly play: Play<DiskCluster>;
+  readonly play: Play<ReplicaCluster>;
   readonly load: Load;
   readonly archivers: Archiver[] = [];
   readonly rivals: readonly [Rival, Rival];
@@ -96,6 +100,13 @@ export class ArchiveRun {
         serving[below(this.#random, serving.length)]?.machine ?? [],
       ].flat();
     });
+  }
+
+  /** A rival may have taken the archive. This cluster then keeps its segments while it has space. */
+  get heldIndex(): number {
+    const { mixture, archive } = this.stage;
+    if (!mixture.holds) return Infinity;
+    return mixture.rival === "none" ? archive.packsEnd : 0;
   }
 
   async storm(ms: number): Promise<void> {

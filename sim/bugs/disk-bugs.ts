@@ -1,6 +1,6 @@
 import type { Mistake } from "./bug.ts";
 
-/** One mistake each for varying delays, failed calls, damage to an open log, and graceful shutdowns. */
+/** Mistakes that need varying delays, failed calls, damage, graceful shutdowns, or sorted segments. */
 export const DISK_BUGS: readonly Mistake[] = [
   {
     name: "close-overtakes-read",
@@ -30,5 +30,34 @@ export const DISK_BUGS: readonly Mistake[] = [
     find: "return this.#closing;",
     replace: "return Promise.race([this.#closing, Promise.resolve()]);",
     why: "a log still writes after `close` has resolved, when another process may have its directory",
+  },
+  {
+    name: "fences-taken-for-freed-records",
+    file: "src/storage/log/segment/segment-sizes.ts",
+    find: "Math.min(originalBytes, entryBytes) - sizeBytes",
+    replace: "originalBytes - sizeBytes",
+    why: "after a restart, the fences that a sort has dropped count as freed records, so removed ones stay",
+  },
+  {
+    name: "rewrite-hides-damage",
+    file: "src/storage/log/replace/rewrite.ts",
+    find: "const { damage } = await segment.scan({ signal: setup.pace.signal });",
+    replace: "const { damage } = segment; if (damage.length === 0) return false;",
+    why: "a sort that meets damage discards its copy and tries again, without an event or a repair",
+  },
+  {
+    name: "deletion-not-resumed",
+    file: "src/cluster/replica/consensus/consensus.ts",
+    find: "else if (syncedIndex === lastIndex) this.trim();",
+    replace: "",
+    why: "segments below the log start stay after a restart, until the log start moves again",
+  },
+  {
+    name: "repair-reads-past-the-end",
+    file: "src/storage/log/repair/rebuild.ts",
+    find: "this.#copiedTo = range.endPosition;",
+    replace:
+      "this.#copiedTo = range.endPosition - 1; await this.#segment.withFile(async (old) => { if ((await old.read(new Uint8Array(1), this.#copiedTo++)) === 0) throw lost(this.#segment, 'the file shrank'); });",
+    why: "a repair expects the file to have its whole length, so a truncated segment is never repaired",
   },
 ];

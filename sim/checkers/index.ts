@@ -28,6 +28,7 @@ export {
   type Sequenced,
   type Session,
 } from "./sessions.ts";
+export { SilentFailures } from "./silent-failures.ts";
 export { checkTopicHistory, type TopicAttempt, type TopicRead } from "./topic-history.ts";
 export {
   describeTopics,

@@ -20,6 +20,8 @@
  * - X1: a full disk does not end a process.
  * - X2: a scenario reaches the result that it names.
  * - X3: a closed log changes no file.
+ * - X4: removed records leave the disks in the end, also after restarts; see `sim/replica/freed-space.ts`.
+ * - X5: a server does not repeat a failing step without a warning; see `silent-failures.ts`.
  *
  * Servers:
  *

@@ -3,7 +3,6 @@ import { checkDrain, type Violation } from "../checkers/index.ts";
 import type { Clients, Guests, Play } from "../harness/index.ts";
 import { DEFAULT_MINUTES, type RunOptions } from "../outcome.ts";
 import { drainPartition } from "../replica/drain-partition.ts";
-import { sortsSegments } from "../replica/machine.ts";
 import type { Fleet } from "./fleet.ts";
 import type { Host } from "./host.ts";
 
@@ -14,16 +13,13 @@ const ROUNDS_PER_BURST = 5;
 /** The records must be a large part of a segment that is not tiny. */
 const VALUE_BYTES = 400;
 
-/**
- * Gives whole servers segments that are worth sorting, in the seeds that sort. A short storm needs its few segments for
- * the other traffic.
- */
+/** Gives whole servers segments that are worth sorting. A short storm needs its few segments for the other traffic. */
 export function addInterleavedTopic(
   options: RunOptions,
   clients: Clients<Host>,
   fleet: Fleet,
 ): void {
-  if (options.minutes >= DEFAULT_MINUTES && sortsSegments(fleet)) {
+  if (options.minutes >= DEFAULT_MINUTES) {
     clients.guests = new InterleavedTopic(clients, fleet);
   }
 }

@@ -27,7 +27,7 @@ import type { EntryFacts, PartFacts, RecordFacts, RoundFacts } from "./entries.t
  * retention, and exists in the subject `years`.
  */
 export const TOPICS = { state: "state", mixed: "mixed", former: "former", busy: "busy" } as const;
-const PERMANENT: readonly string[] = [TOPICS.state, TOPICS.former];
+export const PERMANENT: readonly string[] = [TOPICS.state, TOPICS.former];
 
 export function isCompacted({ topic }: Partition): boolean {
   return topic === TOPICS.state || topic === TOPICS.mixed;

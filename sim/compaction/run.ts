@@ -3,11 +3,13 @@
  * streams and a group of consumers. `ledger.ts` lists the rules.
  */
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
-import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
+import { DEFAULT_MINUTES, type RunOptions, type RunResult, violationOf } from "../outcome.ts";
+import type { ReplicaCluster } from "../replica/cluster.ts";
 import { finale } from "../replica/finale.ts";
-import { type DiskCluster, startStorageFaults } from "../replica/storage-faults.ts";
+import { removeAndFree } from "../replica/freed-space.ts";
+import { startStorageFaults } from "../replica/storage-faults.ts";
 import { Ambush } from "./ambush.ts";
-import { lastRecordOf, nameOf, survivorsOf, isCompacted } from "./ledger.ts";
+import { lastRecordOf, nameOf, PERMANENT, survivorsOf, isCompacted } from "./ledger.ts";
 import { drawMixture } from "./mixture.ts";
 import { Operator } from "./operator.ts";
 import { Readers } from "./readers.ts";
@@ -32,6 +34,7 @@ export async function runCompaction(options: RunOptions): Promise<RunResult> {
     await run.settle();
     await finale(run.play);
     await run.readAll();
+    if (options.minutes >= DEFAULT_MINUTES) await run.removeAndFree();
   });
   return resultOf(run, violations);
 }
@@ -55,7 +58,7 @@ export function resultOf(run: CompactionRun, violations: RunResult["violations"]
 
 export class CompactionRun {
   readonly stage: Stage;
-  readonly play: Play<DiskCluster>;
+  readonly play: Play<ReplicaCluster>;
   readonly writers: Writers;
   readonly readers: Readers;
   readonly operator: Operator;
@@ -144,6 +147,11 @@ export class CompactionRun {
         await this.repeat(`${name} is read`, () => this.readers.readAll(server, target, SETTLE_MS));
       }
     }
+  }
+
+  /** X4. Its wait would double the cost of a short storm. */
+  removeAndFree(): Promise<void> {
+    return removeAndFree(this.play, { keptTopics: PERMANENT });
   }
 
   /** Until the attempt has a result. */

@@ -19,8 +19,8 @@ const STRICT_SEEDS = 8;
 const LAST_REQUESTS_MS = 1_000;
 const LINES_SHOWN = 60;
 
-export function worldOf({ seed, replicas }: RunOptions): World {
-  return new World(seed * 16 + replicas);
+export function worldOf({ seed, replicas, sorts = seed % 4 < 2 }: RunOptions): World {
+  return new World(seed * 16 + replicas, sorts);
 }
 
 export interface StormPhases<C extends Cluster> {
@@ -28,6 +28,8 @@ export interface StormPhases<C extends Cluster> {
   readonly storm?: (play: Play<C>, nemesis: Nemesis) => Promise<void>;
   /** Runs between the two comparisons, and includes `restartAll`. */
   readonly finale?: (play: Play<C>) => Promise<void>;
+  /** Runs after the second comparison, so it may remove records without the clients. */
+  readonly last?: (play: Play<C>) => Promise<void>;
 }
 
 /**
@@ -39,7 +41,7 @@ export async function runStorm<C extends Cluster>(
   { seed, minutes, isStrict = seed % STRICT_SEEDS === 0 }: RunOptions,
   cluster: C,
   clients: Clients,
-  { storm = (play) => play.run(60_000 * minutes), finale = restartAll }: StormPhases<C> = {},
+  { storm = (play) => play.run(60_000 * minutes), finale = restartAll, last }: StormPhases<C> = {},
 ): Promise<RunResult> {
   const { world, violations, watch } = cluster;
   const nemesis = new Nemesis(cluster);
@@ -63,6 +65,7 @@ export async function runStorm<C extends Cluster>(
     for (const phase of [judge, finale, judge]) {
       if (violations.length === 0 && hasSettled) await phase(play, clients);
     }
+    if (violations.length === 0 && hasSettled) await last?.(play);
   } catch (error) {
     violations.push(violationOf(error));
   } finally {

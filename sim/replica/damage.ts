@@ -5,9 +5,9 @@ import { lastFenceAt, segmentNames } from "./disk-log.ts";
 const STATE_COPY_BYTES = 8_192;
 
 /**
- * Damages a disk in a place where damage differs from a torn write: in a segment (in the
- * last one before its last fence), or in one or both copies of `raft.state`. Returns a description,
- * or undefined if the disk has nothing to damage.
+ * Damages a disk in a place where damage differs from a torn write: in a closed segment, which can also lose its end, in
+ * the last one before its last fence, or in one or both copies of `raft.state`. Returns a description, or undefined if
+ * the disk has nothing to damage.
  */
 export function damageDisk(
   disk: FaultDisk,
@@ -53,9 +53,15 @@ export function damageDisk(
       flip(last, 0, end);
       return "flipped bit in the last segment";
     }
-    default:
+    case 4:
       if (segment === undefined) return undefined;
       flip(segment, 0, Infinity);
       return "flipped bit in a segment";
+    default: {
+      if (segment === undefined) return undefined;
+      const path = `${directory}/${segment}`;
+      medium.resize(path, below(random, Math.max(1, medium.bytes(path).length)));
+      return "truncated segment";
+    }
   }
 }

@@ -59,6 +59,24 @@ export class FullLog extends CommittedChain<Entry> {
     return skips;
   }
 
+  /**
+   * The size of a segment's batches that are removed, but still have their records. A partition does not count while it
+   * has a live batch there, because a server can only guess the size of a part.
+   */
+  removedBytesIn(bytes: Uint8Array): number {
+    const sizes = new Map<string, number>();
+    const live = new Set<string>();
+    for (const frame of parseSegment(bytes)) {
+      for (const [at, { topicId, partition, batch }] of batchesOf(frame).entries()) {
+        const id = `${topicId}/${partition}`;
+        const { removedIndex = Infinity } = this.#entries[frame.index]?.batches[at] ?? {};
+        if (removedIndex === Infinity) live.add(id);
+        if (batch.length > BATCH_HEAD_BYTES) sizes.set(id, (sizes.get(id) ?? 0) + batch.length);
+      }
+    }
+    return [...sizes].reduce((sum, [id, size]) => sum + (live.has(id) ? 0 : size), 0);
+  }
+
   #problemOf(frame: DiskEntry): string | undefined {
     const { index, term, baseOffset, skip } = frame;
     const first = this.#entries[index];

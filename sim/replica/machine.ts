@@ -26,7 +26,7 @@ import {
   type ReplicaTiming,
   type TotalRetentionOptions,
 } from "../../src/cluster/replica/index.ts";
-import type { VoteFacts } from "../checkers/index.ts";
+import { SilentFailures, type VoteFacts } from "../checkers/index.ts";
 import { type DiskCall, type DiskCallKind, isSync } from "../disk/faults.ts";
 import { FaultDisk } from "../disk/index.ts";
 import { Machine, type ServedLog, type Site } from "../harness/index.ts";
@@ -47,6 +47,9 @@ const CHANGING_KINDS: ReadonlySet<DiskCallKind> = new Set([
   "unlink",
 ]);
 
+/** The counter that makes the names of temporary files unique. */
+const TEMPORARY_COUNTER = /\.\d+(?=\.)/;
+
 type ServedWithProducers = ServedLog & Pick<Replica["appends"], "append" | "createProducer">;
 type ServedReplica = ServedWithProducers & { readonly replica: Replica };
 
@@ -57,6 +60,8 @@ export abstract class DiskMachine extends Machine {
   logged: Observer["log"] | undefined;
   /** Each gets the calls of the disk before they have an effect. */
   readonly diskWatchers: Set<(call: DiskCall) => void> = new Set();
+  /** Of the present life. Its steps are temporary files, which fail if they are deleted, and requests to the store. */
+  steps: SilentFailures = new SilentFailures(this.name, this.site.report);
   readonly #durableEnd: DurableEnd = new DurableEnd(DIRECTORY);
   readonly #timing: DiskTiming;
   /** By kind: how many calls pass before one fails. It outlasts a restart, because only a start makes some kinds. */
@@ -100,6 +105,7 @@ export abstract class DiskMachine extends Machine {
   override start(): void {
     this.disk.onCall = (call) => this.#onCall(call);
     this.#isClosed = false;
+    this.steps = new SilentFailures(this.name, this.site.report);
     super.start();
   }
 
@@ -196,6 +202,7 @@ export abstract class DiskMachine extends Machine {
       if (event === "replica.diverged") {
         this.site.report("I4", `${this.name} reports a diverged log: ${JSON.stringify(fields)}`);
       }
+      this.steps.logged(level);
       this.logged?.(level, event, fields);
     },
   };
@@ -238,7 +245,15 @@ export abstract class DiskMachine extends Machine {
       );
     }
     this.#failIfDue(call);
+    this.#followTemporary(call);
     for (const watcher of this.diskWatchers) watcher(call);
+  }
+
+  #followTemporary({ kind, path }: DiskCall): void {
+    if ((kind !== "rename" && kind !== "unlink") || !path.endsWith(".tmp")) return;
+    const step = `install ${path.replace(TEMPORARY_COUNTER, "")}`;
+    if (kind === "rename") this.steps.succeeded(step);
+    else if (this.disk.medium.has(path)) this.steps.failed(step, this.world.nowMs);
   }
 
   #failIfDue({ kind, path }: DiskCall): void {
@@ -455,7 +470,6 @@ function servedBy(replica: Replica): ServedReplica {
   };
 }
 
-/** True in half of the seeds. */
 export function sortsSegments({ swarm, world }: Pick<Site, "swarm" | "world">): boolean {
-  return swarm.sorts ?? Math.floor(world.seed / 16) % 4 < 2;
+  return swarm.sorts ?? world.sorts;
 }

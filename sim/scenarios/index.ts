@@ -60,6 +60,7 @@ import {
 } from "./replica/removed-records.ts";
 import { removedSuccessor } from "./replica/removed-successor.ts";
 import { sharedProducer } from "./replica/shared-producer.ts";
+import { damageBeforeSort, removedAfterSort } from "./replica/sorted-segments.ts";
 import { takenBack } from "./replica/taken-back.ts";
 import {
   appendsTogether,
@@ -141,6 +142,8 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "power-while-rewriting": powerWhileRewriting,
   "erased-before-restart": erasedBeforeRestart,
   "removed-and-repaired": removedAndRepaired,
+  "removed-after-sort": removedAfterSort,
+  "damage-before-sort": damageBeforeSort,
   "two-bootstraps": () => onServers((scripts) => scripts.twoBootstraps()),
   "slow-bootstrap": () => onServers((scripts) => scripts.slowBootstrap()),
   "cut-off-leader": () => onServers((scripts) => scripts.cutOffLeader()),

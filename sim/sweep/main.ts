@@ -6,9 +6,12 @@ import {
   print,
   readBugName,
   readMinutes,
+  readSorting,
   readSubjects,
   refuse,
   replayCommand,
+  sortingOption,
+  withSorting,
 } from "../command-line.ts";
 import type { RunOptions, Subject } from "../outcome.ts";
 import { StormProcess } from "./storm-process.ts";
@@ -21,7 +24,8 @@ const USAGE = `Runs new seeds of every subject on all cores, and lists the failu
     npm run sweep -- --workers 1              the number of processes
     npm run sweep -- --patience 600           the seconds after which a storm counts as hung
 
-Even seeds run with 3 replicas, and odd seeds with 5. --minutes and --bug work as in npm run sim.
+Even seeds run with 3 replicas, and odd seeds with 5. A subject with the real log runs each seed with and
+without sorting. --minutes, --sorting and --bug work as in npm run sim.
 Exits with status 1 if a storm failed. After Ctrl-C, it reports the storms that have finished.`;
 
 /** Tests and proofs use the seeds below this one. */
@@ -35,6 +39,7 @@ interface Arguments {
   readonly count: number;
   readonly subjects: readonly Subject[];
   readonly minutes: number;
+  readonly sorting: readonly boolean[];
   readonly bug: string | undefined;
   readonly workers: number;
   readonly stormMsMax: number;
@@ -55,6 +60,7 @@ function readArguments(): Arguments {
       count: { type: "string", default: "30" },
       subject: { type: "string" },
       minutes: { type: "string" },
+      sorting: { type: "string" },
       bug: { type: "string" },
       workers: { type: "string", default: String(availableParallelism()) },
       patience: { type: "string", default: "1800" },
@@ -75,6 +81,7 @@ function readArguments(): Arguments {
     count: positive("count"),
     subjects: readSubjects(values.subject),
     minutes: readMinutes(values.minutes),
+    sorting: readSorting(values.sorting),
     bug: readBugName(values.bug),
     workers: positive("workers"),
     stormMsMax: positive("patience") * 1_000,
@@ -82,16 +89,18 @@ function readArguments(): Arguments {
 }
 
 /** The subjects alternate, so that an interrupted sweep has covered them evenly. */
-function* plan({ firstSeed, count, subjects, minutes }: Arguments): Generator<RunOptions> {
+function* plan({ firstSeed, count, subjects, minutes, sorting }: Arguments): Generator<RunOptions> {
   for (let seed = firstSeed; seed < firstSeed + count; seed++) {
     const replicas = seed % 2 === 0 ? 3 : 5;
-    for (const subject of subjects) yield { seed, replicas, subject, minutes };
+    for (const subject of subjects) {
+      yield* withSorting({ seed, replicas, subject, minutes }, sorting);
+    }
   }
 }
 
 async function sweep(args: Arguments, signal: AbortSignal): Promise<Outcome[]> {
   const storms = plan(args);
-  const total = args.count * args.subjects.length;
+  const total = [...plan(args)].length;
   const outcomes: Outcome[] = [];
   const work = async (): Promise<void> => {
     using worker = new StormProcess({ bug: args.bug, stormMsMax: args.stormMsMax, signal });
@@ -103,7 +112,7 @@ async function sweep(args: Arguments, signal: AbortSignal): Promise<Outcome[]> {
       const seconds = ((performance.now() - startMs) / 1_000).toFixed(1);
       const verdict = failure === undefined ? "ok" : "FAILED";
       print(
-        `${outcomes.length}/${total} ${storm.subject} ${storm.seed}: ${verdict} (${seconds} s)`,
+        `${outcomes.length}/${total} ${storm.subject} ${storm.seed}${sortingOption(storm)}: ${verdict} (${seconds} s)`,
       );
     }
   };

@@ -19,6 +19,16 @@ describe("the sweep", () => {
     assert.equal(status, 0);
   });
 
+  test("runs a seed of a subject with the real log with and without sorting", () => {
+    const { stdout } = sweep(
+      "--subject replica --first-seed 1 --count 1 --workers 1 --minutes 0.3 --bug closed-too-soon",
+    );
+    assert.deepEqual(stdout.match(/(?<=^repeat: .*)--sorting \w+/gm), [
+      "--sorting on",
+      "--sorting off",
+    ]);
+  });
+
   test("continues after a violation, and lists it last with its command", () => {
     const { status, stdout } = sweep(
       "--subject core --first-seed 1 --count 2 --workers 1 --bug double-vote",

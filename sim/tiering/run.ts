@@ -30,7 +30,7 @@ import { Stage, worldsError } from "../compaction/stage.ts";
 import { FORMER, MIXED, STATE } from "../compaction/writers.ts";
 import type { DiskCall } from "../disk/faults.ts";
 import { worldOf } from "../harness/index.ts";
-import type { RunOptions, RunResult } from "../outcome.ts";
+import { DEFAULT_MINUTES, type RunOptions, type RunResult } from "../outcome.ts";
 import { finale } from "../replica/finale.ts";
 import { Objects, valueIn } from "./objects.ts";
 import { CLUSTER_ID, Tier } from "./tier.ts";
@@ -118,6 +118,7 @@ class TieringRun {
       },
       () => finale(base.play),
       () => base.readAll().then(() => this.#audit()),
+      () => (stormMs >= 60_000 * DEFAULT_MINUTES ? base.removeAndFree() : undefined),
       () => this.#withoutArchive(),
     ];
     for (const phase of phases) if (base.play.violations.length === 0) await phase();

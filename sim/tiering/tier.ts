@@ -68,6 +68,7 @@ export class Tier implements Companion {
     this.store = store;
     const isNew = log.lastIndex === 0 && log.hardState.configuration.voters.length === 0;
     if (isNew && this.clusterId === CLUSTER_ID) await this.#join(log, ports).catch(worldsError);
+    store.steps = machine.steps;
     const data = this.#dataOf(log, () => CLUSTER_ID);
     startTiering(
       this.#dataOf(log, () => this.clusterId),
@@ -81,7 +82,10 @@ export class Tier implements Companion {
       limits: { ...LIMITS, ...this.#options.limits },
       source: packSourceOf(data, barrier),
       reliance: relianceOf(data),
-      observer: { ...silentObserver, log: (_, event, fields) => this.#logged(event, fields) },
+      observer: {
+        ...silentObserver,
+        log: (level, event, fields) => this.#logged(level, event, fields),
+      },
     });
   }
 
@@ -145,7 +149,8 @@ export class Tier implements Companion {
     return closed.reduce((sum, name) => sum + medium.bytes(`${DIRECTORY}/${name}`).length, 0);
   }
 
-  #logged(event: string, fields: Fields | undefined): void {
+  #logged(level: string, event: string, fields: Fields | undefined): void {
+    this.machine.steps.logged(level);
     if (event === "archive.packs-merged") this.#options.count("packMerges");
     if (event === "archive.merge-proof-failed") this.machine.failedProof(fields);
   }

@@ -43,7 +43,7 @@ export interface Swarm {
   readonly tailCacheBytesMax?: number;
   /** The replicas stay below the level of merges, and only rewrite their segments. Default: in some seeds. */
   readonly holdsLevel?: boolean;
-  /** The replicas sort their segments by partition. Default: in some seeds. */
+  /** The replicas sort their segments by partition. Default: `World.sorts`. */
   readonly sorts?: boolean | undefined;
 }
 

@@ -19,6 +19,8 @@ const EPOCH_MS = 1_767_225_600_000;
  */
 export class World {
   readonly seed: number;
+  /** Whether the logs of this run sort their segments. */
+  readonly sorts: boolean;
   readonly transcript: Transcript = new Transcript();
   readonly #queue: EventQueue = new EventQueue();
   /**
@@ -29,8 +31,9 @@ export class World {
   #nowMs = 0;
   #scheduled = 0;
 
-  constructor(seed: number) {
+  constructor(seed: number, sorts = true) {
     this.seed = seed;
+    this.sorts = sorts;
   }
 
   /** Milliseconds since the start of the run. */

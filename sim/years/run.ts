@@ -20,7 +20,7 @@ import { NO_STORE_FAULTS } from "../archive/bucket.ts";
 import { drawMixture, type Mixture } from "../compaction/mixture.ts";
 import { resultOf } from "../compaction/run.ts";
 import { worldOf } from "../harness/index.ts";
-import type { RunOptions, RunResult } from "../outcome.ts";
+import { DEFAULT_MINUTES, type RunOptions, type RunResult } from "../outcome.ts";
 import { finale } from "../replica/finale.ts";
 import { checkGrowth } from "./growth.ts";
 import { restore, restoreAny } from "./restores.ts";
@@ -46,6 +46,7 @@ export async function runYears(options: RunOptions): Promise<RunResult> {
     () => judge(site),
     () => finale(site.play),
     () => judge(site),
+    () => (options.minutes >= DEFAULT_MINUTES ? site.removeAndFree() : undefined),
   ];
   const violations = await site.watch(async () => {
     for (const phase of phases) if (site.isSound) await phase();

@@ -39,7 +39,7 @@ async function valuesAt(lab: ReplicaLab, machine: ReplicaMachine, topic: string)
  * entries without the records. It must still know the offsets and the sequences, and can lead.
  */
 export async function newcomerAfterRewrites(holdsLevel: boolean): Promise<readonly Violation[]> {
-  const lab = new ReplicaLab(3, holdsLevel);
+  const lab = new ReplicaLab(3, { holdsLevel });
   const leader = await lab.leader();
   const away = await lab.follower();
   const replica = lab.replica(leader);

@@ -3,12 +3,12 @@ import type { Replica } from "../../../src/cluster/replica/index.ts";
 import { Play } from "../../harness/index.ts";
 import { ReplicaCluster } from "../../replica/cluster.ts";
 import type { ReplicaMachine } from "../../replica/machine.ts";
-import { QUIET, World } from "../../world/index.ts";
+import { QUIET, type Swarm, World } from "../../world/index.ts";
 
 /** Whole replicas in a scenario: the only faults are those of the script. */
 export class ReplicaLab extends Play<ReplicaCluster> {
-  constructor(replicas: number, holdsLevel = false) {
-    super(new ReplicaCluster(new World(1), replicas, { ...QUIET, holdsLevel }));
+  constructor(replicas: number, swarm: Partial<Swarm> = {}) {
+    super(new ReplicaCluster(new World(1), replicas, { ...QUIET, ...swarm }));
   }
 
   replica({ name, replica }: ReplicaMachine): Replica {
