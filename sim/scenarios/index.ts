@@ -51,6 +51,7 @@ import { lostMarker } from "./replica/lost-marker.ts";
 import { mendedBehindLeader, mendedEnd } from "./replica/mended-end.ts";
 import { mendedLeader } from "./replica/mended-leader.ts";
 import { oneTurn } from "./replica/one-turn.ts";
+import { removedAfterMerge } from "./replica/removed-after-merge.ts";
 import {
   erasedBeforeRestart,
   newcomerAfterRewrites,
@@ -142,6 +143,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "power-while-rewriting": powerWhileRewriting,
   "erased-before-restart": erasedBeforeRestart,
   "removed-and-repaired": removedAndRepaired,
+  "removed-after-merge": removedAfterMerge,
   "removed-after-sort": removedAfterSort,
   "damage-before-sort": damageBeforeSort,
   "two-bootstraps": () => onServers((scripts) => scripts.twoBootstraps()),

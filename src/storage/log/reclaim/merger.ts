@@ -18,7 +18,10 @@ import type { RemovedSegment } from "./removed-segments.ts";
 import type { RewriteJob, Rewriter } from "./rewriter.ts";
 import type { Saving } from "./shortage.ts";
 
-type Input = Pick<RemovedSegment, "bytes" | "hasKept" | "keptBytes" | "generation" | "segment">;
+type Input = Pick<
+  RemovedSegment,
+  "bytes" | "hasKept" | "keptBytes" | "keptBytesMin" | "generation" | "segment"
+>;
 
 interface Candidate<T extends Input = RemovedSegment> extends MergeCandidate {
   readonly found: T;
@@ -156,11 +159,18 @@ export class Merger {
     const next = this.#deps.segments.after(segment) as Segment;
     const before = await segment.topicsBefore();
     const after = await next.topicsBefore();
-    const { removedBytes, keptBytes } =
+    const { removedBytes, keptBytes, keptBytesMin } =
       before && after
         ? await removedBytesIn({ segment, before, next, after }, removedFor(this.#deps))
-        : { removedBytes: 0, keptBytes: sizeBytes };
-    return { segment, generation, bytes: removedBytes, keptBytes, hasKept: keptBytes > 0 };
+        : { removedBytes: 0, keptBytes: sizeBytes, keptBytesMin: sizeBytes };
+    return {
+      segment,
+      generation,
+      bytes: removedBytes,
+      keptBytes,
+      keptBytesMin,
+      hasKept: keptBytes > 0,
+    };
   }
 
   /**
@@ -269,10 +279,16 @@ export class Merger {
   }
 
   #candidateOf<T extends Input>(found: T, bytesMin = 0): Candidate<T> {
-    const { segment, hasKept, bytes: removedBytes, keptBytes } = found;
+    const { segment, hasKept, bytes: removedBytes, keptBytes, keptBytesMin } = found;
     const { firstIndex, start, end, sizeBytes, isCold } = segment;
     const mergedBytes = this.#mergedBytes.get(segment);
-    const estimated = resultBytesOf({ sizeBytes, removedBytes, keptBytes, mergedBytes });
+    const estimated = resultBytesOf({
+      sizeBytes,
+      removedBytes,
+      keptBytes,
+      keptBytesMin,
+      mergedBytes,
+    });
     const resultBytes = Math.min(sizeBytes, Math.max(estimated, bytesMin));
     const fractionMin = isCold ? limits.mergeColdFractionMin : limits.reclaimFractionMin;
     return {

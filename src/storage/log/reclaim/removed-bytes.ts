@@ -21,6 +21,16 @@ export interface SegmentStates {
  */
 type OnKept = (partition: Partition, hasRemoved: boolean) => void;
 
+export interface RemovedSizes {
+  readonly removedBytes: number;
+  /**
+   * A high and a low estimate of the live batches. After a restart, the size of `default` in a sparse segment is
+   * unknown, and the high one includes the fences of all merged segments. It can then exceed the file's size.
+   */
+  readonly keptBytes: number;
+  readonly keptBytesMin: number;
+}
+
 /**
  * Estimates how much of a sealed segment's original size belongs to removed records and to live ones. The segment is
  * not read: the topic tables before and after it show how much each partition appended.
@@ -29,8 +39,9 @@ export async function removedBytesIn(
   { segment, before, next, after }: SegmentStates,
   { topics, lowestOffset }: Removed,
   onKept?: OnKept,
-): Promise<{ readonly removedBytes: number; readonly keptBytes: number }> {
-  const { topicBytes: inTopics, defaultBytesHigh: inDefault } = sizesOf(segment, next.head);
+): Promise<RemovedSizes> {
+  const sizes = sizesOf(segment, next.head);
+  const { topicBytes: inTopics, defaultBytesHigh: inDefault } = sizes;
   const fraction = fractionBelow(lowestOffset, segment.start.offset, next.start.offset);
   const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics, onKept);
   // `mayGo` is the number of bytes that removing all records of named topics would free. It excludes the headers of
@@ -41,6 +52,7 @@ export async function removedBytesIn(
   return {
     removedBytes: inDefault * fraction + Math.max(0, mayGo - keptBytes),
     keptBytes: keptBytes + inDefault * (1 - fraction),
+    keptBytesMin: keptBytes + sizes.defaultBytesLow * (1 - fraction),
   };
 }
 

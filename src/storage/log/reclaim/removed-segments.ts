@@ -10,7 +10,7 @@ import type { TopicRows } from "../segment/side-search.ts";
 import { isRemovedIn } from "../topics/removed.ts";
 import { flagsOfTable } from "../topics/table-layout.ts";
 import type { Partition } from "../topics/topic-table.ts";
-import { fractionBelow, removedBytesIn } from "./removed-bytes.ts";
+import { fractionBelow, removedBytesIn, type RemovedSizes } from "./removed-bytes.ts";
 
 /** Describes how much space a rewrite of a sealed segment would free by dropping its removed records. */
 export interface RemovedSegment {
@@ -22,6 +22,8 @@ export interface RemovedSegment {
   /** The approximate size of the batches with live records, and whether there are any. */
   readonly keptBytes: number;
   readonly hasKept: boolean;
+  /** See `RemovedSizes`. */
+  readonly keptBytesMin: number;
   /** Whether the topic tables before and after the segment were computed without skipping damaged entries. */
   readonly isComplete: boolean;
   /**
@@ -37,12 +39,10 @@ export interface RemovedSegment {
 }
 
 /** The cached result of comparing the topic tables before and after a segment. */
-interface Look {
+interface Look extends RemovedSizes {
   readonly generation: number;
   /** The fraction of the segment's `default` records that are removed. */
   readonly defaultFraction: number;
-  readonly removedBytes: number;
-  readonly keptBytes: number;
   readonly hasKept: boolean;
   readonly isComplete: boolean;
   /** Whether a partition has both removed and kept records in the segment. */
@@ -152,7 +152,7 @@ export class RemovedSegments {
       }
       isNeeded ||= look?.hasKept ?? true;
       if (look === undefined) continue;
-      const { generation, removedBytes, keptBytes, hasKept, isComplete } = look;
+      const { generation, removedBytes, keptBytes, keptBytesMin, hasKept, isComplete } = look;
       let settled = this.#settledOf(segment, next, look);
       if (settled.isUncertain && space.isShort && measuredBytes < limits.reclaimMeasuredBytesMax) {
         measuredBytes += segment.sizeBytes;
@@ -169,6 +169,7 @@ export class RemovedSegments {
         generation,
         bytes,
         keptBytes,
+        keptBytesMin,
         hasKept,
         isComplete,
         expiresSoon,

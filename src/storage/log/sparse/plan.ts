@@ -38,6 +38,8 @@ export interface MergeEstimate {
   /** The estimated sizes of the segment's removed batches and of its live batches. */
   readonly removedBytes: number;
   readonly keptBytes: number;
+  /** The low estimate of the live batches, if `keptBytes` may be too high. */
+  readonly keptBytesMin?: number;
   /** If a merge produced this segment, its `keptBytes` at the time of that merge. Otherwise undefined. */
   readonly mergedBytes: number | undefined;
 }
@@ -53,12 +55,12 @@ export interface MergeEstimate {
  * as its live batches have since the last merge.
  */
 export function resultBytesOf(estimate: MergeEstimate): number {
-  const { sizeBytes, removedBytes, keptBytes, mergedBytes } = estimate;
+  const { sizeBytes, removedBytes, keptBytes, keptBytesMin = keptBytes, mergedBytes } = estimate;
   if (mergedBytes !== undefined) {
     return keptBytes < mergedBytes ? (sizeBytes * keptBytes) / mergedBytes : sizeBytes;
   }
   const framedBytes = EMPTY_BYTES + keptBytes * limits.mergeFramedRatioMax;
-  return Math.min(sizeBytes, Math.max(keptBytes, sizeBytes - removedBytes), framedBytes);
+  return Math.min(sizeBytes, Math.max(keptBytesMin, sizeBytes - removedBytes), framedBytes);
 }
 
 /**
