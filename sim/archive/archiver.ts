@@ -1,4 +1,5 @@
 import {
+  archiveEntrySource,
   ArchiveWriter,
   logSource,
   type PackSource,
@@ -11,7 +12,7 @@ import {
   type Random,
   silentObserver,
 } from "../../src/base/index.ts";
-import type { Log } from "../../src/storage/log/index.ts";
+import type { EntrySource, Log } from "../../src/storage/log/index.ts";
 import { ProducerTable, type Replica } from "../../src/cluster/replica/index.ts";
 import type { Companion, ReplicaMachine } from "../replica/machine.ts";
 import { isAbout } from "./harm.ts";
@@ -39,6 +40,7 @@ export class Archiver implements Companion {
   readonly machine: ReplicaMachine;
   clusterId: string = CLUSTER_ID;
   writer: ArchiveWriter | undefined;
+  lastSource: EntrySource | undefined;
   /** A script's replacement for the threads, from the next start on. */
   jobs: JobRunner | undefined;
   /** The gauge `archive_damaged_objects` at the last `collect` of the writer. */
@@ -75,12 +77,16 @@ export class Archiver implements Companion {
     this.#hasClaimed = false;
     const client = stage.archive.bucket.clientOf(machine.process, () => this.#look());
     client.steps = machine.steps;
+    const { clock } = machine.process;
+    const entries = archiveEntrySource({ store: client, owner: () => this.clusterId, clock });
+    this.lastSource = (...range) =>
+      this.writer?.hasDiverged === true ? Promise.resolve([]) : entries(...range);
     this.writer = new ArchiveWriter({
       ...{ source, intervalMs, retentionMs, limits, random, scrubBytesPerSecond, onLost },
       store: this.jobs
         ? withJobs(client, machine, this.jobs, 0)
         : withThreads(client, machine, (name) => stage.count(name)),
-      clock: machine.process.clock,
+      clock,
       observer: {
         ...silentObserver,
         log: (level, event, fields) => {

@@ -13,6 +13,7 @@ import {
 } from "../../src/base/index.ts";
 import {
   directoryError,
+  type EntrySource,
   Log,
   type LogOptions,
   type TopicTable,
@@ -297,6 +298,8 @@ export interface Companion {
   /** Without this, the replica runs no rounds. */
   readonly compaction?: CompactionOptions;
   readonly totalRetention?: TotalRetentionOptions;
+  /** The archive as a source of repairs. It is read after `opened`. */
+  readonly lastSource?: EntrySource | undefined;
   /** The replica starts when this resolves. */
   opened(log: Log): Promise<void> | void;
   started(replica: Replica): void;
@@ -425,6 +428,7 @@ export class ReplicaMachine extends DiskMachine {
       },
       catchUpBytesPerSecond: this.site.swarm.catchUpBytesPerSecond,
       compaction: this.companion?.compaction,
+      lastSource: this.companion?.lastSource,
       totalRetention: this.companion?.totalRetention,
       olderServers: (level) =>
         this.#holdsLevel && level >= SPARSE_LEVEL

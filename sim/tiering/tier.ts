@@ -6,9 +6,14 @@ import {
   startTiering,
   type TieredLog,
 } from "../../src/agent/archive/cold-source-setup.ts";
-import { ArchiveWriter, fillForJoin, planJoin } from "../../src/storage/archive/index.ts";
+import {
+  archiveEntrySource,
+  ArchiveWriter,
+  fillForJoin,
+  planJoin,
+} from "../../src/storage/archive/index.ts";
 import type { CommandOptions, WriterLimits } from "../../src/storage/archive/index.ts";
-import type { Log } from "../../src/storage/log/index.ts";
+import type { EntrySource, Log } from "../../src/storage/log/index.ts";
 import type { Bucket, Client } from "../archive/bucket.ts";
 import { withThreads } from "../archive/threads.ts";
 import { worldsError } from "../compaction/stage.ts";
@@ -46,6 +51,7 @@ export class Tier implements Companion {
   clusterId: string = CLUSTER_ID;
   writer: ArchiveWriter | undefined;
   store: Client | undefined;
+  lastSource: EntrySource | undefined;
   /** The index after the entries that its last join took from the archive. */
   joinedEnd = 0;
   readonly #options: TierOptions;
@@ -69,6 +75,7 @@ export class Tier implements Companion {
     const isNew = log.lastIndex === 0 && log.hardState.configuration.voters.length === 0;
     if (isNew && this.clusterId === CLUSTER_ID) await this.#join(log, ports).catch(worldsError);
     store.steps = machine.steps;
+    this.lastSource = archiveEntrySource({ ...ports, owner: () => this.clusterId });
     const data = this.#dataOf(log, () => CLUSTER_ID);
     startTiering(
       this.#dataOf(log, () => this.clusterId),
