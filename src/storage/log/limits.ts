@@ -330,8 +330,11 @@ export const reclaimFractionMin = 0.25;
  */
 export const reclaimShortFractionMin = 0.05;
 export const reclaimFullFractionMin = 0.001;
-/** While disk space is short, one search reads about this much of rewritten segments to count their removed records. */
-export const reclaimMeasuredBytesMax: number = 128 * MiB;
+/** One search reads about this much of rewritten segments to count their removed records, and more if space is short. */
+export const reclaimMeasuredBytesMax: Readonly<Record<"short" | "usual", number>> = {
+  usual: 8 * MiB,
+  short: 128 * MiB,
+};
 /**
  * The fraction of the free-space reserve (see `freeBytesMin`) that segment rewrites can use for temporary files before
  * appends are rejected. The rest is left for appends in flight.

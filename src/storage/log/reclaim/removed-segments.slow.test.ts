@@ -23,6 +23,7 @@ test("one search reads the states of only some cold segments, and the next ones 
     appender: { control: { logStart: { index: 1 } } },
     committed: { index: all.length, removals: 0, table },
     segments: { all },
+    space: { isShort: false },
     start: { lowestOffset: 0 },
   } as unknown as ConstructorParameters<typeof RemovedSegments>[0]);
   for (const coldCount of [perSearch, 2 * perSearch, all.length - 2]) {

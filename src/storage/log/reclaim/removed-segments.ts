@@ -56,8 +56,8 @@ interface Look extends RemovedSizes {
 interface Settled {
   readonly generation: number;
   readonly bytes: number;
-  /** Whether `bytes` is an estimate that may be too high. It is measured once disk space is short. */
-  readonly isUncertain: boolean;
+  /** The lower bound of `bytes`, which is only an estimate until the segment is measured or rewritten. */
+  readonly bytesMin: number;
 }
 
 type RemovedSegmentsDeps = Pick<
@@ -122,6 +122,7 @@ export class RemovedSegments {
     let known: { readonly segment: Segment; readonly rows: TopicRows | undefined } | undefined;
     let isNeeded = false;
     let leftBytes = limits.retentionReadBytesMax;
+    const measuredBytesMax = limits.reclaimMeasuredBytesMax[space.isShort ? "short" : "usual"];
     let measuredBytes = 0;
     for (const [at, segment] of all.entries()) {
       if (at % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
@@ -154,13 +155,13 @@ export class RemovedSegments {
       if (look === undefined) continue;
       const { generation, removedBytes, keptBytes, keptBytesMin, hasKept, isComplete } = look;
       let settled = this.#settledOf(segment, next, look);
-      if (settled.isUncertain && space.isShort && measuredBytes < limits.reclaimMeasuredBytesMax) {
+      if (this.#needsMeasuring(segment, look, settled) && measuredBytes < measuredBytesMax) {
         measuredBytes += segment.sizeBytes;
         settled = await this.#measure(segment, look, signal);
       }
       const bytes = Math.max(0, removedBytes - settled.bytes);
       const settle = (): void => {
-        const all = { generation: segment.generation, bytes: removedBytes, isUncertain: false };
+        const all = { generation: segment.generation, bytes: removedBytes, bytesMin: removedBytes };
         this.#settled.set(segment, all);
       };
       const expiresSoon = !isNeeded || look.isDivided;
@@ -269,9 +270,19 @@ export class RemovedSegments {
     const { droppedBytes, topicBytes, defaultBytesLow } = sizesOf(segment, next.head);
     const bytes = Math.min(removedBytes, droppedBytes);
     const bytesMin = Math.max(0, topicBytes + defaultBytesLow - segment.sizeBytes);
-    const isUncertain = !segment.isCold && bytes - bytesMin >= limits.diskPageBytes;
-    this.#settled.set(segment, { generation, bytes, isUncertain });
-    return { generation, bytes, isUncertain };
+    this.#settled.set(segment, { generation, bytes, bytesMin });
+    return { generation, bytes, bytesMin };
+  }
+
+  /**
+   * Whether the estimate may hide removed records that are worth freeing. A file that this process has written had no
+   * removed records at that time, so its estimate is trusted while the disk has room.
+   */
+  #needsMeasuring(segment: Segment, look: Look, { bytes, bytesMin }: Settled): boolean {
+    if (segment.isCold || bytes <= bytesMin) return false;
+    if (this.#deps.space.isShort) return bytes - bytesMin >= limits.diskPageBytes;
+    const mayBeDue = look.removedBytes - bytesMin >= segment.sizeBytes * limits.reclaimFractionMin;
+    return mayBeDue && segment.generation === 0;
   }
 
   /** Replaces an estimate that may hide removed records, by reading the segment. */
@@ -291,7 +302,7 @@ export class RemovedSegments {
       reportDamage(this.#deps.options.observer, "log.damage-found", segment, lossesIn(segment));
     }
     const bytes = Math.max(0, look.removedBytes - storedBytes);
-    const settled = { generation: look.generation, bytes, isUncertain: false };
+    const settled = { generation: look.generation, bytes, bytesMin: bytes };
     this.#settled.set(segment, settled);
     return settled;
   }

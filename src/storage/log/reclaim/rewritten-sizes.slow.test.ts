@@ -47,8 +47,8 @@ async function reclaimOnFullDisk(rig: TransactionRig, disk: FaultDisk): Promise<
   await rig.log.retention.reclaim.run();
 }
 
-describe("after a restart, a full disk gets back the space of a deleted topic", () => {
-  test("in a sorted segment", async () => {
+describe("after a restart, the space of a deleted topic is freed", () => {
+  test("in a sorted segment, once the disk is nearly full", async () => {
     const { disk, rig } = await filled(["a/0", "a/1", "a/2", "a/3", "debug/0"]);
     await rig.log.retention.reclaim.run();
     assert.ok(isSortedSegment(disk.medium.bytes(PATH)));
@@ -81,8 +81,6 @@ describe("after a restart, a full disk gets back the space of a deleted topic", 
     await remove(rig, "debug");
     await restart(rig, disk);
     await rig.log.retention.reclaim.run();
-    assert.equal(disk.medium.bytes(PATH).length, sizeBytes, "the estimate hides the topic");
-    await reclaimOnFullDisk(rig, disk);
     assert.ok(disk.medium.bytes(PATH).length < sizeBytes - 19_000);
     await rig.log.close();
   });
