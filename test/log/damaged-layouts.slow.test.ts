@@ -162,6 +162,14 @@ describe("a single server", () => {
     });
   }
 
+  test("reports a sorted file that has lost only its last bytes", async () => {
+    const { length } = (await history()).files.sorted.get(PATH) ?? assert.fail();
+    const stored = await damaged("sorted", TRUNCATION, length - 5);
+    assert.deepEqual([...(await stored.log.repairs.verify()).keys()], [PATH]);
+    assert.deepEqual([...(await stored.listedAsLost())], []);
+    await stored.log.close();
+  });
+
   test("repairs a chunk whose whole metadata is gone", async () => {
     const { parts } = await history();
     for (const [at, [from]] of parts["range fence"].entries()) {

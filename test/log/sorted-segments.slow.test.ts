@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ENTRY_TYPE, heldEntries, SORTED_LEVEL } from "../../src/base/index.ts";
+import { ENTRY_HEADER_BYTES, frameOf } from "../../src/storage/log/format/entry.ts";
 import type { LogOptions } from "../../src/storage/log/index.ts";
 import * as limits from "../../src/storage/log/limits.ts";
 import { Segment } from "../../src/storage/log/segment/segment.ts";
@@ -145,6 +146,26 @@ describe("a sorted segment", () => {
     services.lost.add("<a/0 5>");
     await services.readAll(PLACES, 1e6);
     await services.rig.log.close();
+  });
+
+  test("is repaired without a deletion if an abort is damaged, also after a read has met it", async () => {
+    const services = await Services.start(SIZES, SORTED_LEVEL);
+    const { rig, disk } = services;
+    services.append(PLACES, { bytes: VALUE_BYTES });
+    services.append(PLACES, { isTransaction: true });
+    services.end("abort");
+    const abortIndex = rig.log.lastIndex;
+    assert.equal(await sortedCountOf(await fill(services)), CLOSED_SEGMENTS);
+    const [abort] = await rig.log.entries.read(abortIndex, { maxBytes: 1 });
+    const path = services.sortedFiles[0] ?? assert.fail();
+    const header = frameOf(abort ?? assert.fail()).subarray(0, ENTRY_HEADER_BYTES);
+    await restart(services);
+    disk.medium.flipBit(path, 8 * (Buffer.from(disk.medium.bytes(path)).indexOf(header) + 20));
+    await assert.rejects(rig.log.entries.read(abortIndex, { maxBytes: 1 }), { code: "DATA_LOSS" });
+    await rig.log.retention.reclaim.run();
+    assert.deepEqual([...(await rig.log.repairs.verify()).keys()], []);
+    await services.readAll(PLACES, 1e6);
+    await rig.log.close();
   });
 
   test("becomes plain before its damaged end is given up", async () => {

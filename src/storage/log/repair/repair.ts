@@ -87,7 +87,7 @@ import type { Reclaim } from "../reclaim/reclaim.ts";
 import type { AppendedState } from "../recovery/appended-state.ts";
 import type { CommittedState } from "../recovery/committed-state.ts";
 import type { RecoveryReport } from "../recovery/recovery.ts";
-import { damagedChunks, rangeWithoutEntries, lossesBefore, lossesIn } from "../segment/damage.ts";
+import { lossesBefore, lossesIn, rangeWithoutEntries, verifyFile } from "../segment/damage.ts";
 import { type Owner } from "../segment/owners.ts";
 import { readableIn } from "../segment/readable-entries.ts";
 import { retryAfterEdits, SegmentChanged } from "../segment/segment-changed.ts";
@@ -248,9 +248,7 @@ export class LogRepair {
         const bytes = await readReplaceable(options.disk, segment.path("side"));
         damaged.set(segment.path("side"), [rangeWithoutEntries(segment, 0, bytes?.length ?? 0)]);
       }
-      if (!segment.isCold) segment.noteDamage((await segment.scan({ signal })).damage);
-      const checksChunks = segment.isSorted && segment.damage.length === 0;
-      const ranges = checksChunks ? await damagedChunks(segment) : segment.damage;
+      const ranges = segment.isCold ? [] : await verifyFile(segment, signal);
       if (ranges.length > 0) damaged.set(segment.path("log"), ranges);
       return segment === segments.active ? Infinity : segment.end.index;
     };

@@ -91,6 +91,20 @@ export function damagedChunks(
   });
 }
 
+/** Scans a local segment, records its damage, and returns the damaged ranges, including those that cost no entries. */
+export async function verifyFile(
+  segment: Segment,
+  signal: AbortSignal | undefined,
+): Promise<readonly DamagedRange[]> {
+  const { damage, endPosition, tornBytes } = await segment.scan({ signal });
+  segment.noteDamage(damage);
+  if (damage.length > 0 || !segment.isSorted) return damage;
+  const chunks = await damagedChunks(segment);
+  // A sorted file always ends with a fence, and its chunks can hide that it has lost its last bytes.
+  if (tornBytes === 0 || chunks.length > 0) return chunks;
+  return [rangeWithoutEntries(segment, endPosition, endPosition + tornBytes)];
+}
+
 /**
  * Repairs damaged fences in place, with the content that the scan has reconstructed from the neighbouring frames. The
  * caller must fsync the file.

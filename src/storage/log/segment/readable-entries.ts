@@ -87,7 +87,8 @@ class Survivors {
     for (const chunk of chunks) {
       if (endOf(chunk) <= range.position || chunk.position >= range.endPosition) continue;
       const byIndex = await this.#load(chunk);
-      const aborted = await segment.abortedRanges();
+      // A read that meets the damage rebuilds the index in memory, without the damaged entries.
+      const aborted = (await segment.storedAbortedRanges()) ?? (await segment.abortedRanges());
       const termAt = await this.#termsOf(range);
       const entries: Entry[] = [];
       for (const { parts, ...place } of partsWithin(byIndex, range)) {

@@ -546,8 +546,12 @@ export class Segment {
   async abortedRanges(): Promise<AbortedRanges> {
     const known = this.#indexes?.parts?.aborted ?? this.#partsFile?.loadedAborted;
     if (known !== undefined) return known;
-    const stored = await this.#inPartsFile((parts, file) => parts.aborted(file));
-    return stored ?? (await this.#rebuildParts()).aborted;
+    return (await this.storedAbortedRanges()) ?? (await this.#rebuildParts()).aborted;
+  }
+
+  /** Like `abortedRanges`, but only from the `.parts` file, which can be older than the segment's damage. */
+  storedAbortedRanges(): Promise<AbortedRanges | undefined> {
+    return this.#inPartsFile((parts, file) => parts.aborted(file));
   }
 
   /**
