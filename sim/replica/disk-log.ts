@@ -3,7 +3,7 @@ import type { EntryFacts, VoteFacts } from "../checkers/index.ts";
 import type { FaultDisk, Side } from "../disk/index.ts";
 import { withRestoredFrames } from "./sorted-chunks.ts";
 
-export const HEADER_BYTES = 48;
+const HEADER_BYTES = 48;
 const SKIP = 253;
 const FENCE = 255;
 const STATE_COPIES_AT = [0, 8_192];

@@ -3,7 +3,7 @@ import { chance, TOPICS_LEVEL } from "../../src/base/index.ts";
 import { recordsAt } from "../../src/cluster/replica/index.ts";
 import { type Play, restartAll } from "../harness/index.ts";
 import type { ReplicaCluster } from "./cluster.ts";
-import { HEADER_BYTES, parseSegment, segmentNames } from "./disk-log.ts";
+import { segmentNames } from "./disk-log.ts";
 import type { FullLog } from "./full-log.ts";
 import { DIRECTORY, type ReplicaMachine } from "./machine.ts";
 
@@ -45,28 +45,19 @@ export async function removeAndFree(
   if (removals.length === 0) return;
   await play.answer(Promise.all(removals));
   await restartAll(play);
-  await untilFreed(play, { heldIndex, isAfterRestart: true });
-}
-
-interface Allowance {
-  readonly heldIndex?: (() => number) | undefined;
-  /**
-   * The records were removed before the last restart. A server then takes the entry headers that earlier rewrites have
-   * dropped for freed records, and reads the file to correct that only when space is short.
-   */
-  readonly isAfterRestart?: boolean;
+  await untilFreed(play, heldIndex);
 }
 
 export async function untilFreed(
   play: Play<ReplicaCluster>,
-  allowance: Allowance = {},
+  heldIndex = (): number => Infinity,
 ): Promise<void> {
   const { cluster, world } = play;
   const endMs = world.nowMs + FREE_MS;
   for (let looks = 0; play.violations.length === 0; looks++) {
     const [unfreed] = cluster
       .members()
-      .flatMap((machine) => unfreedOf(machine, cluster.fullLog, allowance));
+      .flatMap((machine) => unfreedOf(machine, cluster.fullLog, heldIndex()));
     if (unfreed === undefined) return;
     if (looks === 0) cluster.count("waitsForFreedSpace");
     play.expect("X4", world.nowMs < endMs, `after ${FREE_MS} ms without faults, ${unfreed}`);
@@ -74,23 +65,20 @@ export async function untilFreed(
   }
 }
 
-/** Describes each closed segment that the server must free. */
+/** Describes each closed segment before `heldIndex` that the server must free. */
 function unfreedOf(
   { name, disk, log }: ReplicaMachine,
   fullLog: FullLog,
-  { heldIndex = () => Infinity, isAfterRestart = false }: Allowance,
+  heldIndex: number,
 ): string[] {
   // Below that level, a segment is only deleted as a whole, when the leader's segment ends.
   if (log === undefined || log.control.featureLevel < TOPICS_LEVEL) return [];
   const files = segmentNames(disk, DIRECTORY, "volatile");
   return files.slice(0, -1).flatMap((file, at) => {
-    const endIndex = Number.parseInt(files[at + 1] as string, 10);
-    if (endIndex > heldIndex()) return [];
+    if (Number.parseInt(files[at + 1] as string, 10) > heldIndex) return [];
     const bytes = disk.medium.bytes(`${DIRECTORY}/${file}`);
     const removedBytes = fullLog.removedBytesIn(bytes);
-    const droppedHeaders = endIndex - Number.parseInt(file, 10) - parseSegment(bytes).length;
-    const hiddenBytes = isAfterRestart ? droppedHeaders * HEADER_BYTES : 0;
-    if (removedBytes - hiddenBytes <= REMOVED_FRACTION_MAX * bytes.length) return [];
+    if (removedBytes <= REMOVED_FRACTION_MAX * bytes.length) return [];
     return `${removedBytes} of the ${bytes.length} bytes of ${file} on ${name} are removed records`;
   });
 }
