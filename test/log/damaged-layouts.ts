@@ -136,8 +136,9 @@ export function recordsIn({ files, parts }: History, [from, to]: Range): Set<str
   const intact = files.sorted.get(PATH) ?? assert.fail();
   const marked = Uint8Array.from(intact);
   for (const [start, end] of [...parts.literals, ...parts.batches]) {
-    for (let at = Math.max(from, start); at < Math.min(to, end); at++)
+    for (let at = Math.max(from, start); at < Math.min(to, end); at++) {
       marked[at] = ~(marked[at] ?? 0);
+    }
   }
   const before = Buffer.from(withRestoredFrames(intact));
   const after = Buffer.from(withRestoredFrames(marked));

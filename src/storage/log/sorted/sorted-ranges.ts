@@ -68,9 +68,11 @@ export async function findRanges(
       trailerAt >= start && (await window.load(trailerAt, CHUNK_TRAILER_BYTES))
         ? readChunkTrailer(window.bytes, window.at(trailerAt), salt)
         : undefined;
-    if (head !== undefined) ranges.chunks.push({ ...head, position: start });
-    else if (copy !== undefined)
+    if (head !== undefined) {
+      ranges.chunks.push({ ...head, position: start });
+    } else if (copy !== undefined) {
       ranges.chunks.push({ ...copy, position: chunkEnd - copy.sizeBytes });
+    }
     ranges.lacksCopies ||= head !== undefined && copy === undefined;
     ranges.isDamaged ||= !isFence || ((head ?? copy) !== undefined && intactHead === undefined);
     ranges.isCertain &&= isFence;
