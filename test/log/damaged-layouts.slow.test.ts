@@ -186,9 +186,10 @@ describe("a single server", () => {
 
   test("protects the chunks of release 0.7.0 once, without a warning or a higher level", async () => {
     const { files } = await history();
-    const stored = await Stored.open(files.unprotected, undefined, { sortSegments: false });
+    const stored = await Stored.open(files.unprotected);
     await stored.assertWhole();
-    await stored.restart({ sortSegments: false });
+    // With these settings, nothing else would make the server look at so small a file.
+    await stored.restart({ sortSegments: false, sortedChunkBytes: 8 * 2 ** 20 });
     await stored.log.retention.reclaim.run();
     await assertProtected(stored);
     assert.deepEqual([stored.events, stored.log.control.featureLevel], [[], SORTED_LEVEL]);
@@ -269,6 +270,27 @@ describe("a rewrite that meets damage", () => {
     await log.retention.reclaim.run();
     assert.ok(!Buffer.from(disk.medium.bytes(PATH)).includes("<a/0 1>"));
     await log.close();
+  });
+});
+
+describe("a file that has lost its end", () => {
+  test("keeps the size that it had after its sort", async () => {
+    const intact = await Stored.open((await history()).files.sorted);
+    const stored = await damaged("sorted", TRUNCATION, 100_000);
+    assert.equal(stored.log.entries.sizeBytes, intact.log.entries.sizeBytes);
+    await Promise.all([intact.log.close(), stored.log.close()]);
+  });
+
+  test("is repaired if its last entry is intact, but an earlier one is not", async () => {
+    const { files, parts } = await history();
+    const stored = await Stored.open(files.sorted, (disk) => {
+      TRUNCATION.inflict(disk, disk.medium.bytes(PATH).length - 5);
+      BIT.inflict(disk, positionIn(parts.batches, seededRandom(1)));
+    });
+    await stored.log.repairs.verify();
+    assert.ok(await stored.log.repairs.run(await peer(), Infinity));
+    await stored.assertWhole();
+    await stored.log.close();
   });
 });
 

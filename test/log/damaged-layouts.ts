@@ -80,6 +80,7 @@ async function build(): Promise<History> {
   await server.log.close();
   const sorted = filesOf(server.disk);
   const parts = partsOf(Buffer.from(sorted.get(PATH) ?? assert.fail()));
+  assert.ok(parts.head.length > 2, "the file has several chunks");
   const file = Buffer.from(sorted.get(PATH) ?? assert.fail());
   for (const [from, to] of [...parts.copy, ...parts.trailer]) file.fill(0, from, to);
   const unprotected = new Map(sorted).set(PATH, file);
@@ -121,7 +122,6 @@ export function partsOf(file: Buffer) {
     add("trailer", copy.to, head.sizeBytes);
     start += head.sizeBytes + FENCE_BYTES;
   }
-  assert.ok(parts.head.length > 2, "the file has several chunks");
   parts["last fence"].push([file.length - FENCE_BYTES, file.length]);
   return parts;
 }
