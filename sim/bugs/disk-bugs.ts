@@ -33,9 +33,10 @@ export const DISK_BUGS: readonly Mistake[] = [
   },
   {
     name: "fences-taken-for-freed-records",
-    file: "src/storage/log/segment/segment-sizes.ts",
-    find: "Math.min(originalBytes, entryBytes) - sizeBytes",
-    replace: "originalBytes - sizeBytes",
+    file: "src/storage/log/reclaim/removed-segments.ts",
+    find: "Math.min(removedBytes, droppedBytes)",
+    replace: "Math.min(removedBytes, Math.max(0, next.head.previousBytes - segment.sizeBytes))",
+    unguarded: { find: "segment.isCold || bytes <= bytesMin", replace: "true" },
     why: "after a restart, the fences that a sort has dropped count as freed records, so removed ones stay",
   },
   {
