@@ -17,7 +17,7 @@
  *          has not seen that loss and cannot read the archive.
  */
 import { type ArchiveView, readArchive } from "../../src/storage/archive/index.ts";
-import { keyOf } from "../../src/storage/archive/packs/row.ts";
+import { isSparse, keyOf } from "../../src/storage/archive/packs/row.ts";
 import type { MemoryStore } from "../../src/storage/archive/testing/memory-store.ts";
 import { decodeBatch, equalBytes, ProglogError } from "../../src/base/index.ts";
 import type { Log } from "../../src/storage/log/index.ts";
@@ -125,8 +125,11 @@ export class Auditor {
     for (let node = last; node !== undefined; node = node.parent) {
       const erased = this.#history.erasedBy(node);
       const { index } = node.entry;
-      const has = ({ before, after }: (typeof packs)[number]): boolean =>
-        before.index <= index && index < after.index;
+      // The writer reports the part of a sparse pack below its log start as a gap.
+      const has = (row: (typeof packs)[number]): boolean =>
+        row.before.index <= index &&
+        index < row.after.index &&
+        !(isSparse(row) && index < row.logStartAfter);
       if (erased.length > 0 && (packs.some(has) || tail.some(has))) values.push(...erased);
     }
     return values;

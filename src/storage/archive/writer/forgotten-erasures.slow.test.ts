@@ -55,6 +55,32 @@ test("a backup that has missed a forgotten erasure says so, and a new one has no
   assert.deepEqual([await backUp(fresh, server), keysWith(fresh, SECRET)], [[], []]);
 });
 
+test("a backup reports a gap if a merge has dropped an erasure below the log start", async () => {
+  const program = orders(0);
+  program.raiseLevel(SPARSE_LEVEL);
+  for (let at = 0; at < 3; at++) program.append(DEFAULT_PARTITION);
+  const server = await serverOf(program);
+  const store = new MemoryStore();
+  await backUp(store, server);
+  program.erase(DEFAULT_PARTITION, 1, 2);
+  const erasureIndex = program.lastIndex;
+  program.append(ORDERS);
+  for (let at = 0; at < 3; at++) program.append(DEFAULT_PARTITION);
+  program.removeBefore(DEFAULT_PARTITION, 6);
+  program.moveLogStart();
+  for (let at = 0; at < 60; at++) program.append(DEFAULT_PARTITION);
+  program.removeBefore(DEFAULT_PARTITION, 66);
+  await (await server.follow(program)).clean();
+  const { gaps } = await runBackup({ store, source: server.source() });
+  const { packs } = await viewOf(store);
+  assert.ok(
+    packs.some(({ before }) => before.index === erasureIndex),
+    "no pack is missing",
+  );
+  assert.notDeepEqual(keysWith(store, SECRET), []);
+  assert.deepEqual(gaps, [{ fromIndex: erasureIndex, toIndex: erasureIndex }]);
+});
+
 test("a backup that gets the entry of a forgotten erasure applies it, also to an earlier restore", async () => {
   const program = withSecret();
   const server = await serverOf(program);

@@ -8,7 +8,7 @@ import * as limits from "../limits.ts";
 import { stateAfter } from "../packs/cleanup.ts";
 import type { Pack } from "../packs/pack.ts";
 import { inThreadFor, nextStateIndex, PackBuilder } from "../packs/pack.ts";
-import type { Row } from "../packs/row.ts";
+import { isSparse, type Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
 import { PackSpool, type SpoolOptions } from "../packs/spool.ts";
 import { type ReadAccess, readObject, readSide } from "../packs/stored.ts";
@@ -28,17 +28,25 @@ export const GAP_REASON: string =
   "If the entries included erasures, the erased records may remain in older packs until those packs expire";
 
 /**
- * Returns the index ranges between `previousEnd` and the last pack that no pack covers. Entries before an archive's
- * first pack do not count as a gap.
+ * Returns the index ranges between `previousEnd` and the last pack that no pack covers, or that a merge had dropped
+ * below the log start. Entries before an archive's first pack do not count as a gap.
  */
 export function gapsAfter(packs: readonly Row[], previousEnd: number): Gap[] {
   const added = packs.slice(packs.findLastIndex(({ after }) => after.index <= previousEnd) + 1);
-  return added.flatMap(({ before }, at) => {
+  return added.flatMap((row, at) => {
     const fromIndex = added[at - 1]?.after.index ?? previousEnd;
-    return fromIndex > 0 && fromIndex < before.index
-      ? { fromIndex, toIndex: before.index - 1 }
-      : [];
+    const isNew = previousEnd > 0 && fromIndex <= row.before.index;
+    const endIndex = isNew ? firstKnownIndexOf(row) : row.before.index;
+    return fromIndex > 0 && fromIndex < endIndex ? { fromIndex, toIndex: endIndex - 1 } : [];
   });
+}
+
+/**
+ * The index from which a pack has every erasure. A sparse pack takes the erasures of skipped entries from its final log
+ * state, which has none from before its log start.
+ */
+function firstKnownIndexOf(row: Row): number {
+  return Math.max(row.before.index, isSparse(row) ? row.logStartAfter : 0);
 }
 
 export interface PackRunOptions {
