@@ -296,7 +296,9 @@ export class RemovedSegments {
         if (isStored) storedBytes += batch.length;
       }
     };
-    const { damage } = await segment.scan({ signal, onEntry });
+    // Stop without throwing, because closing the log is no failure of the search.
+    const { damage, isDone } = await segment.scan({ onEntry, enough: () => signal.aborted });
+    if (!isDone) return { generation: look.generation, bytes: look.removedBytes, bytesMin: 0 };
     if (damage.length > segment.damage.length) {
       segment.noteDamage(damage);
       reportDamage(this.#deps.options.observer, "log.damage-found", segment, lossesIn(segment));

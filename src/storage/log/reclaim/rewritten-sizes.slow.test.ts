@@ -80,6 +80,14 @@ describe("after a restart, the space of a deleted topic is freed", () => {
     assert.ok(sizeBytes < 60_000, `the rewrite left ${sizeBytes} bytes`);
     await remove(rig, "debug");
     await restart(rig, disk);
+    let closing: Promise<void> | undefined;
+    disk.onCall = ({ kind, path }) => {
+      if (kind === "read" && path === PATH) closing ??= rig.log.close();
+    };
+    await rig.log.retention.reclaim.run();
+    disk.onCall = undefined;
+    await (closing ?? assert.fail("the log was not closed during the measurement"));
+    await restart(rig, disk);
     await rig.log.retention.reclaim.run();
     assert.ok(disk.medium.bytes(PATH).length < sizeBytes - 19_000);
     await rig.log.close();
