@@ -89,7 +89,10 @@ test("segments are merged only when no server has 0.4.0 or holds the level", asy
     cluster.wipe(2);
     // It never becomes ready.
     cluster.run(2).catch(() => undefined);
-    await cluster.server(0).says(/upgrade proglog on server-2.*replica\.not-let-in/);
+    // The leader can change while only two of the three servers run.
+    const notice = /upgrade proglog on server-2.*replica\.not-let-in/;
+    const isLogged = (): boolean => [0, 1].some((at) => notice.test(cluster.server(at).stderr));
+    await until("the leader names the old server", () => Promise.resolve(isLogged() || undefined));
     await cluster.server(2).says(/feature level 6, but your version supports only level 5/);
     assert.equal((await leader.status()).members.length, 3);
   });
