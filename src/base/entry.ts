@@ -41,7 +41,7 @@ export const ENTRY_TYPE = {
  * The highest feature level that this version supports. A log's current level is set by its latest `featureLevel`
  * entry. A newer version raises the log's level before it writes data that this version cannot read.
  */
-export const FEATURE_LEVEL_MAX = 7;
+export const FEATURE_LEVEL_MAX = 8;
 
 /** The feature level required for topics other than `default`. */
 export const TOPICS_LEVEL = 1;
@@ -97,6 +97,12 @@ export const SORTED_LEVEL = 7;
 
 /** The feature level required for `retention.unfinished=keep`, which an older leader would ignore. */
 export const KEEP_UNFINISHED_LEVEL = 7;
+
+/** The feature level required for `backlog.bytes.max`, which an older leader would ignore. */
+export const BACKLOG_LIMIT_LEVEL = 8;
+
+/** The feature level required to store which topics a Kafka group was assigned before its first commit. */
+export const ASSIGNED_TOPICS_LEVEL = 8;
 
 /** The entry types that belong only to the on-disk format, and are not Raft entries. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);
