@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
-import { decodeBatch, encodeBatch, ENTRY_TYPE, stampBatch } from "#base";
+import { decodeBatch, encodeBatch, ENTRY_TYPE, FEATURE_LEVEL_MAX, stampBatch } from "#base";
 import type { Entry } from "#base";
 import { realDisk } from "./disk/real-disk.ts";
 import { encodeLogStart } from "./format/log-start.ts";
@@ -307,7 +307,7 @@ test("a log with the feature level of a newer version does not open, and its seg
     await withDirectory(async (directory) => {
       const log = await open(directory);
       log.append(batchEntry(log, ["a"]));
-      const payload = Uint8Array.of(8, 0, 0, 0);
+      const payload = Uint8Array.of(FEATURE_LEVEL_MAX + 1, 0, 0, 0);
       const level = { type: ENTRY_TYPE.featureLevel, recordCount: 0, payload };
       log.append({ ...batchEntry(log, ["b"]), ...level });
       await log.sync();
@@ -320,7 +320,9 @@ test("a log with the feature level of a newer version does not open, and its seg
       const before = await readFile(segment);
       await assert.rejects(open(copy), {
         code: "UNSUPPORTED_FORMAT",
-        message: /feature level 8, .* supports levels up to 7/,
+        message: new RegExp(
+          `feature level ${FEATURE_LEVEL_MAX + 1}, .* supports levels up to ${FEATURE_LEVEL_MAX}`,
+        ),
       });
       assert.deepEqual(await readFile(segment), before);
       if (!isClosed) await log.close();

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { soleVoter } from "#base";
+import { FEATURE_LEVEL_MAX, soleVoter } from "#base";
 import { decodeSide, decodeSideHead, encodeSide } from "./side-file.ts";
 import type { Side } from "./side-file.ts";
 
@@ -36,8 +36,12 @@ test("a side file is equal after decoding, and every changed bit is detected", (
 });
 
 test("a feature level of a newer version is rejected", () => {
-  const bytes = encodeSide({ ...side, featureLevel: 8 });
-  const refused = { code: "UNSUPPORTED_FORMAT", message: /feature level 8/ };
+  const featureLevel = FEATURE_LEVEL_MAX + 1;
+  const bytes = encodeSide({ ...side, featureLevel });
+  const refused = {
+    code: "UNSUPPORTED_FORMAT",
+    message: new RegExp(`feature level ${featureLevel}`),
+  };
   assert.throws(() => decodeSideHead(bytes), refused);
   assert.throws(() => decodeSide(bytes), refused);
 });
