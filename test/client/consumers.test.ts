@@ -5,7 +5,7 @@ import { after, before, describe, test } from "node:test";
 import { z } from "zod";
 import { connect as connectPage } from "../../src/clients/browser/index.ts";
 import { main } from "../../src/cli/program.ts";
-import { type Client, type Consumer, json } from "../../src/clients/node/index.ts";
+import { type Client, type Consumer, type Delivery, json } from "../../src/clients/node/index.ts";
 import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
 import { beginCli, type CliResult, endRuns, runCli } from "../support/server.ts";
 import { recordSpans } from "../support/spans.ts";
@@ -89,6 +89,27 @@ describe("consumers", () => {
         return slow.close();
       });
       assert.equal(taken, 1);
+    });
+  }
+
+  for (const order of ["key", "partition", "none"] as const) {
+    test(`order ${order}: records that a batch skips after reject run later, even if redriven`, async () => {
+      const name = `skips-${order}`;
+      await client.createTopic(name, { partitions: 2 });
+      for (const value of [0, 1, 2, 3]) {
+        await client.topic(name, { partition: value % 2 }).produce({ key: "k", value: `${value}` });
+      }
+      const seen: string[] = [];
+      const rejectFirst = ([first]: Pick<Delivery, "attempt" | "reject">[]): void => {
+        seen.push(`attempt ${first?.attempt}`);
+        first?.reject("invalid");
+      };
+      const options = { order, follow: false };
+      await connectPage(server.httpUrl).topic(name).consumer("g", options).runBatch(rejectFirst);
+      await client.redriveGroup("g", { topic: name });
+      await client.topic(name).typed(json(z.number())).consumer("g", options).runBatch(rejectFirst);
+      assert.deepEqual(seen, Array(8).fill("attempt 1"));
+      assert.equal((await valuesOf(`${name}.g.dead`)).sort().join(""), "00112233");
     });
   }
 

@@ -66,6 +66,31 @@ export class Batch {
     this.#parts.push(items.slice(half), items.slice(0, half));
     this.unexplained ??= { thrown };
   }
+
+  /**
+   * Queues another handler call for the records that the handler may have skipped, and returns them. These follow a
+   * postponed or rejected record of their key, which can be in another lease: with `order: "none"`, or if the key is in
+   * several partitions. A lease is finished in order, so its remaining records are repeated too.
+   *
+   * The first record of a call is never repeated, so a batch needs at most one call per record. Releasing the records
+   * instead could return them behind the same postponed record forever.
+   */
+  repeatSkipped(call: BatchCall): ReadonlySet<BatchHandling> {
+    // Handlers usually compare `keyText()`, which can be equal for different binary keys.
+    const stoppedKeys = new Set<string>();
+    const repeated = new Set<BatchHandling>();
+    let repeatedLease: HeldLease | undefined;
+    for (const handling of call) {
+      const { held, record, verdict } = handling;
+      if (record.key !== null) {
+        if (verdict !== undefined) stoppedKeys.add(record.keyText());
+        else if (stoppedKeys.size > 0 && stoppedKeys.has(record.keyText())) repeatedLease = held;
+      }
+      if (held === repeatedLease) repeated.add(handling);
+    }
+    if (repeated.size > 0) this.#parts.push([...repeated]);
+    return repeated;
+  }
 }
 
 /**

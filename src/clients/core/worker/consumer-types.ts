@@ -202,7 +202,8 @@ export interface Consumer<R = Delivery> extends AsyncIterable<R>, AsyncDisposabl
    *
    * If the handler throws, the worker splits the batch in half and retries each half, until it has isolated the failing
    * record. The handler must therefore be atomic or idempotent. If a record fails, or is postponed or rejected, later
-   * records with the same key are redelivered.
+   * records with the same key are redelivered, so skip them. Records without a key each need their own `postpone` or
+   * `reject`.
    *
    * @example
    * ```ts

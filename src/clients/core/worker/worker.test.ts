@@ -621,6 +621,76 @@ test("a batch that closes its consumer is finished, up to a postponed record of 
   assert.deepEqual((await script.call()).results, ["a done 0", "a release 2", "b done 3"]);
 });
 
+/** A lease with one record per character of `keys`, from `offset` on. "-" stands for no key. */
+function keyed(name: string, offset: number, keys: string): Lease {
+  const plain = lease(name, ...Array.from(keys, (_, at) => offset + at));
+  const records = plain.records.map((record, at) => ({
+    ...record,
+    key: keys[at] === "-" ? null : Buffer.from(keys.charAt(at)),
+  }));
+  return { ...plain, records };
+}
+
+for (const { title, leases, postponed, calls, results, throwsAbove = Infinity, closes = false } of [
+  {
+    title: "a key's later records in other leases are repeated",
+    leases: [keyed("a", 0, "k"), keyed("b", 1, "k"), keyed("c", 2, "kk"), keyed("d", 4, "j")],
+    postponed: [1],
+    calls: "01234 23",
+    results: "a done 0,b release 1,d done 4,c done 2,c done 3",
+  },
+  {
+    title: "records without a key, and those with their own outcome, are not repeated",
+    leases: [keyed("a", 0, "-"), keyed("b", 1, "-"), keyed("c", 2, "k"), keyed("d", 3, "k")],
+    postponed: [0, 2, 3],
+    calls: "0123",
+    results: "a release 0,b done 1,c release 2,d release 3",
+  },
+  {
+    title: "another partition is repeated from the first record of any postponed key",
+    leases: [keyed("a", 0, "kj"), keyed("b", 2, "xjx")],
+    postponed: [0, 1],
+    calls: "01234 34",
+    results: "a release 0,b done 2,b done 3,b done 4",
+  },
+  {
+    title: "repeated records run before the second half of a failed batch",
+    leases: [keyed("a", 0, "k"), keyed("b", 1, "kkk")],
+    postponed: [0],
+    throwsAbove: 2,
+    calls: "0123 01 1 23",
+    results: "a release 0,b done 1,b done 2,b done 3",
+  },
+  {
+    title: "a closing worker releases the key's later records",
+    leases: [keyed("a", 0, "k"), keyed("b", 1, "k")],
+    postponed: [0],
+    closes: true,
+    calls: "01",
+    results: "a release 0,b release 1",
+  },
+]) {
+  test(`after postpone in a batch, ${title}`, async () => {
+    const script = new Script();
+    const seen: string[] = [];
+    void script.consumer.runBatch(async (records) => {
+      seen.push(records.map(({ offset }) => offset).join(""));
+      if (records.length > throwsAbove) throw new Error("too many");
+      if (closes) await script.consumer.close();
+      for (const record of records) {
+        record.produce("out", { value: "" });
+        if (postponed.includes(record.offset)) record.postpone(10);
+      }
+    });
+    await (await script.call()).answer(leases);
+    const call = await script.call();
+    assert.deepEqual([seen.join(" "), call.results.join()], [calls, results]);
+    for (const { outcome, outputs = [] } of call.request.results) {
+      assert.equal(outputs.length, outcome === "done" ? 1 : 0);
+    }
+  });
+}
+
 test("wrong options for batches and limits are refused by name", async () => {
   assert.throws(() => new Script({ ratePerSecond: 0 }), /ratePerSecond must be/);
   assert.throws(() => new Script({ groupConcurrency: 1.5 }), /groupConcurrency must be/);

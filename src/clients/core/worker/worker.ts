@@ -364,9 +364,11 @@ export class Worker {
       if (call.length > 1) batch.split(call, failure.thrown);
       else this.#failed(first.held, first, failure.thrown);
     }
+    const hasSucceeded = !isAborted && failure === undefined;
+    const repeated = hasSucceeded ? batch.repeatSkipped(call) : undefined;
     for (const [at, handling] of call.entries()) {
       const { held } = handling;
-      if (!isAborted && failure === undefined && batch.leases.has(held)) {
+      if (hasSucceeded && batch.leases.has(held) && !repeated?.has(handling)) {
         this.#settle(held, handling);
       } else if (!handling.isDecided) {
         this.#leave(held, handling, error);
