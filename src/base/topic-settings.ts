@@ -1,4 +1,5 @@
 import { SOURCES_SETTING } from "./derived-topics.ts";
+import { BACKLOG_LIMIT_LEVEL, KEEP_UNFINISHED_LEVEL } from "./entry.ts";
 import { rejected } from "./errors.ts";
 import { describeType } from "./input/describe-value.ts";
 import { lettersOf, topicSettingHint } from "./input/kafka-hints.ts";
@@ -11,7 +12,7 @@ import {
   segmentBytesMax,
   topicSettingsBytesMax,
 } from "./limits.ts";
-import { isUnlimited, zeroDeletesAll, zeroRetentions } from "./retention.ts";
+import { isUnlimited, keepsUnfinished, zeroDeletesAll, zeroRetentions } from "./retention.ts";
 import type { TopicSettings } from "./topic.ts";
 import { utf8Length } from "./utf8.ts";
 
@@ -51,6 +52,24 @@ export function retentionOf(settings: TopicSettings): TopicRetentionRule {
 function limitOf(value: string): number {
   const limit = Number(value);
   return limit >= 0 && limit < Number.MAX_SAFE_INTEGER ? limit : -1;
+}
+
+export const BACKLOG_BYTES_MAX = "backlog.bytes.max";
+
+/**
+ * The limit on the unfinished bytes of the topic's slowest group, or -1 for no limit. Earlier releases stored any text
+ * under this name, so an invalid value counts as unset.
+ */
+export function backlogLimitOf(settings: TopicSettings | undefined): number {
+  const value = settings?.[BACKLOG_BYTES_MAX];
+  if (value === undefined) return -1;
+  return limitOf(EFFECTIVE_SETTINGS[BACKLOG_BYTES_MAX].parse(value) ?? "-1");
+}
+
+/** The feature level that a queue's settings need, because an older leader would ignore them. 0 if they need none. */
+export function queueLevelOf(settings: TopicSettings | undefined): number {
+  if (backlogLimitOf(settings) >= 0) return BACKLOG_LIMIT_LEVEL;
+  return keepsUnfinished(settings) ? KEEP_UNFINISHED_LEVEL : 0;
 }
 
 /** Whether a topic is deleted when all its records were removed. */
@@ -118,6 +137,7 @@ type EffectiveSettingName =
   | "retention.ms"
   | "retention.bytes"
   | "retention.unfinished"
+  | "backlog.bytes.max"
   | "max.message.bytes"
   | "cleanup.policy"
   | "message.timestamp.type"
@@ -259,6 +279,12 @@ export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, Effective
     parse: (value) => oneOf(value, ["delete", "keep"]),
     what: '"delete" or "keep"',
   },
+  [BACKLOG_BYTES_MAX]: {
+    type: "long",
+    fallback: "-1",
+    parse: orUnlimited(integer(64, -1)),
+    what: "a number of bytes, or -1 or unlimited for no limit",
+  },
   "max.message.bytes": {
     type: "int",
     fallback: String(batchBytesMax),
@@ -371,20 +397,24 @@ function checkValue(name: string, value: unknown): string {
     );
   }
   const setting = BY_NAME.get(name);
+  // Kafka's tools parse the value as a number, so store "unlimited" as -1.
+  if (name === BACKLOG_BYTES_MAX) return setting?.parse(value) ?? value;
   if (setting === undefined || isCompactionSetting(name) || isCheckedWhenNew(name)) return value;
   return parseOrThrow(name, value, setting);
 }
 
 /** These settings are validated only when they change, because releases that ignored them stored any value. */
 function isCheckedWhenNew(name: string): name is EffectiveSettingName {
-  return name === SCHEMA_VALIDATION || name === ERASED_RECORDS || name === "retention.unfinished";
+  return [SCHEMA_VALIDATION, ERASED_RECORDS, "retention.unfinished", BACKLOG_BYTES_MAX].includes(
+    name,
+  );
 }
 
 /** Throws `INVALID_ARGUMENT` for a value that the setting does not accept. */
 function parseOrThrow(name: string, value: string, { parse, what }: EffectiveSetting): string {
   const parsed = parse(value);
   if (parsed !== undefined) return parsed;
-  const bytes = name.endsWith(".bytes") ? parse(String(parseSize(value))) : undefined;
+  const bytes = name.includes(".bytes") ? parse(String(parseSize(value))) : undefined;
   let hint = bytes === undefined ? "" : `: write ${bytes}`;
   if (/, ?[\w.]+=/.test(value)) {
     hint = ": pass each setting separately (on the command line, repeat --set)";

@@ -3,11 +3,10 @@ import { isLeaderMethod, METHOD_NAMES, METHODS } from "#api/methods";
 import type { ControlRequest, ControlResponse, LeaderMethodName } from "#api/methods";
 import {
   assert,
-  KEEP_UNFINISHED_LEVEL,
-  keepsUnfinished,
   limitError,
   onAbort,
   ProglogError,
+  queueLevelOf,
   Quota,
   reported,
   shutdownError,
@@ -191,10 +190,9 @@ export class LeaderMethods implements ClusterControl {
     if (targetsTopic && topicsRejection !== undefined) throw topicsRejection;
     const log = topicOf(request) ?? "";
     const { creator = "", settings, waitMs = 0 }: CommonFields = request;
-    // Reject the topic setting that keeps unfinished records until all servers support it. An older leader would store
-    // the setting, but would still delete records that consumers have not finished.
-    const tooEarly =
-      keepsUnfinished(settings) && this.#deps.replica.levels.rejection(KEEP_UNFINISHED_LEVEL);
+    // Reject a queue's settings until all servers support them. An older leader would store them without any effect.
+    const level = queueLevelOf(settings);
+    const tooEarly = level > 0 && this.#deps.replica.levels.rejection(level);
     if (tooEarly) throw tooEarly;
     const named = creator === "" ? undefined : { subject: creator, peer: "" };
     // Only the leader can determine which topics these methods affect. Forward the client's identity, so that the

@@ -3,11 +3,10 @@ import {
   checkTopicName,
   ENTRY_TYPE,
   hasAppendTimes,
-  KEEP_UNFINISHED_LEVEL,
-  keepsUnfinished,
   LARGE_RECORDS_LEVEL,
   offsetOutOfRange,
   ProglogError,
+  queueLevelOf,
   recordLimitOf,
   rejected,
   stampAppendTime,
@@ -168,9 +167,7 @@ export class EmbeddedTopics {
 
   #putTopic(name: string, options: CreateTopicOptions = {}): void {
     const change = planChange({ kind: "create", name, ...options }, this.#table);
-    this.#writer.raiseLevel(
-      keepsUnfinished(options.settings) ? KEEP_UNFINISHED_LEVEL : TOPICS_LEVEL,
-    );
+    this.#writer.raiseLevel(Math.max(TOPICS_LEVEL, queueLevelOf(options.settings)));
     this.#put(change);
     this.#retention.schedule();
   }

@@ -108,6 +108,7 @@ const LEGACY: ReadonlyMap<string, TopicConfig> = new Map([
  * which Kafka has for tests with small segments.
  */
 const UNLISTED: ReadonlySet<string> = new Set([
+  "backlog.bytes.max",
   COMPACTION_ENABLED,
   "delete.when.empty",
   "erased.records",

@@ -3,6 +3,7 @@ import {
   allowsDeletion,
   allowsModernGroups,
   allowsOverlap,
+  BACKLOG_LIMIT_LEVEL,
   COMPACTION_LEVEL,
   CONSUMERS_LEVEL,
   CONSUMERS_TOPIC,
@@ -10,8 +11,6 @@ import {
   CONTROLS_LEVEL,
   DELAYS_LEVEL,
   isDerivedName,
-  KEEP_UNFINISHED_LEVEL,
-  keepsUnfinished,
   OVERLAP_LEVEL,
   GROUPS_TOPIC,
   MODERN_GROUPS_LEVEL,
@@ -19,6 +18,7 @@ import {
   otherPartitionCount,
   PRODUCER_EXPIRY_LEVEL,
   ProglogError,
+  queueLevelOf,
   SCHEMAS_LEVEL,
   SCHEMAS_TOPIC,
   SCHEMAS_TOPIC_SETTINGS,
@@ -327,7 +327,8 @@ export function partitionCountRejection(
 
 /** The feature level that a log needs for a change. */
 export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]): number {
-  if (change.kind !== "delete" && keepsUnfinished(change.settings)) return KEEP_UNFINISHED_LEVEL;
+  const queueLevel = change.kind === "delete" ? 0 : queueLevelOf(change.settings);
+  if (queueLevel > 0) return queueLevel;
   if (change.kind === "create" && change.name === SCHEMAS_TOPIC) return SCHEMAS_LEVEL;
   if (change.kind !== "delete" && validatedParts(change.settings)) return SCHEMAS_LEVEL;
   const changesConsumersTopic =
@@ -378,6 +379,7 @@ const FEATURES: Readonly<Record<number, string>> = {
   [CONTROLS_LEVEL]: "the features of release 0.4.0",
   [SPARSE_LEVEL]: "the features of release 0.5.0",
   [PRODUCER_EXPIRY_LEVEL]: "the features of release 0.7.0",
+  [BACKLOG_LIMIT_LEVEL]: "the features of release 0.8.0",
 };
 
 function featureOf(level: number): string {
