@@ -92,6 +92,7 @@ export function startGroups(
             name: GROUPS_TOPIC,
             settings: MODERN_GROUPS_SETTINGS,
           }),
+        raiseLevel: (level, reason) => replica.levels.raise(level, reason),
         onLeaderChange,
         initialDelayMs,
         sessionMs: { min: config.kafkaSessionTimeoutMin, max: config.kafkaSessionTimeoutMax },

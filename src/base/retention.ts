@@ -47,6 +47,11 @@ export function keepsUnfinished(settings: TopicSettings | undefined): boolean {
   return settings?.[RETENTION_UNFINISHED] === "keep";
 }
 
+/** Whether a group's unfinished records have an effect on the topic: they are kept, or they limit appends. */
+export function waitsForGroups(settings: TopicSettings | undefined): boolean {
+  return keepsUnfinished(settings) || Number(settings?.["backlog.bytes.max"] ?? -1) >= 0;
+}
+
 /** The setting that the option `keepUnfinished` stands for. */
 export function unfinishedSetting(keeps: boolean): TopicSettings {
   return { [RETENTION_UNFINISHED]: keeps ? "keep" : "delete" };
@@ -56,6 +61,11 @@ export function unfinishedSetting(keeps: boolean): TopicSettings {
 export interface GroupProgress {
   readonly group: string;
   readonly offset: number;
+  /**
+   * Set if the partition has this group's dead letters. Each letter below this offset was discarded, or was redriven
+   * and is finished. `offset` covers only redriven letters, because the topic's own limits may delete the others.
+   */
+  readonly lettersFrom?: number;
 }
 
 /** The progress of each group of a topic. */

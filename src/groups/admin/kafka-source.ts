@@ -73,8 +73,8 @@ export class KafkaSource implements GroupSource {
     };
   }
 
-  readersOf({ id }: TopicState): Iterable<string> {
-    return this.#table.groupIdsIn(id);
+  readersOf(topic: TopicState): Iterable<string> {
+    return this.#table.readersOf(topic);
   }
 
   lagsOf(name: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>> {
@@ -177,9 +177,13 @@ export class KafkaSource implements GroupSource {
     topic: string,
     partition: number | undefined,
   ): Promise<CommandResponse<"reset">> {
+    // A hold without offsets covers the whole topic, so it cannot end for one partition.
+    const vacated = partition === undefined ? this.#table.vacatedTopicIdsOf(group) : [];
     const partitions = partitionsOf(this.#command.topics, topic, partition)
       .map((each) => ({ topic, topicId: each.topicId, partition: each.partition }))
-      .filter((each) => this.#table.offset(group, each) !== undefined);
+      .filter(
+        (each) => this.#table.offset(group, each) !== undefined || vacated.includes(each.topicId),
+      );
     if (partitions.length === 0) throw withoutOffsets(group, topic);
     const { errorCode, errorCodes } = await this.#coordinator.handle<"deleteOffsets">(
       group,

@@ -38,8 +38,8 @@ export class ProgressReader {
   }
 
   /**
-   * Visits, once each, the existing partitions in which the group has a committed offset or an assigned member. Without
-   * `topicIds`, it covers all topics.
+   * Visits, once each, the existing partitions in which the group has a committed offset or an assigned member, or
+   * whose records it holds after its members have left. Without `topicIds`, it covers all topics.
    */
   async forEach(
     groupId: string,
@@ -78,6 +78,14 @@ export class ProgressReader {
     for (const offset of this.#offsetsOf(groupId, topicIds)) {
       if (this.#isTurnOver()) await nextTurn();
       if (positionOf(offset) !== null) visitOnce(offset, null);
+    }
+    for (const topicId of this.#table.vacatedTopicIdsOf(groupId)) {
+      if (topicIds?.has(topicId) === false) continue;
+      const count = this.#topics.withId(topicId)?.partitionCount ?? 0;
+      for (let partition = 0; partition < count; partition++) {
+        if (this.#isTurnOver()) await nextTurn();
+        visitOnce({ topicId, partition }, null);
+      }
     }
   }
 

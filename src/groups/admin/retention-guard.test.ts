@@ -16,7 +16,7 @@ const PROGRESS: GroupProgress = { group: "billing", offset: 10 };
 function setUp(): { fence: RemovalFence; guard: GroupRetentionGuard } {
   const fence = new RemovalFence();
   const workers = { progressIn: () => [PROGRESS], whenCommitted: (run: () => unknown) => run() };
-  const table = { groupIdsIn: () => [] };
+  const table = { readersOf: () => [] };
   const groups = { table, coordinator: { table, pendingEntries: [] } };
   const kafka = { use: (run: (loaded: unknown) => unknown) => run(groups) };
   const options = { fence, consumers: { table: workers }, kafka };

@@ -4,8 +4,8 @@
  */
 import { ProglogError } from "#base";
 import type { GroupProgress, ProgressLookup, RetentionGuard, TopicState } from "#base";
-import { changedPartitionsIn, groupIdIn } from "#groups/kafka/core";
-import type { GroupTable } from "#groups/kafka/core";
+import { assignedTopicsIn, changedPartitionsIn, groupIdIn } from "#groups/kafka/core";
+import type { GroupTable, TopicKey } from "#groups/kafka/core";
 import { notCoordinating } from "#groups/kafka/driver";
 import type { GroupService, LoadedGroups } from "#groups/kafka/driver";
 import type { ConsumerControl, ConsumerTable } from "#server/service";
@@ -26,6 +26,7 @@ export class GroupRetentionGuard implements RetentionGuard {
 
   get loadedProgress(): ProgressLookup {
     const { consumers, kafka } = this.#options;
+    kafka.running?.forgetUnused();
     return lookupIn(consumers.table, kafka.running?.table);
   }
 
@@ -45,10 +46,13 @@ export class GroupRetentionGuard implements RetentionGuard {
         }
         const progressOf = lookupIn(workers, kafka.table);
         const rewound = rewoundTopicIds(kafka);
-        // Retention must not delete from a topic in which a group may be about to rewind. Report no groups for that
-        // topic: with `retention.unfinished=keep`, a topic without groups keeps all its records.
+        const isJoined = joinedTopics(kafka);
+        // Retention must not delete from a topic in which a group may be about to start or rewind. Report no groups for
+        // that topic: with `retention.unfinished=keep`, a topic without groups keeps all its records.
         const settledOf: ProgressLookup = (topic, partition) =>
-          fence.isPinned(topic.name) || rewound.has(topic.id) ? [] : progressOf(topic, partition);
+          fence.isPinned(topic.name) || rewound.has(topic.id) || isJoined(topic)
+            ? []
+            : progressOf(topic, partition);
         return fence.removing(topics, propose(settledOf));
       }),
     );
@@ -87,20 +91,37 @@ function lookupIn(
 }
 
 /**
- * Adds each Kafka group's progress in the partition to `all`. A group that has committed only in other partitions of
- * the topic counts as being at offset 0. Its members may not have reached this partition yet, so retention must keep
+ * Adds each Kafka group's progress in the partition to `all`. A group of the topic that has not committed in this
+ * partition counts as being at offset 0. Its members may not have reached this partition yet, so retention must keep
  * the records.
  */
 function addKafkaGroups(
   all: GroupProgress[],
   table: GroupTable,
-  { id: topicId }: TopicState,
+  topic: TopicState,
   partition: number,
 ): void {
-  for (const group of table.groupIdsIn(topicId)) {
-    const committed = table.offset(group, { topicId, partition })?.offset ?? 0;
+  for (const group of table.readersOf(topic)) {
+    const committed = table.offset(group, { topicId: topic.id, partition })?.offset ?? 0;
     all.push({ group, offset: Math.max(0, committed) });
   }
+}
+
+/** Returns a test for whether an entry that is not committed yet assigns a topic to a group that does not hold it. */
+function joinedTopics({ coordinator, table }: LoadedGroups): (topic: TopicState) => boolean {
+  const assignees = new Map<TopicKey, Set<string>>();
+  for (const entry of coordinator.pendingEntries) {
+    const group = groupIdIn(entry);
+    for (const key of assignedTopicsIn(entry)) {
+      assignees.set(key, (assignees.get(key) ?? new Set<string>()).add(group));
+    }
+  }
+  return (topic) => {
+    const groups = [topic.id, topic.name].flatMap((key) => [...(assignees.get(key) ?? [])]);
+    if (groups.length === 0) return false;
+    const readers = new Set(table.readersOf(topic));
+    return groups.some((group) => !readers.has(group));
+  };
 }
 
 /**

@@ -22,6 +22,7 @@
  * - `Groups` owns the cores of a server. Drivers use only this class.
  * - `GroupTable` is the groups' stored state: the result of the last rebalance, and committed
  *   offsets. The driver stores its entries, and a new leader reads them (`src/groups/kafka/driver/group-log.ts`).
+ * - `AssignedTopics` is the part of the table that lets retention wait for a group before its first commit.
  *
  * ## What the driver does
  *
@@ -66,6 +67,7 @@
  * kept until they are deleted.
  */
 export type * from "./action.ts";
+export { assignedTopicsIn, type TopicKey } from "./assigned-topics.ts";
 export type { GroupDescription, ModernDescription } from "./description.ts";
 export { changedPartitionsIn, encodeEmptyEntry, groupIdIn } from "./entry-codec.ts";
 export { GROUP_ERROR } from "./error-codes.ts";

@@ -34,6 +34,11 @@ export const groupsHeldBytesMax: number = 128 * MiB;
  */
 export const groupUnusedMs: number = 10 * 60 * 1000;
 export const groupsUnusedBytesMax: number = 512 * KiB;
+/**
+ * How long a group without offsets in a topic holds its records after the last assignment has ended. This lets a
+ * failing consumer restart, while a consumer with a random group id cannot keep records forever.
+ */
+export const groupVacatedHoldMs: number = 60 * 60 * 1000;
 /** The default range of session timeouts that a member may request; the same as in Kafka. */
 export const groupSessionMsMin = 6_000;
 export const groupSessionMsMax: number = 30 * 60 * 1000;

@@ -15,8 +15,8 @@ export interface GroupUse {
   /** The topics that the group's members subscribe to. */
   readonly subscribed: readonly string[];
   /**
-   * The ids of the topics for which the group has offsets, both in the table and still being appended. May include the
-   * ids of deleted topics.
+   * The ids of the topics for which the group has offsets, both in the table and still being appended, and of those
+   * whose records it holds after its members have left. May include the ids of deleted topics.
    */
   readonly topicIds: readonly (readonly number[])[];
   /**
@@ -33,7 +33,7 @@ export function useOf(group: GroupContext): GroupUse {
   return {
     owner,
     subscribed: protocolType === CONSUMER ? (modern ?? members).subscribers.topics : NO_TOPICS,
-    topicIds: [host.table.topicIdsOf(id), comingTopicIds],
+    topicIds: [host.table.topicIdsOf(id), comingTopicIds, host.table.vacatedTopicIdsOf(id)],
     isTaken: group.hasMembers || (protocolType !== CONSUMER && protocolType !== ""),
   };
 }

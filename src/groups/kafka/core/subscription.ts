@@ -47,6 +47,26 @@ export function topicsOf(protocols: readonly GroupProtocol[]): Set<string> {
   return topics;
 }
 
+/**
+ * The topics of which a Kafka consumer assignment has partitions, up to the first malformed one. An assignment begins
+ * like a subscription, but each name is followed by: partitions i32, then each as i32.
+ */
+export function topicsInAssignment(assignment: Uint8Array): string[] {
+  const view = new DataView(assignment.buffer, assignment.byteOffset, assignment.length);
+  const topics: string[] = [];
+  if (view.byteLength < 6) return topics;
+  for (let left = view.getInt32(2), at = 6; left > 0 && at + 2 <= view.byteLength; left--) {
+    const nameAt = at + 2;
+    const countAt = nameAt + view.getUint16(at);
+    if (countAt + 4 > view.byteLength) break;
+    const count = view.getUint32(countAt);
+    at = countAt + 4 + 4 * count;
+    if (at > view.byteLength) break;
+    if (count > 0) topics.push(decoder.decode(assignment.subarray(nameAt, countAt)));
+  }
+  return topics;
+}
+
 /** The memory for a subscribed topic apart from its name. */
 const TOPIC_BYTES = 64;
 

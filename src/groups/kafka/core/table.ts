@@ -1,5 +1,7 @@
-import { FieldWriter, UsageBySubject, textFieldBytes } from "#base";
+import { FieldWriter, UsageBySubject, textFieldBytes, waitsForGroups } from "#base";
 import type { Entry, FieldReader } from "#base";
+import { AssignedTopics } from "./assigned-topics.ts";
+import type { KnownTopic, KnownTopics, StoredMembers } from "./assigned-topics.ts";
 import {
   decodeEntry,
   decodeGroup,
@@ -31,6 +33,8 @@ interface Row {
   /** The row's size in `encode()`, without the owner. */
   bytes: number;
   hasMembers: boolean;
+  /** Whether the group is kept only because a topic that it has vacated waits for it. */
+  isHolding: boolean;
   /**
    * The result of the last rebalance, kept in the encoding of its log entry because most replicas never read it.
    * Undefined if the group has only been used to commit offsets.
@@ -47,6 +51,7 @@ interface Row {
 }
 
 const VERSION = 1;
+const VERSION_WITH_VACATED = 2;
 const HEAD_BYTES = 8;
 /** The size of the two u32 fields that each encoded group has: the length of its state, and its number of offsets. */
 const ROW_HEAD_BYTES = 8;
@@ -58,13 +63,15 @@ const OFFSET_BYTES = 32;
 const STEP_BYTES = 256 * 1024;
 
 const NO_TOPICS: readonly number[] = [];
+const WITHOUT_TOPICS: KnownTopics = { named: () => undefined, withId: () => undefined };
 
 /**
  * The replicated state of all groups: for each one, the result of its last rebalance and its committed offsets. The
  * coordinator builds the table by applying log entries, and removes the offsets of topics that have been deleted.
  *
  * A group with neither members nor offsets is called unused, and counts against no quota. It is removed after
- * `limits.groupUnusedMs`, or earlier if the unused groups together exceed `limits.groupsUnusedBytesMax`.
+ * `limits.groupUnusedMs`, or earlier if the unused groups together exceed `limits.groupsUnusedBytesMax`. A group that
+ * holds records is not unused (see `AssignedTopics`).
  */
 export class GroupTable {
   #rows = new Map<string, Row>();
@@ -77,6 +84,13 @@ export class GroupTable {
   #unusedBytes = 0;
   /** The append timestamp of the last applied entry. */
   #nowMs = 0;
+  readonly #known: KnownTopics;
+  #assigned: AssignedTopics;
+
+  constructor(known: KnownTopics = WITHOUT_TOPICS) {
+    this.#known = known;
+    this.#assigned = new AssignedTopics(known);
+  }
 
   /** The size of `encode()`. */
   get bytes(): number {
@@ -101,6 +115,23 @@ export class GroupTable {
   /** The ids of the groups that have offsets for a topic. */
   groupIdsIn(topicId: number): Iterable<string> {
     return this.#topics.get(topicId) ?? [];
+  }
+
+  /** Like `groupIdsIn`, but in a topic that waits for its groups, a group counts from its first assignment. */
+  readersOf(topic: KnownTopic): Iterable<string> {
+    const assigned = waitsForGroups(topic.settings) ? this.#assigned.groupIdsIn(topic) : [];
+    const committed = this.groupIdsIn(topic.id);
+    return assigned.length === 0 ? committed : new Set([...committed, ...assigned]);
+  }
+
+  /** The topics whose records a group holds without offsets or assignments. Returns the same array until they change. */
+  vacatedTopicIdsOf(groupId: string): readonly number[] {
+    return this.#assigned.heldBy(groupId);
+  }
+
+  /** The groups for which `vacatedTopicIdsOf` is not empty. */
+  get vacatingGroupIds(): string[] {
+    return [...this.#assigned.groupIds].filter((id) => this.vacatedTopicIdsOf(id).length > 0);
   }
 
   has(groupId: string): boolean {
@@ -137,7 +168,7 @@ export class GroupTable {
   /** The bytes that a group counts against its owner's quota. */
   bytesOf(groupId: string): number {
     const row = this.#rows.get(groupId);
-    return row === undefined || isUnused(row) ? 0 : row.bytes;
+    return row === undefined || isUnused(row) ? 0 : row.bytes + this.#assigned.bytesOf(groupId);
   }
 
   /** The topics for which a group has offsets. Returns the same array until they change. */
@@ -146,9 +177,9 @@ export class GroupTable {
     return row === undefined ? NO_TOPICS : (row.topicIds ??= [...row.offsets.keys()]);
   }
 
-  /** Removes every group that has neither members nor offsets. */
+  /** Removes every unused group. */
   deleteUnused(): void {
-    for (const row of this.#unused.keys()) this.#delete(row);
+    for (const row of this.#unused.keys()) this.#deleteUnlessHolding(row);
   }
 
   /** The committed offset of a partition; undefined if there is none. */
@@ -199,7 +230,8 @@ export class GroupTable {
   }
 
   #uncountedBytes(groupId: string): number {
-    return (this.#rows.get(groupId)?.bytes ?? headBytes(groupId)) - this.bytesOf(groupId);
+    if (this.bytesOf(groupId) > 0) return 0;
+    return this.#rows.get(groupId)?.bytes ?? headBytes(groupId);
   }
 
   /**
@@ -211,17 +243,14 @@ export class GroupTable {
     this.#nowMs = entry.appendedAt;
     switch (change.kind) {
       case "group":
-        this.#change(known ?? this.#add(change.groupId), (row) => setGroup(row, change));
-        break;
       case "members":
-        this.#change(known ?? this.#add(change.groupId), (row) =>
-          changeMembers(row, change.group, change.changes),
-        );
+        this.#change(known ?? this.#add(change.groupId), (row) => this.#setMembers(row, change));
         break;
       case "offsets":
         if (known === undefined && change.changes.every(({ metadata }) => metadata === null)) break;
         this.#change(known ?? this.#add(change.groupId), (row) => {
           for (const { topicId, partition, offset, leaderEpoch, metadata } of change.changes) {
+            this.#assigned.release(row.id, topicId);
             if (metadata === null) {
               this.#forget(row, topicId, partition);
             } else {
@@ -266,18 +295,38 @@ export class GroupTable {
    *
    * Negative offsets and the group's owner are stored as offsets with special topic ids (see `NEGATIVE_TOPIC_IDS` and
    * `OWNER_TOPIC_ID`). They sort after the regular offsets, with the owner last.
+   *
+   * `withVacated` needs `ASSIGNED_TOPICS_LEVEL`. The version is then 2, and the table is followed by:
+   *
+   *     vacated   groups u32, then for each: id text · topics u32, then for each: topic id u64 ·
+   *               vacated at u64
    */
-  encode(): Uint8Array {
+  encode({ withVacated = false }: { readonly withVacated?: boolean } = {}): Uint8Array {
     const writer = new FieldWriter(this.bytes);
     if (this.#rows.size === 0) return writer.finish();
-    writer.u32(VERSION);
+    writer.u32(withVacated ? VERSION_WITH_VACATED : VERSION);
     writer.u32(this.#rows.size);
     for (const groupId of [...this.#rows.keys()].sort(byText)) {
       const row = this.#rows.get(groupId) as Row;
       row.encoded ??= encodeRow(row);
       writer.raw(row.encoded);
     }
+    if (withVacated) this.#writeVacated(writer);
     return writer.finish();
+  }
+
+  #writeVacated(writer: FieldWriter): void {
+    const groupIds = this.vacatingGroupIds.sort(byText);
+    writer.u32(groupIds.length);
+    for (const groupId of groupIds) {
+      const topicIds = this.vacatedTopicIdsOf(groupId);
+      writer.text(groupId);
+      writer.u32(topicIds.length);
+      for (const topicId of topicIds) {
+        writer.u64(topicId);
+        writer.u64(this.#assigned.vacatedAtMs(groupId, topicId));
+      }
+    }
   }
 
   /**
@@ -305,7 +354,7 @@ export class GroupTable {
 
   /** Like `restore`, but in steps, between which other work can run. */
   *restoreInSteps(bytes: Uint8Array): Generator<void, void> {
-    const restored = new GroupTable();
+    const restored = new GroupTable(this.#known);
     if (bytes.length > 0) {
       yield* restored.#read(storedReader(bytes, "the table of consumer groups"));
     }
@@ -313,12 +362,16 @@ export class GroupTable {
     this.#bytes = restored.#bytes;
     this.#bytesByOwner = restored.#bytesByOwner;
     this.#topics = restored.#topics;
+    this.#assigned = restored.#assigned;
     this.#unused = restored.#unused;
     this.#unusedBytes = restored.#unusedBytes;
   }
 
   *#read(reader: FieldReader): Generator<void, void> {
-    if (reader.u32() !== VERSION) throw reader.malformed("has an unknown version");
+    const version = reader.u32();
+    if (version !== VERSION && version !== VERSION_WITH_VACATED) {
+      throw reader.malformed("has an unknown version");
+    }
     const count = reader.u32();
     if (count === 0) throw reader.malformed("has no groups");
     let last: string | undefined;
@@ -330,9 +383,7 @@ export class GroupTable {
       const group = reader.bytes();
       const row = this.#add(groupId);
       this.#change(row, () => {
-        const stored = group.length > 0 ? splitGroup(group) : undefined;
-        if (stored?.changes !== undefined) changeMembers(row, stored.group, stored.changes);
-        else if (stored !== undefined) setGroup(row, stored);
+        if (group.length > 0) this.#setMembers(row, splitGroup(group));
         this.#readOffsets(reader, row);
       });
       // Cache the bytes just read as this group's encoding. If the sizes differ, `#readOffsets` has dropped an obsolete
@@ -342,7 +393,32 @@ export class GroupTable {
       stepAt = reader.at;
       yield;
     }
+    if (version === VERSION_WITH_VACATED) yield* this.#readVacated(reader);
     reader.end();
+  }
+
+  *#readVacated(reader: FieldReader): Generator<void, void> {
+    for (let groups = reader.u32(), stepAt = reader.at; groups > 0; groups--) {
+      const row = this.#rows.get(reader.text());
+      if (row === undefined) throw reader.malformed("has topics of an unknown group");
+      this.#change(row, () => {
+        for (let left = reader.u32(); left > 0; left--) {
+          this.#assigned.vacate(row.id, reader.u64(), reader.u64());
+        }
+      });
+      if (reader.at - stepAt < STEP_BYTES) continue;
+      stepAt = reader.at;
+      yield;
+    }
+  }
+
+  #setMembers(row: Row, stored: StoredMembers & { readonly hasMembers?: boolean }): void {
+    const { group, changes, hasMembers = false } = stored;
+    if (changes === undefined) setGroup(row, { group, hasMembers });
+    else changeMembers(row, group, changes);
+    for (const topicId of this.#assigned.assign(row.id, stored)) {
+      if (!row.offsets.has(topicId)) this.#assigned.vacate(row.id, topicId, this.#nowMs);
+    }
   }
 
   #readOffsets(reader: FieldReader, row: Row): void {
@@ -372,6 +448,7 @@ export class GroupTable {
       owner: "",
       bytes: headBytes(id),
       hasMembers: false,
+      isHolding: false,
       group: undefined,
       modern: undefined,
       offsets: new Map(),
@@ -386,38 +463,52 @@ export class GroupTable {
   #delete(row: Row): void {
     this.#count(row, -1);
     for (const topicId of row.offsets.keys()) this.#forgetTopic(row, topicId);
+    this.#assigned.delete(row.id);
     this.#rows.delete(row.id);
+  }
+
+  /** A topic's settings may have changed since the group became unused, so that the group now holds its records. */
+  #deleteUnlessHolding(row: Row): void {
+    if (this.vacatedTopicIdsOf(row.id).length === 0) this.#delete(row);
+    else this.#change(row, () => undefined);
   }
 
   /** All row changes go through this method, so that the byte totals stay correct. */
   #change(row: Row, change: (row: Row) => void): void {
     this.#count(row, -1);
     change(row);
+    row.isHolding = isEmpty(row) && this.vacatedTopicIdsOf(row.id).length > 0;
     row.encoded = undefined;
     this.#count(row, 1);
   }
 
   #count(row: Row, sign: 1 | -1): void {
     const bytes = sign * encodedBytes(row);
+    const vacatedBytes = sign * this.#assigned.bytesOf(row.id);
     this.#bytes += bytes;
     if (!isUnused(row)) {
-      this.#bytesByOwner.add(row.owner, sign * row.bytes);
+      this.#bytesByOwner.add(row.owner, sign * row.bytes + vacatedBytes);
       return;
     }
-    this.#unusedBytes += bytes;
+    this.#unusedBytes += bytes + vacatedBytes;
     if (sign === 1) this.#unused.set(row, this.#nowMs);
     else this.#unused.delete(row);
   }
 
   /**
    * Removes the groups that have been unused for `groupUnusedMs`. Also removes the oldest unused groups while the total
-   * size of unused groups exceeds its limit. `nowMs` must come from the same clock as the entries' `appendedAt`.
+   * size of unused groups exceeds its limit, and ends the holds that have expired. `nowMs` must come from the same clock
+   * as the entries' `appendedAt`.
    */
   forgetUnused(nowMs: number): void {
+    const assigned = this.#assigned;
+    for (let id = assigned.takeDue(nowMs); id !== undefined; id = assigned.takeDue(nowMs)) {
+      this.#change(this.#rows.get(id) as Row, (row) => assigned.expire(row.id, nowMs));
+    }
     for (const [row, sinceMs] of this.#unused) {
       const isOld = nowMs - sinceMs >= limits.groupUnusedMs;
       if (!isOld && this.#unusedBytes <= limits.groupsUnusedBytesMax) return;
-      this.#delete(row);
+      this.#deleteUnlessHolding(row);
     }
   }
 
@@ -462,7 +553,11 @@ export class GroupTable {
   }
 }
 
-function isUnused({ hasMembers, offsets }: Row): boolean {
+function isUnused(row: Row): boolean {
+  return isEmpty(row) && !row.isHolding;
+}
+
+function isEmpty({ hasMembers, offsets }: Row): boolean {
   return !hasMembers && offsets.size === 0;
 }
 

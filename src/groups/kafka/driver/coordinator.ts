@@ -43,7 +43,7 @@ import type {
 import { heartbeatErrorOf, notCoordinating } from "./errors.ts";
 import { ConsumerNames } from "./consumer-names.ts";
 import type { GroupOffsets } from "./consumer-names.ts";
-import { GroupLog } from "./group-log.ts";
+import { GroupLog, type RaiseLevel } from "./group-log.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { PatternMatches } from "./pattern-matches.ts";
@@ -65,6 +65,8 @@ export interface CoordinatorOptions {
    * Rejects if any server runs a version that does not support them.
    */
   readonly allowModernGroups: () => Promise<void>;
+  /** Without it, snapshots keep the format that every release can read. */
+  readonly raiseLevel?: RaiseLevel;
   /** The wait for further members before the first rebalance of a group. */
   readonly initialDelayMs: number;
   /** The session timeouts that members may ask for. Default: Kafka's range. */
@@ -180,7 +182,9 @@ export class Coordinator {
 
   /** Waits for `table`. Rejects with `NOT_LEADER` if this server cannot read the stored groups. */
   async loaded(): Promise<GroupTable> {
-    return (await this.#state.loaded()).table;
+    const { table } = await this.#state.loaded();
+    this.forgetUnused();
+    return table;
   }
 
   /**
@@ -263,7 +267,7 @@ export class Coordinator {
 
   /** The query methods for groups that use the modern (KIP-848) protocol. */
   get modern(): Pick<Groups, "describeModern" | "modernBytesOf" | "fetchErrorOf"> {
-    this.#forgetUnused();
+    this.forgetUnused();
     return this.#groups;
   }
 
@@ -306,7 +310,7 @@ export class Coordinator {
 
   /** Whether a Kafka group has this name. The result is valid only while the groups are loaded (`table` is defined). */
   has(groupId: string): boolean {
-    this.#forgetUnused();
+    this.forgetUnused();
     return this.#groups.has(groupId);
   }
 
@@ -372,7 +376,7 @@ export class Coordinator {
    * The group's owner and topics, against which permissions are checked. Undefined if this server has no such group.
    */
   #claimsOf(groupId: string): GroupClaims | undefined {
-    this.#forgetUnused();
+    this.forgetUnused();
     const use = this.#groups.useOf(groupId);
     const pending = this.table === undefined ? [] : this.transactions.pendingTopicIds(groupId);
     if (use === undefined && pending.length === 0) return this.#consumers.claimsOf(groupId);
@@ -413,31 +417,32 @@ export class Coordinator {
   /** Removes the offsets of deleted topics from the group table, and updates the quota usage metrics. */
   updateUsage(): void {
     this.#log?.forgetDeletedTopics();
+    this.forgetUnused();
     this.#reportUsage();
   }
 
   describe(groupId: string): GroupDescription | undefined {
-    this.#forgetUnused();
+    this.forgetUnused();
     return this.#groups.describe(groupId) ?? this.#consumers.describe(groupId);
   }
 
   *list(): Generator<ListedGroup, void> {
-    this.#forgetUnused();
+    this.forgetUnused();
     yield* this.#groups.list();
     for (const group of this.#consumers.list()) if (!this.#groups.has(group.groupId)) yield group;
   }
 
   /** The names of all Kafka groups. */
   *names(): Generator<string, void> {
-    this.#forgetUnused();
+    this.forgetUnused();
     for (const { groupId } of this.#groups.list()) yield groupId;
   }
 
   /**
-   * Removes expired groups that have no members or offsets. The table does this itself whenever it applies an entry,
+   * Removes expired holds and unused groups. The table does this itself whenever it applies an entry,
    * but on an idle server there are no entries, so lookups must trigger it too.
    */
-  #forgetUnused(): void {
+  forgetUnused(): void {
     this.table?.forgetUnused(this.#options.clock.now());
   }
 

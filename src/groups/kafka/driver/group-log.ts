@@ -1,5 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
+  ASSIGNED_TOPICS_LEVEL,
   batchEndOffset,
   concatBytes,
   GROUPS_TOPIC,
@@ -8,9 +9,9 @@ import {
   withFetches,
 } from "#base";
 import type { AppendResponse, AppendStream, AppendTarget, Clock, Observer } from "#base";
-import { encodeEmptyEntry, GroupTable } from "#groups/kafka/core";
+import { encodeEmptyEntry, groupIdIn, GroupTable } from "#groups/kafka/core";
 import type { AppliedEntry } from "#groups/kafka/core";
-import { scanTopic, StateGrowth } from "#server/service";
+import { failureOf, scanTopic, StateGrowth } from "#server/service";
 import type { Topics } from "#server/service";
 import { notCoordinating } from "./errors.ts";
 import * as serviceLimits from "../../../server/service/limits.ts";
@@ -21,10 +22,14 @@ import { Phases } from "./phases.ts";
 const TO: AppendTarget = { topic: GROUPS_TOPIC, partition: 0, create: true };
 const decoder = new TextDecoder();
 
+/** Resolves with true once the log has the feature level, and with false if a server does not allow it. */
+export type RaiseLevel = (level: number, reason: string) => Promise<boolean>;
+
 interface GroupLogOptions {
   readonly topics: Topics;
   /** Deletes the records of `GROUPS_TOPIC` below an offset. */
   readonly deleteBefore: (offset: number) => Promise<unknown>;
+  readonly raiseLevel?: RaiseLevel;
   readonly clock: Clock;
   readonly observer: Observer;
 }
@@ -57,7 +62,7 @@ export class GroupLog {
   readonly #options: GroupLogOptions;
   /** Aborted when this server may have lost the coordinator role to another server. */
   readonly #over: AbortSignal;
-  readonly table: GroupTable = new GroupTable();
+  readonly table: GroupTable;
   /** The offset of the next record. */
   #next = 0;
   /** The offset after the last applied entry. */
@@ -66,6 +71,8 @@ export class GroupLog {
   #inFlight = 0;
   #writingTable: Promise<boolean> | undefined;
   #hasIgnored = false;
+  /** Kept after it has resolved with true, because a feature level never falls. */
+  #raisingLevel: Promise<boolean> | undefined;
   /**
    * Passed to the log with each append. Once an append fails, the log rejects all later appends that have the same
    * stream object, and does not retry any of them. The object is replaced whenever no append is in flight.
@@ -76,6 +83,7 @@ export class GroupLog {
   private constructor(options: GroupLogOptions, over: AbortSignal) {
     this.#options = options;
     this.#over = over;
+    this.table = new GroupTable(options.topics);
     this.#growth = new StateGrowth(options.clock, limits.groupTableEveryBytes);
   }
 
@@ -112,7 +120,18 @@ export class GroupLog {
       const { baseOffset, timestampMs } = await this.#write(payload);
       this.#apply({ payload, appendedAt: timestampMs });
       this.#applied = baseOffset + 1;
+      // Do not leave this to the next snapshot, because a server may be unreachable by then.
+      if (this.table.vacatedTopicIdsOf(groupIdIn(payload)).length > 0) void this.#raiseLevel();
     });
+  }
+
+  /** Resolves with whether snapshots may store vacated topics, or with the error if the attempt has failed. */
+  async #raiseLevel(): Promise<boolean | ProglogError> {
+    const reason = "a Kafka group that holds records without a committed offset";
+    this.#raisingLevel ??= this.#options.raiseLevel?.(ASSIGNED_TOPICS_LEVEL, reason);
+    const result = (await this.#raisingLevel?.catch(failureOf)) ?? false;
+    if (result !== true) this.#raisingLevel = undefined;
+    return result;
   }
 
   /**
@@ -182,12 +201,20 @@ export class GroupLog {
     // A committed entry stops counting in `#inFlight` slightly before it is applied to the table. Wait for the next
     // event loop turn, so that no entry is between those two steps.
     await nextTurn();
+    let withVacated = false;
+    if (this.table.vacatingGroupIds.length > 0) {
+      const result = await this.#raiseLevel();
+      // Keep the entries after a temporary failure, because a snapshot in the older format would drop the holds.
+      if (result instanceof ProglogError) return false;
+      withVacated = result;
+      await nextTurn();
+    }
     this.#over.throwIfAborted();
     // The snapshot replaces all records below `from`. In-flight entries are not in the table yet and must be kept, so
     // if there are any, `from` is `#applied`. Otherwise `from` is `#next`, the end of the topic. This also deletes a
     // previous snapshot at the end of the topic, whose records do not advance `#applied`.
     const from = this.#inFlight === 0 ? this.#next : this.#applied;
-    const encoded = this.table.encode();
+    const encoded = this.table.encode({ withVacated });
     const count = Math.ceil(encoded.length / groupLimits.groupEntryBytesMax);
     const writes = Array.from({ length: count }, (_, part) => {
       const at = part * groupLimits.groupEntryBytesMax;
