@@ -1,5 +1,5 @@
 /** For `topic describe`: finds the consumer group whose unfinished records keep retention from deleting old records. */
-import { keepsUnfinished, printable } from "#base";
+import { isDerivedName, keepsUnfinished, printable } from "#base";
 import type { RetentionHold, TopicInfo } from "#base";
 import * as limits from "./limits.ts";
 import type { OperatorContext } from "./operator.ts";
@@ -13,7 +13,7 @@ export async function holdIn(
   context: OperatorContext,
   { name, settings }: TopicInfo,
 ): Promise<RetentionHold | undefined> {
-  if (!keepsUnfinished(settings)) return undefined;
+  if (!keepsUnfinished(settings) && !isDerivedName(name)) return undefined;
   const timeout = AbortSignal.timeout(limits.describeTransactionsTimeoutMs);
   const signal = AbortSignal.any([context.signal, timeout]);
   const listed = await context
@@ -22,8 +22,11 @@ export async function holdIn(
   return listed?.holds?.[0];
 }
 
-export function holdText({ group, partition, offset, sinceMs }: RetentionHold): string {
+export function holdText({ topic, group, partition, offset, sinceMs }: RetentionHold): string {
   const oldest = `offset ${offset} of partition ${partition} has been unfinished since ${new Date(sinceMs).toISOString()}`;
+  if (topic.endsWith(`.${group}.dead`)) {
+    return `dead letters of the group ${printable(group)} are being kept past a retention limit: ${oldest}. Discard them, or redrive them and run the group's workers`;
+  }
   return group === ""
     ? `records are being kept past the retention limit because the topic has no consumer group: ${oldest}`
     : `the group ${printable(group)} is preventing retention from deleting records: ${oldest}`;

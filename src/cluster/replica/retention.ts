@@ -81,7 +81,8 @@ export class Retention {
     this.#removals = new GuardedRemovals({ guard, losses: this.#losses, ...deps });
     this.#holds = new Holds(deps);
     if (total !== undefined && total.bytesMax > 0) {
-      const remove: TotalRetentionDeps["remove"] = (removals) => this.#removals.propose(removals);
+      const remove: TotalRetentionDeps["remove"] = (removals) =>
+        this.#removals.propose(removals, "total");
       const startAt: TotalRetentionDeps["startAt"] = (plan) => this.#startByLimit(plan);
       this.#total = new TotalRetention({ remove, startAt, ...deps }, total);
     }
@@ -246,7 +247,7 @@ export class Retention {
   async #removeOutsideRounds(removals: readonly Removal[]): Promise<void> {
     const due = removals.filter((removal) => this.#deps.isCompacting?.(removal) !== true);
     for (let at = 0; at < due.length; at += REMOVALS_MAX) {
-      await this.#removals.propose(due.slice(at, at + REMOVALS_MAX));
+      await this.#removals.propose(due.slice(at, at + REMOVALS_MAX), "topic");
     }
   }
 
@@ -317,8 +318,12 @@ export class Retention {
         await this.#deps.levels.raise(SORTED_LEVEL, "sorting small batches by partition");
       }
       if (this.#loop.signal.aborted) return;
-      if (this.#total !== undefined) await this.#total.pass(finished);
-      await this.#holds.update(backlogs, this.#total?.cutAtMs ?? -Infinity);
+      const letters = this.#total && (await this.#removals.surveyLetters(finished));
+      await this.#total?.pass(letters?.finished);
+      await this.#holds.update(
+        backlogs.concat(letters?.backlogs ?? []),
+        this.#total?.cutAtMs ?? -Infinity,
+      );
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       this.#deps.observer.log("warn", "replica.retention-failed", { code: error.code });

@@ -42,7 +42,8 @@ interface Deleted {
 /**
  * Keeps the log below a total size by deleting the oldest records of all topics, regardless of their own retention
  * settings. A *cut* is one such deletion, of the records before a log index. Compacted topics without `delete` in their
- * cleanup policy are exempt, and topics with `retention.unfinished=keep` lose only finished records.
+ * cleanup policy are exempt, and topics with `retention.unfinished=keep` lose only finished records. Their dead letters
+ * stay until they are discarded, or redriven and finished.
  *
  * A cut appends only removal and log start entries, which every release that supports topics can apply. Topics and
  * producers survive the deletion of the entries that created them, because each segment's side file stores them.

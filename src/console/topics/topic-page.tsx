@@ -1,6 +1,13 @@
 /** The header and the tabs of one topic. */
 import type { VNode } from "preact";
-import { checkTopicName, DEFAULT_TOPIC, keepsUnfinished, printable, unknownTopic } from "#base";
+import {
+  checkTopicName,
+  DEFAULT_TOPIC,
+  isDerivedName,
+  keepsUnfinished,
+  printable,
+  unknownTopic,
+} from "#base";
 import type { TopicInfo } from "#clients/browser";
 import {
   Badge,
@@ -114,7 +121,9 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
       {header}
       <Problem error={error ?? permissions.error} />
       {data && name !== DEFAULT_TOPIC && <OpenTransaction topic={name} />}
-      {keepsUnfinished(data?.topic.settings) && <HeldRecords topic={name} />}
+      {(keepsUnfinished(data?.topic.settings) || isDerivedName(name)) && (
+        <HeldRecords topic={name} />
+      )}
       {data && <CompactionProblem topic={data.topic} />}
       <dl class="stats">
         <Stat label="Records">{totals && formatCount(totals.records)}</Stat>

@@ -23,6 +23,8 @@ export class Holds {
   readonly #deps: HoldsDeps;
   /** Caches each partition's latest lookup result: the offset and append time of its oldest unfinished record. */
   readonly #oldest = new WeakMap<Partition, RetentionHold>();
+  /** The same for the oldest unhandled dead letter, because a partition can have both kinds of backlog. */
+  readonly #oldestLetters = new WeakMap<Partition, RetentionHold>();
   /**
    * The position in the list of backlogs at which the next `update` resumes. One call makes at most `holdReadsMax`
    * reads. If every call started at 0, the first partitions could use up all the reads each time.
@@ -45,17 +47,19 @@ export class Holds {
     for (let step = 1; step <= backlogs.length; step++) {
       if (step % logLimits.looksPerTurn === 0) await nextTurn();
       const at = (first + step) % backlogs.length;
-      const { partition, group, offset: finishedTo } = backlogs[at] as Backlog;
+      const { partition, group, offset: finishedTo, isOfLetters = false } = backlogs[at] as Backlog;
       const offset = Math.max(finishedTo, partition.lowestOffset);
-      let hold = this.#oldest.get(partition);
+      const oldest = isOfLetters ? this.#oldestLetters : this.#oldest;
+      let hold = oldest.get(partition);
       if (hold?.offset !== offset || hold.group !== group) {
         if (++reads > limits.holdReadsMax) continue;
         this.#resumeAt = at;
         hold = await this.#read({ partition, group, offset });
         if (hold === undefined) continue;
-        this.#oldest.set(partition, hold);
+        oldest.set(partition, hold);
       }
-      const isHeld = hold.sinceMs <= cutAtMs || isBeyondLimit(partition, nowMs - hold.sinceMs);
+      const isHeld =
+        hold.sinceMs <= cutAtMs || (!isOfLetters && isBeyondLimit(partition, nowMs - hold.sinceMs));
       const isOldest = hold.sinceMs < (byTopic.get(hold.topic)?.sinceMs ?? Infinity);
       if (isHeld && isOldest) byTopic.set(hold.topic, hold);
     }

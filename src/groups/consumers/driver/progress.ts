@@ -62,8 +62,12 @@ export function progressIn(
   if (owner === undefined) return all;
   const { dead, name: group } = owner;
   const redrivenFrom = dead.redriveTopicId === topic.id ? lowestOf(dead) : Infinity;
-  if (redrivenFrom < dead.redriveTo) all.push({ group, offset: redrivenFrom });
-  else if (groups.deadTopics.isReady(owner)) all.push({ group, offset: Infinity });
+  const offset = redrivenFrom < dead.redriveTo ? redrivenFrom : Infinity;
+  if (offset === Infinity && !groups.deadTopics.isReady(owner)) return all;
+  const letters = lettersOf(groups.deps.topics, owner);
+  const stored = [{ from: letters?.lowestOffset ?? 0, to: Infinity }];
+  const [unsettled] = without(stored, settledIn(letters, owner));
+  all.push({ group, offset, lettersFrom: Math.min(offset, unsettled?.from ?? 0) });
   return all;
 }
 

@@ -9,7 +9,7 @@ import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { Partition } from "../topics/topic-table.ts";
 import { passCountMax } from "./default-retention.ts";
 import { type SizedLog, TotalSize } from "./total-size.ts";
-import { deletableEnd, type FinishedOffsets, NOTHING_FINISHED } from "./unfinished.ts";
+import { type FinishedOffsets, NOTHING_FINISHED, totalDeletableEnd } from "./unfinished.ts";
 
 export interface TotalRule {
   readonly bytesMax: number;
@@ -35,8 +35,8 @@ export interface TotalCut {
   /** The partitions whose records before `index` are kept because their topic is compact-only (see `keepsEveryKey`). */
   readonly compacted: readonly Partition[];
   /**
-   * The partitions with `retention.unfinished=keep` that have records before `index` which consumer groups have not
-   * finished. The plan removes nothing from these partitions.
+   * The partitions in which `retention.unfinished=keep` protects unfinished records or dead letters before `index`.
+   * The plan removes nothing from these partitions.
    */
   readonly held?: readonly Partition[];
 }
@@ -86,6 +86,7 @@ export async function planTotalCut(
   const removals = new Map<Partition, Removal>();
   const compacted = new Set<Partition>();
   const internalTopics: string[] = [];
+  const { finished = NOTHING_FINISHED } = rule;
   const held = new Set<Partition>();
   for (let at = 0; at < before.count; at++) {
     if (at % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
@@ -102,7 +103,7 @@ export async function planTotalCut(
       compacted.add(origin);
     } else if (isInternalTopic(origin.topic)) {
       internalTopics.push(origin.topic.name);
-    } else if (nextOffset > deletableEnd(origin, rule.finished ?? NOTHING_FINISHED)) {
+    } else if (nextOffset > totalDeletableEnd(origin, finished, committed.table)) {
       held.add(origin);
     }
     // Keep the first decision for each partition. The loop visits the partition's own row before the row of its
