@@ -90,6 +90,7 @@ export { commandLineHint, findKafkaSetting, serverSettingHint } from "./input/ka
 export { parseSize, parseWithUnit, sizeAmbiguity } from "./input/units.ts";
 export { unknownOptions } from "./input/unknown-options.ts";
 export { didYouMean, Warnings } from "./input/warnings.ts";
+export * from "./records/receipt.ts";
 export { putVarint, VarintReader, varintSize } from "./records/varint.ts";
 export * as limits from "./limits.ts";
 export { getUtf8, isUtf8, putUtf8, utf8Length } from "./utf8.ts";

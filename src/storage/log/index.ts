@@ -131,6 +131,8 @@ export { erasedRangesMax, lostOffsetsPerEntry } from "./limits.ts";
 export { checkFeatureLevel, ENTRY_HEADER_BYTES, FENCE_BYTES } from "./format/entry.ts";
 export { eraseRecords, isErasable, type OffsetRange } from "./format/erased-batch.ts";
 export { decodeLogStart, encodeLogStart, type LogStart } from "./format/log-start.ts";
+export { inherits, lineageAfter, withLineage } from "./format/lineage.ts";
+export type { Fork, Lineage } from "./format/lineage.ts";
 export { newClusterId } from "./format/meta-file.ts";
 export type { HardState } from "./format/state-file.ts";
 export {

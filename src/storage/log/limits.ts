@@ -4,6 +4,9 @@ const KiB = 1024;
 const MiB = 1024 * KiB;
 const DAY_MS = 24 * 60 * 60 * 1000;
 
+/** How many earlier clusters a log remembers. Each takes about 60 bytes in every `.side` file. */
+export const ancestorsMax = 100;
+
 /**
  * The maximum number of offset ranges in a log's erasure table. A range can be dropped from the table ("forgotten")
  * once its records have been removed from the log and the archive.
