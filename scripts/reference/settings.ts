@@ -23,6 +23,7 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "retentionMs",
     "topicRetentionMs",
     "topicRetentionBytes",
+    "topicKeepUnfinished",
     "retentionTotalBytes",
     "scrubBytesPerSecond",
     "compactionInterval",

@@ -431,5 +431,6 @@ function kafkaTopicSettings(config: AgentConfig): TopicSettings {
   // explicitly as -1. If the setting were omitted, the topic would get that default instead.
   if (ms + config.topicRetentionMs > 0) settings["retention.ms"] = String(ms || -1);
   if (bytes + config.topicRetentionBytes > 0) settings["retention.bytes"] = String(bytes || -1);
+  if (config.topicKeepUnfinished) settings["retention.unfinished"] = "keep";
   return settings;
 }

@@ -82,6 +82,7 @@ export * from "./topic.ts";
 export * from "./retention.ts";
 export * from "./transactions.ts";
 export * from "./compaction/settings.ts";
+export * from "./topic-difference.ts";
 export * from "./topic-settings.ts";
 export { PendingMap } from "./pending-map.ts";
 export { asMeant, parseMoment, pathAsMeant } from "./input/user-input.ts";

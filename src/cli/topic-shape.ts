@@ -7,6 +7,7 @@ import {
   ProglogError,
   recordLimitOf,
   RETENTION_SETTINGS,
+  RETENTION_UNFINISHED,
   settingsOfCopy,
   storedSettings,
 } from "#base";
@@ -160,7 +161,7 @@ export function creatable(context: Context, original: TopicShape): TopicShape {
   return { name, partitions, settings: Object.fromEntries(accepted) };
 }
 
-/** Creates a topic without the server's default retention, which would delete records that the original keeps. */
+/** Creates a topic without the server's default retention, so that it keeps the same records as the original. */
 export async function createCopy(
   client: Client,
   { name, partitions, settings }: TopicShape,
@@ -168,7 +169,9 @@ export async function createCopy(
 ): Promise<void> {
   await client.createTopic(name, { partitions, settings, signal });
   const stored = (await currentTopic(client, name, signal)).settings;
-  const added = RETENTION_SETTINGS.filter((limit) => limit in stored && !(limit in settings));
+  const added = [...RETENTION_SETTINGS, RETENTION_UNFINISHED].filter(
+    (limit) => limit in stored && !(limit in settings),
+  );
   if (added.length === 0) return;
   await client.changeTopic(name, {
     settings: Object.fromEntries(added.map((limit) => [limit, ""])),

@@ -1,16 +1,20 @@
 /** The retention that new topics get from the server's settings. */
-import { isInternalName } from "#base";
+import { isInternalName, unfinishedSetting } from "#base";
 import type { Observer } from "#base";
 import type { Replica } from "#cluster/replica";
 import type { AgentConfig } from "../config/settings.ts";
 
 type Limits = Pick<
   AgentConfig,
-  "retentionMs" | "retentionBytes" | "topicRetentionMs" | "topicRetentionBytes"
+  | "retentionMs"
+  | "retentionBytes"
+  | "topicRetentionMs"
+  | "topicRetentionBytes"
+  | "topicKeepUnfinished"
 >;
 
 /**
- * Sets the default retention of new topics from the `topic-retention-ms` and `topic-retention-bytes` settings.
+ * Sets the default retention of new topics from `topic-retention-*` and `topic-keep-unfinished`.
  *
  * They are easily confused with `retention-ms` and `retention-bytes`, which apply only to the `default` topic. If only
  * that pair is set, this logs one warning as soon as another user topic exists.
@@ -29,6 +33,7 @@ export function configureNewTopics(replica: Replica, config: Limits, observer: O
   const retention = {
     ...(ms > 0 && { "retention.ms": String(ms) }),
     ...(bytes > 0 && { "retention.bytes": String(bytes) }),
+    ...(config.topicKeepUnfinished && unfinishedSetting(true)),
   };
   replica.appends.newTopics = { retention, onCreate };
 }

@@ -110,6 +110,7 @@ export interface AgentConfig {
   /** The default age and size limits of new topics. 0 disables a limit. */
   readonly topicRetentionMs: number;
   readonly topicRetentionBytes: number;
+  readonly topicKeepUnfinished: boolean;
   /** The size limit of all topics together. 0: no limit. */
   readonly retentionTotalBytes: number;
   /** The read rate of the background scan for corrupted data. 0 disables the scan. */
@@ -458,6 +459,10 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   topicRetentionBytes: retention(
     "size",
     "default retention.bytes, per partition, for new topics, except dead-letter queues. The leader's value applies",
+  ),
+  topicKeepUnfinished: flag(
+    "create topics with retention.unfinished=keep, so that retention never deletes an unfinished job; " +
+      "compacted topics and dead-letter queues are exempt. The leader's value applies",
   ),
   retentionTotalBytes: retention(
     "size",

@@ -27,6 +27,7 @@ export function adminPorts(endpoint: Endpoint): AdminPorts {
         : endpoint.post(path, body, signal));
       return responseFromJson(name, json);
     },
+    describeTopic: (name, signal) => describeTopic(endpoint, name, signal),
     async listTopics(prefix, after, signal) {
       const path = `/v1/topics?${new URLSearchParams({ prefix, after }).toString()}`;
       return fromJson("ListTopicsResponse", await endpoint.get(path, signal, bodyOf));

@@ -36,7 +36,7 @@ interface Closable {
 }
 
 const NAME_RULE = `Up to ${limits.topicNameCharsMax} letters, digits, dots, underscores and hyphens.`;
-const NEW_TOPIC = formOf(DEFAULT_PARTITIONS, {});
+const NEW_TOPIC: TopicForm = { ...formOf(DEFAULT_PARTITIONS, {}), keepsUnfinished: undefined };
 
 /**
  * Asks the user to confirm a retention of 0, which deletes all records. On the command line, 0 keeps all records, so
@@ -88,7 +88,7 @@ export function CreateTopicDialog({ onClose }: Closable): VNode {
         hint="Records with the same key go to the same partition. You can add partitions later."
       />
       <Retention form={form} onChange={setForm} placeholder="Server default" />
-      <Unfinished form={form} onChange={setForm} />
+      <Unfinished form={form} onChange={setForm} isNew />
       <Others form={form} onChange={setForm} />
     </FormDialog>
   );
@@ -244,7 +244,8 @@ function Partitions({ form, onChange, min, hint }: PartitionsProps): VNode {
   );
 }
 
-function Unfinished({ form, onChange }: FormProps): VNode {
+function Unfinished({ form, onChange, isNew }: FormProps & { readonly isNew?: true }): VNode {
+  const chosen = form.keepsUnfinished ? "keep" : "delete";
   return (
     <Field
       label="Unfinished records"
@@ -253,11 +254,12 @@ function Unfinished({ form, onChange }: FormProps): VNode {
       {(control) => (
         <select
           {...control}
-          value={form.keepsUnfinished ? "keep" : "delete"}
-          onChange={(event) =>
-            onChange({ ...form, keepsUnfinished: event.currentTarget.value === "keep" })
+          value={form.keepsUnfinished === undefined ? "" : chosen}
+          onChange={({ currentTarget: { value } }) =>
+            onChange({ ...form, keepsUnfinished: value === "" ? undefined : value === "keep" })
           }
         >
+          {isNew && <option value="">Server default</option>}
           <option value="delete">Delete at the retention limits</option>
           <option value="keep">Keep until every group has finished them</option>
         </select>

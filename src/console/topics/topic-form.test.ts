@@ -29,6 +29,12 @@ test("the form of a topic sends only changes, and removes what was deleted", () 
   });
 });
 
+test("the form of a new topic can override the server's default for unfinished records", () => {
+  const fresh = { ...form, keepsUnfinished: undefined };
+  assert.deepEqual(changedSettings(fresh, fresh), {});
+  assert.deepEqual(changedSettings(fresh, form), { "retention.unfinished": "delete" });
+});
+
 test("the form of a topic refuses lines that it would have to guess", () => {
   assert.throws(() => changedSettings(form, { ...form, others: "compact" }), /name=value/);
   assert.throws(() => changedSettings(form, { ...form, others: "retention.ms=1" }), /twice/);

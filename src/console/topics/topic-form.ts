@@ -22,7 +22,8 @@ export interface TopicForm {
   readonly partitions: string;
   readonly age: Amount;
   readonly size: Amount;
-  readonly keepsUnfinished: boolean;
+  /** Undefined gives a new topic the server's default. */
+  readonly keepsUnfinished: boolean | undefined;
   /** The other settings, as lines `name=value`. */
   readonly others: string;
 }
@@ -75,7 +76,9 @@ function settingsOf(form: TopicForm): Map<string, string> {
   };
   limit(AGE, age, TIME_UNITS);
   limit(SIZE, size, BYTE_UNITS);
-  if (form.keepsUnfinished) settings.set(RETENTION_UNFINISHED, "keep");
+  if (form.keepsUnfinished !== undefined) {
+    settings.set(RETENTION_UNFINISHED, form.keepsUnfinished ? "keep" : "delete");
+  }
   for (const line of others.split("\n").filter((each) => each.trim() !== "")) {
     const at = line.indexOf("=");
     if (at < 1) throw invalid(`"${line}" is not a valid setting: enter one name=value per line`);

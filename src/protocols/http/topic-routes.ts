@@ -19,12 +19,14 @@ import {
   isUnlimited,
   ProglogError,
   RETENTION_UNFINISHED,
+  statesTopicSettings,
+  topicDifference,
   topicSettingNotices,
   withNumericRetention,
 } from "#base";
 import type { TopicSettings } from "#base";
 import { toJson } from "#api/methods";
-import { describeTopic, failureOf, listTopics } from "#server/service";
+import { describeTopic, failureOf, listTopics, OPERATIONS } from "#server/service";
 import { flagOf } from "./body-reader.ts";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
@@ -74,7 +76,20 @@ export async function createTopic(context: GatewayContext, exchange: HttpExchang
     if (!ifMissing || failureOf(caught).code !== "TOPIC_EXISTS") throw caught;
     created = false;
   }
-  exchange.json(200, { topic: name, created, ...warningsOf(request) });
+  const difference = created ? undefined : await differenceOf(request, context, exchange);
+  exchange.json(200, { topic: name, created, ...warningsOf(request, difference) });
+}
+
+/** Says how the existing topic differs from the request. Undefined if the caller cannot describe the topic. */
+async function differenceOf(
+  request: TopicSettingsRequest,
+  { topics }: GatewayContext,
+  { access, signal }: HttpExchange,
+): Promise<string | undefined> {
+  if (!statesTopicSettings(request)) return undefined;
+  const topic = await describeTopic(topics, request.name, signal).catch(failureOf);
+  const isAllowed = access?.withPermission(OPERATIONS.describeTopic).allows(request.name) ?? true;
+  return topic instanceof ProglogError || !isAllowed ? undefined : topicDifference(request, topic);
 }
 
 /** `POST /v1/topics/change?topic=` with `{"partitions", "retention", "settings"}`. */
@@ -88,8 +103,12 @@ export async function changeTopic(context: GatewayContext, exchange: HttpExchang
   exchange.json(200, { changed: name, ...warningsOf(request) });
 }
 
-function warningsOf({ name, settings }: TopicSettingsRequest): { readonly warnings?: string[] } {
+function warningsOf(
+  { name, settings }: TopicSettingsRequest,
+  difference?: string,
+): { readonly warnings?: string[] } {
   const warnings = topicSettingNotices(settings, name, settingsWarnedMax);
+  if (difference !== undefined) warnings.push(difference);
   return warnings.length === 0 ? {} : { warnings };
 }
 

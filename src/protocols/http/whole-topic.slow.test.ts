@@ -299,6 +299,9 @@ describe("whole topics over HTTP", () => {
       assert.deepEqual(await ok(create({ partitions: 5, if_missing: true })), {
         topic: "life",
         created: false,
+        warnings: [
+          'the topic "life" already exists and was not changed: the partition count is 2 instead of 5. To change it, use changeTopic() or proglog topic set',
+        ],
       });
       assert.deepEqual(await described(), [2, { "retention.ms": "60000" }]);
       await ok(

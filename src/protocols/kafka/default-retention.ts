@@ -5,7 +5,13 @@
  * A hidden setting (a note) marks the copied value as inherited, so that it can be reported to clients as a default.
  * Otherwise, admin tools would remove it, as they remove every topic setting that is not in their own configuration.
  */
-import { allowsDeletion, KAFKA_NOTE, keepsUnfinished, RETENTION_UNFINISHED } from "#base";
+import {
+  allowsDeletion,
+  hasCompactPolicy,
+  KAFKA_NOTE,
+  keepsUnfinished,
+  RETENTION_UNFINISHED,
+} from "#base";
 import type { TopicSettings } from "#base";
 
 const RETENTION = ["retention.ms", "retention.bytes"] as const;
@@ -35,7 +41,10 @@ export function inheritedSettings(
   defaults: TopicSettings,
   given: GivenSettings = {},
 ): TopicSettings {
-  const inherited = Object.entries(defaults).filter(([name]) => given[name] === undefined);
+  const isCompacted = hasCompactPolicy({ "cleanup.policy": given["cleanup.policy"] ?? "" });
+  const inherited = Object.entries(defaults).filter(
+    ([name]) => given[name] === undefined && !(isCompacted && name === RETENTION_UNFINISHED),
+  );
   return Object.fromEntries([
     ...inherited,
     ...inherited.map(([name, value]) => [noteOf(name), value] as const),
@@ -89,7 +98,9 @@ export function retentionChange(
   }
   if (changed[RETENTION_UNFINISHED] === null && keepsUnfinished(present)) {
     settings[RETENTION_UNFINISHED] = "keep";
-    kept.push(RETENTION_UNFINISHED);
+    if (!isInherited(present, RETENTION_UNFINISHED)) kept.push(RETENTION_UNFINISHED);
+  } else if (changed[RETENTION_UNFINISHED] !== undefined) {
+    settings[noteOf(RETENTION_UNFINISHED)] = null;
   }
   return { settings, kept };
 }

@@ -13,6 +13,7 @@ import {
   invalid,
   isInternalName,
   isListSearch,
+  keepsUnfinished,
   limits,
   type ListQuery,
   type OpenTransactions,
@@ -23,6 +24,8 @@ import {
   type ResetGroupResponse,
   type ServerStatus,
   type SkipRecordResponse,
+  statesTopicSettings,
+  topicDifference,
   type TopicInfo,
   type TopicReaders,
   topicSettingNotices,
@@ -70,6 +73,7 @@ export interface AdminPorts {
     after: string,
     signal: AbortSignal | undefined,
   ): Promise<{ readonly topics: readonly TopicInfo[]; readonly more: boolean }>;
+  describeTopic(name: string, signal: AbortSignal | undefined): Promise<TopicInfo>;
   readonly warnings: Warnings;
 }
 
@@ -126,8 +130,9 @@ export class Admin {
     try {
       await this.#ports.call("CreateTopic", request, signal);
     } catch (error) {
-      if (ifMissing && ProglogError.from(error).code === "TOPIC_EXISTS") return { created: false };
-      throw error;
+      if (!ifMissing || ProglogError.from(error).code !== "TOPIC_EXISTS") throw error;
+      if (statesTopicSettings(request)) await this.#warnOfDifference(request, signal);
+      return { created: false };
     }
     this.#warnOfSettings(name, request.settings);
     return { created: true };
@@ -471,6 +476,22 @@ export class Admin {
       yield* records;
       after = next;
     } while (after !== "");
+  }
+
+  /** Never rejects: the topic exists, and the permission to create it does not always include describing it. */
+  async #warnOfDifference(
+    request: ReturnType<typeof topicChangeOf>,
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
+    const { warnings } = this.#ports;
+    try {
+      const text = topicDifference(request, await this.#ports.describeTopic(request.name, signal));
+      if (text !== undefined) warnings.once(text);
+    } catch (error) {
+      if (!keepsUnfinished(request.settings) || signal?.aborted === true) return;
+      const text = `the topic "${request.name}" already exists, and createTopic() could not check that it keeps unfinished records`;
+      warnings.once(`${text}: ${ProglogError.from(error).message}`, text);
+    }
   }
 
   #warnOfSettings(topic: string, settings: TopicSettings): void {

@@ -69,7 +69,7 @@ export interface TopicRetention {
   /**
    * If true, retention deletes a record only after every consumer group of the topic has finished it. Use this for job
    * queues.
-   * @defaultValue `false`
+   * @defaultValue `false`, unless the server has `topic-keep-unfinished`
    */
   readonly keepUnfinished?: boolean | undefined;
 }
@@ -92,7 +92,8 @@ export interface CreateTopicOptions extends ChangeTopicOptions {
    */
   readonly compact?: boolean | undefined;
   /**
-   * If the topic exists, leaves it unchanged and returns `created: false`.
+   * If the topic exists, leaves it unchanged and returns `created: false`. Warns once if a requested setting or the
+   * partition count differs.
    * @defaultValue `false`
    */
   readonly ifMissing?: boolean | undefined;

@@ -42,6 +42,7 @@ export function adminPorts(calls: Calls): AdminPorts {
   return {
     warnings,
     call: (name, request, signal) => reading(() => call(calls, name, request, signal)),
+    describeTopic: (name, signal) => describeTopic(calls, name, { signal }),
     listTopics: (prefix, after, signal) => topicPage(calls, { prefix, after, limit: 0 }, signal),
   };
 }

@@ -10,6 +10,7 @@ import {
   CONSUMERS_TOPIC_SETTINGS,
   CONTROLS_LEVEL,
   DELAYS_LEVEL,
+  hasCompactPolicy,
   isDerivedName,
   OVERLAP_LEVEL,
   GROUPS_TOPIC,
@@ -19,6 +20,7 @@ import {
   PRODUCER_EXPIRY_LEVEL,
   ProglogError,
   queueLevelOf,
+  RETENTION_UNFINISHED,
   SCHEMAS_LEVEL,
   SCHEMAS_TOPIC,
   SCHEMAS_TOPIC_SETTINGS,
@@ -217,7 +219,11 @@ export class TopicRules {
    */
   #withDefaults(name: string, settings: TopicSettings): TopicSettings {
     const isExempt = isInternalName(name) || isDerivedName(name) || !allowsDeletion(settings);
-    return isExempt ? settings : withFields(this.#deps.newTopics().retention, settings);
+    if (isExempt) return settings;
+    const { retention } = this.#deps.newTopics();
+    // `compact,delete` has retention limits, but cannot keep unfinished records.
+    const { [RETENTION_UNFINISHED]: _, ...limits } = retention;
+    return withFields(hasCompactPolicy(settings) ? limits : retention, settings);
   }
 
   /** Builds the entry for a proposal, with the feature level that it needs. Throws if the proposal must be rejected. */

@@ -48,7 +48,11 @@ export const TOPIC_SCHEMAS: Json = {
     type: "object",
     properties: {
       ...changeFields,
-      if_missing: { type: "boolean", description: "If the topic exists, leave it as it is." },
+      if_missing: {
+        type: "boolean",
+        description:
+          "If the topic exists, leave it as it is. The response has a warning if a requested setting differs.",
+      },
     },
     additionalProperties: false,
   },

@@ -1,0 +1,139 @@
+/** What a deployment sets up before its workers start, whichever process comes first. */
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import kafkajs from "kafkajs";
+import { keepsUnfinished, ProglogError, Warnings } from "../../src/base/index.ts";
+import { connect as connectPage } from "../../src/clients/browser/index.ts";
+import { Admin } from "../../src/clients/core/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
+import { succeeds } from "../support/server.ts";
+
+const KEEP = { ifMissing: true, retention: { keepUnfinished: true } };
+
+/** Collects the warnings of both clients. */
+function warningsIn(t: TestContext): string[] {
+  const warnings: string[] = [];
+  t.mock.method(process, "emitWarning", (text: string) => void warnings.push(text));
+  t.mock.method(console, "warn", (text: string) => void warnings.push(text));
+  return warnings;
+}
+
+for (const kind of ["node", "browser"]) {
+  test(`${kind}: ifMissing warns once if a requested setting differs`, async (t) => {
+    await using server = await startTestServer();
+    const client = kind === "node" ? server.client() : connectPage(server.httpUrl);
+    const warnings = warningsIn(t);
+    await client.createTopic("prices", { compact: true, retention: { ms: 5_000 } });
+    for (const same of [
+      { compact: true, partitions: 1, retention: { ms: 5_000 } },
+      { retention: { bytes: Infinity, keepUnfinished: false } },
+      { settings: { "cleanup.policy": "delete, compact", "erased.records": "skip" } },
+    ]) {
+      await client.createTopic("prices", { ...same, ifMissing: true });
+    }
+    assert.equal(warnings.join(), "");
+
+    await client.topic("mails", { create: true }).produce({ value: "first" });
+    assert.deepEqual(await client.createTopic("mails", KEEP), { created: false });
+    await client.createTopic("mails", KEEP);
+    assert.equal(warnings.length, 1);
+    assert.match(warnings.join(), /"mails".*retention\.unfinished is delete instead of keep/);
+    assert.deepEqual((await client.describeTopic("mails")).settings, {});
+  });
+}
+
+test("ifMissing succeeds if the topic cannot be described", async () => {
+  const warnings: string[] = [];
+  const denied = () => Promise.reject(new ProglogError("PERMISSION_DENIED", "denied"));
+  const admin = new Admin({
+    call: () => Promise.reject(new ProglogError("TOPIC_EXISTS", "exists")),
+    listTopics: denied,
+    describeTopic: denied,
+    warnings: new Warnings((text) => warnings.push(text)),
+  });
+  assert.deepEqual(await admin.createTopic("mails", KEEP), { created: false });
+  assert.match(warnings.join(), /could not check that it keeps unfinished records: denied/);
+});
+
+test("if_missing shows settings only to a caller that may describe the topic", async (t) => {
+  const lines = [
+    "root, *, administer, allow",
+    "app, *, administer, allow",
+    "app, jobs, consume, deny",
+    "app, jobs, produce, deny",
+  ];
+  const policy = lines.map((line) => `p, ${line}\n`).join("");
+  const { as } = await startGuarded(t, policy, { model: DENY_MODEL });
+  const [root, app] = await Promise.all([as("root"), as("app")]);
+  const route = "POST /v1/topics?topic=jobs";
+  await root.http(route, { retention: { ms: 7_000 } });
+  const body = { if_missing: true, retention: { ms: 1_000 } };
+  assert.match((await root.http(route, body)).text, /retention\.ms is 7000 instead of 1000/);
+  assert.equal((await app.http("GET /v1/topics/describe?topic=jobs")).status, 403);
+  assert.deepEqual(JSON.parse((await app.http(route, body)).text), {
+    topic: "jobs",
+    created: false,
+  });
+});
+
+test("topic-keep-unfinished is copied into new topics, except compacted ones and copies", async (t) => {
+  const settings = { topicKeepUnfinished: true };
+  await using server = await startTestServer({ settings, topics: ["initial"] });
+  const client = server.client();
+  await client.topic("implicit", { create: true }).produce({ value: "bad" });
+  await client
+    .topic("implicit")
+    .consumer("g", { follow: false })
+    .run((job) => job.reject("bad"));
+  await client.topic("delayed", { create: true }).produce({ value: "" }, { delayMs: 60_000 });
+  await client.createTopic("explicit");
+  await client.createTopic("declined", { retention: { keepUnfinished: false } });
+  await client.createTopic("compacted", { compact: true });
+  await client.createTopic("limited", { compact: true, retention: { ms: 5_000 } });
+
+  const kafka = new kafkajs.Kafka({
+    brokers: [server.kafka],
+    logLevel: kafkajs.logLevel.NOTHING,
+  });
+  const admin = kafka.admin();
+  const producer = kafka.producer();
+  t.after(() => Promise.all([admin.disconnect(), producer.disconnect()]));
+  const configEntries = [{ name: "cleanup.policy", value: "compact,delete" }];
+  await admin.createTopics({ topics: [{ topic: "kafka" }, { topic: "changelog", configEntries }] });
+  await producer.connect();
+  await producer.send({ topic: "kafka-auto", messages: [{ value: "" }] });
+  // Tools that enforce a configuration must not see the inherited value as a deviation.
+  const resource = { type: kafkajs.ConfigResourceTypes.TOPIC, name: "kafka" };
+  await admin.alterConfigs({
+    validateOnly: false,
+    resources: [{ ...resource, configEntries: [] }],
+  });
+  const { resources } = await admin.describeConfigs({
+    includeSynonyms: false,
+    resources: [{ ...resource, configNames: ["retention.unfinished"] }],
+  });
+  assert.equal(resources[0]?.configEntries[0]?.isDefault, true);
+
+  await using source = await startTestServer({ topics: ["copy"] });
+  await succeeds([
+    "mirror",
+    "copy",
+    "--from",
+    source.address,
+    "--to",
+    server.address,
+    "--until-end",
+  ]);
+  assert.deepEqual((await client.describeTopic("copy")).settings, {});
+  const kept: string[] = [];
+  for await (const topic of client.topics()) {
+    if (keepsUnfinished(topic.settings)) kept.push(topic.name);
+  }
+  assert.deepEqual(kept, ["delayed", "explicit", "implicit", "initial", "kafka", "kafka-auto"]);
+});
+
+test("topic-keep-unfinished conflicts with a feature level below 7", async () => {
+  const settings = { topicKeepUnfinished: true, featureLevelMax: 6 };
+  await assert.rejects(startTestServer({ settings }), /needs feature level 7/);
+});
