@@ -68,9 +68,9 @@ export async function consumeGroup(
  * Returns the consumer's start position. It always contacts the server, so that a wrong address fails the command here.
  * The consumer itself would keep retrying.
  */
-async function startOf(
+export async function startOf(
   log: WholeTopic,
-  { from, follow }: GroupChoice,
+  { from, follow }: Pick<GroupChoice, "from" | "follow">,
   signal: AbortSignal,
 ): Promise<ConsumerStart> {
   try {

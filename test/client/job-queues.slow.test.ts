@@ -186,6 +186,16 @@ test("the server logs the deletion of unfinished records, and the next worker he
   assert.match(errors.join(), /below offset 2 .* were deleted before the group "mailer"/);
 });
 
+test("a group that is created in advance holds records before its first worker starts", async (t) => {
+  const { client, cli, produce, retain } = await start(t);
+  await client.createTopic("jobs", KEEP);
+  await produce("jobs", ["a", "b", "c", "d"]);
+  await cli("group", "create", "auditor", "--topic", "jobs", "--from", "1");
+  await cli("group", "create", "auditor", "--topic", "jobs", "--from", "end");
+  await client.topic("jobs").consumer("mailer", ONCE).run(rejectBad);
+  assert.deepEqual(await retain("jobs"), [1]);
+});
+
 test("new topics get the default retention, unless they or the Kafka defaults state one", async (t) => {
   const defaults = {
     topicRetentionMs: DAY_MS,

@@ -41,6 +41,34 @@ for (const kind of ["node", "browser"]) {
     assert.match(warnings.join(), /"mails".*retention\.unfinished is delete instead of keep/);
     assert.deepEqual((await client.describeTopic("mails")).settings, {});
   });
+
+  test(`${kind}: createGroup adds no member, and leaves an existing group unchanged`, async (t) => {
+    await using server = await startTestServer({ topics: ["mails"] });
+    const client = kind === "node" ? server.client() : connectPage(server.httpUrl);
+    const warnings = warningsIn(t);
+    const topic = "mails";
+    await client.topic(topic).produce({ value: "before" });
+    await client.createGroup("g", { topic, from: "end", order: "none" });
+    await client.topic(topic).produce({ value: "after" });
+    await client.createGroup("g", { topic, from: [7, 7] });
+    assert.equal(warnings.join(), "");
+    await client.createGroup("g", { topic, from: "end", order: "key" });
+    assert.match(warnings.join(), /uses the ordering mode "none", not "key"/);
+    const { members, lagRecords } = await client.describeGroup("g");
+    assert.deepEqual([members, lagRecords], [[], 1]);
+    const seen: string[] = [];
+    const consumer = client.topic(topic).consumer("g", { order: "none", follow: false });
+    await consumer.run((job) => seen.push(`${job.text()} ${job.attempt}`));
+    assert.deepEqual(seen, ["after 1"]);
+
+    await assert.rejects(client.createGroup("h", { topic: "absent" }), { code: "UNKNOWN_LOG" });
+    await assert.rejects(client.createGroup("h", {} as never), /topic name must be a string/);
+    await assert.rejects(
+      client.createGroup("h", { topic, from: [0, 0], order: "none" }),
+      /lists 2 offsets/,
+    );
+    await assert.rejects(client.describeGroup("h"), { code: "UNKNOWN_GROUP" });
+  });
 }
 
 test("ifMissing succeeds if the topic cannot be described", async () => {
@@ -50,6 +78,7 @@ test("ifMissing succeeds if the topic cannot be described", async () => {
     call: () => Promise.reject(new ProglogError("TOPIC_EXISTS", "exists")),
     listTopics: denied,
     describeTopic: denied,
+    work: denied,
     warnings: new Warnings((text) => warnings.push(text)),
   });
   assert.deepEqual(await admin.createTopic("mails", KEEP), { created: false });

@@ -11,6 +11,7 @@ import {
 import type { ConsumerOrder, GroupRange } from "#base";
 import type { GroupSummary, Position } from "#clients/node";
 import {
+  connectTo,
   partitionsOption,
   position,
   POSITIONS,
@@ -18,6 +19,7 @@ import {
   wholeNumber,
 } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
+import { startOf } from "../consume-group.ts";
 import { addJobCommand } from "../job-state.ts";
 import { heldInGroup, printWithHeld } from "../open-transactions.ts";
 import { subcommandsOf } from "../operator.ts";
@@ -52,6 +54,12 @@ interface GroupOptions extends ClientOptions, PartitionsChoice {
   readonly redriven?: boolean;
 }
 
+interface CreateOptions extends ClientOptions {
+  readonly topic: string;
+  readonly from: Position;
+  readonly order?: ConsumerOrder;
+}
+
 interface LetterOptions extends ClientOptions {
   readonly topic?: string;
   readonly offset?: readonly GroupRange[];
@@ -68,6 +76,25 @@ export function define(command: Command, run: Run): void {
   const addNamed: typeof addCommand = (...definition) =>
     addCommand(...definition).argument("<group>", "name of the group");
 
+  const addCreating = subcommandsOf<CreateOptions>(command, run);
+  addCreating("create", "create a proglog consumer group before its first worker starts", create)
+    .argument("<group>", "name of the group")
+    .addOption(topicOption("topic that the group consumes").makeOptionMandatory())
+    .addOption(
+      new Option("--from <position>", `first record to process: ${POSITIONS}`)
+        .argParser(position)
+        .default("start"),
+    )
+    .addOption(
+      new Option(
+        "--order <order>",
+        "ordering mode, which the workers must use too (default: key)",
+      ).choices(CONSUMER_ORDERS),
+    )
+    .addHelpText(
+      "after",
+      "\nFrom then on, a topic with --keep-unfinished keeps records for the group. An existing group is not changed.\nFor proglog consume --group and for await loops, use --order partition.\nWith an ACL, the command needs the consume permission on the topic.",
+    );
   addCommand("list", "list proglog and Kafka consumer groups, with their lag", list).argument(
     "[prefix]",
     "list only groups with this name prefix",
@@ -216,6 +243,19 @@ async function whileSearching<T>({ terminal }: OperatorContext, ask: () => Promi
       last = reached;
     }
   }
+}
+
+async function create(
+  context: OperatorContext,
+  options: CreateOptions,
+  group: string,
+): Promise<void> {
+  const { topic, order } = options;
+  const { signal } = context;
+  await using client = connectTo(context, options);
+  const from = await startOf(client.topic(topic, { partition: ALL_PARTITIONS }), options, signal);
+  await whileSearching(context, () => client.createGroup(group, { topic, from, order, signal }));
+  context.print({ group, topic }, `${group} is ready to consume ${topic}`);
 }
 
 async function reset(

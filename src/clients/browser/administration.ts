@@ -1,7 +1,8 @@
 /** The HTTP transport for `Admin`, and `describeTopic`. */
-import { checkTopicName, type TopicInfo } from "#base";
+import { checkTopicName, reading, type TopicInfo } from "#base";
 import { type AdminPorts, JobCalls } from "#clients/core";
 import { fromJson, httpRequestOf, METHODS, responseFromJson } from "#api/methods";
+import { work } from "./consumer.ts";
 import { bodyOf, type Endpoint } from "./endpoint.ts";
 
 const jobCalls = new WeakMap<Endpoint, JobCalls>();
@@ -28,6 +29,8 @@ export function adminPorts(endpoint: Endpoint): AdminPorts {
       return responseFromJson(name, json);
     },
     describeTopic: (name, signal) => describeTopic(endpoint, name, signal),
+    work: (request, signal) =>
+      reading(() => endpoint.retrying(() => work(endpoint, request, signal), { signal })),
     async listTopics(prefix, after, signal) {
       const path = `/v1/topics?${new URLSearchParams({ prefix, after }).toString()}`;
       return fromJson("ListTopicsResponse", await endpoint.get(path, signal, bodyOf));

@@ -58,10 +58,10 @@ export function openConsumer(
   return new GroupConsumer(ports, topic, group, options);
 }
 
-async function work(
+export async function work(
   endpoint: Endpoint,
   request: WorkRequest,
-  signal: AbortSignal,
+  signal: AbortSignal | undefined,
 ): Promise<WorkResponse> {
   const { topic, group, topicEpoch } = request;
   const epoch = topicEpoch === undefined ? "" : `&topic_epoch=${topicEpoch}`;

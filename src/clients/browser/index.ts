@@ -90,6 +90,7 @@ export type {
   ConsumerCloseOptions,
   ConsumerErrorListener,
   ConsumerOptions,
+  CreateGroupOptions,
   CreateTopicOptions,
   DecodingTableOptions,
   Delivery,

@@ -104,6 +104,7 @@ export type {
   ConsumerCloseOptions,
   ConsumerErrorListener,
   ConsumerOptions,
+  CreateGroupOptions,
   CreateTopicOptions,
   DecodingTableOptions,
   Delivery,

@@ -34,14 +34,18 @@ import {
   type TopicTotalsPage,
   type TruncatedTopic,
   type Warnings,
+  type WorkRequest,
+  type WorkResponse,
 } from "#base";
 import type { ControlMethodName, ControlRequest, ControlResponse } from "#api/methods";
+import { checkConsumer } from "../worker/options.ts";
 import {
   type ChangeGroupOptions,
   type ChangeTopicOptions,
   checkGroupChange,
   checkName,
   checkOptions,
+  type CreateGroupOptions,
   type CreateTopicOptions,
   type DeleteTopicOptions,
   type GroupTopicOptions,
@@ -74,6 +78,8 @@ export interface AdminPorts {
     signal: AbortSignal | undefined,
   ): Promise<{ readonly topics: readonly TopicInfo[]; readonly more: boolean }>;
   describeTopic(name: string, signal: AbortSignal | undefined): Promise<TopicInfo>;
+  /** Sends a `Work` call that is safe to repeat, and retries it like a read. */
+  work(request: WorkRequest, signal: AbortSignal | undefined): Promise<WorkResponse>;
   readonly warnings: Warnings;
 }
 
@@ -319,6 +325,44 @@ export class Admin {
     this.#ports.warnings.ofOptions("groupPage()", options, PAGE_OPTIONS);
     const { signal, ...query } = options;
     return checkedPage(query, await this.#ports.call("ListGroups", query, signal));
+  }
+
+  /**
+   * Creates a worker group before its first worker starts, so that a topic with `keepUnfinished` keeps records for it.
+   * An existing group stays unchanged, with a warning if its `order` differs. Requires the `consume` permission.
+   *
+   * @throws `UNKNOWN_LOG` if the topic does not exist.
+   * @throws `GROUP_IN_USE` if a Kafka group has this name.
+   * @example
+   * ```ts
+   * await client.createGroup("billing", { topic: "orders" });
+   * ```
+   */
+  async createGroup(name: string, options: CreateGroupOptions): Promise<void> {
+    checkOptions("createGroup()", options, { ...GROUP_OPTIONS, from: true, order: true });
+    const { topic, from, order, signal } = options;
+    checkName(topic);
+    checkConsumer(name, { from, order });
+    // A call without results or leases creates a missing group, and adds no member to it.
+    const request = {
+      topic,
+      group: name,
+      worker: "",
+      requestId: "",
+      results: [],
+      maxLeases: 0,
+      runRecords: 1,
+      waitMs: 0,
+    };
+    try {
+      await this.#ports.work({ ...request, settings: { from, order } }, signal);
+    } catch (caught) {
+      const { code, message } = ProglogError.from(caught);
+      if (order === undefined || code !== "INVALID_ARGUMENT") throw caught;
+      // If the call succeeds without `order`, the group exists with another ordering mode.
+      await this.#ports.work({ ...request, settings: { from } }, signal);
+      this.#ports.warnings.once(message);
+    }
   }
 
   /**

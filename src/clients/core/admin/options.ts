@@ -5,6 +5,7 @@ import {
   checkTopicName,
   COMPACTION_ENABLED,
   type ConsumerOrder,
+  type ConsumerStart,
   describeType,
   describeValue,
   type GroupPosition,
@@ -102,6 +103,20 @@ export interface CreateTopicOptions extends ChangeTopicOptions {
 export interface GroupTopicOptions extends SignalOptions {
   /** Optional if the group consumes only one topic. */
   readonly topic?: string | undefined;
+}
+
+export interface CreateGroupOptions extends SignalOptions {
+  readonly topic: string;
+  /**
+   * Where the group starts. A list has one offset per partition.
+   * @defaultValue `"start"`
+   */
+  readonly from?: ConsumerStart | undefined;
+  /**
+   * The ordering mode, which the workers must use too. A `for await` loop uses `"partition"` by default.
+   * @defaultValue `"key"`
+   */
+  readonly order?: ConsumerOrder | undefined;
 }
 
 export interface ResetGroupOptions extends GroupTopicOptions {

@@ -1,7 +1,9 @@
 /** Sends `Admin` requests over gRPC, and implements the calls that list and describe topics. */
 import {
   CONTROL_METHODS,
+  decodeWorkResponse,
   defaultRetentionOf,
+  encodeWorkRequest,
   type ListTopicsRequest,
   type TopicPage,
 } from "#api/codecs";
@@ -43,6 +45,8 @@ export function adminPorts(calls: Calls): AdminPorts {
     warnings,
     call: (name, request, signal) => reading(() => call(calls, name, request, signal)),
     describeTopic: (name, signal) => describeTopic(calls, name, { signal }),
+    work: (request, signal) =>
+      reading(() => calls.read("Work", encodeWorkRequest(request), decodeWorkResponse, { signal })),
     listTopics: (prefix, after, signal) => topicPage(calls, { prefix, after, limit: 0 }, signal),
   };
 }
