@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import kafkajs from "kafkajs";
-import { keepsUnfinished, ProglogError, Warnings } from "../../src/base/index.ts";
+import { backlogLimitOf, keepsUnfinished, ProglogError, Warnings } from "../../src/base/index.ts";
 import { connect as connectPage } from "../../src/clients/browser/index.ts";
 import { Admin } from "../../src/clients/core/index.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
@@ -70,6 +70,37 @@ for (const kind of ["node", "browser"]) {
     await assert.rejects(client.describeGroup("h"), { code: "UNKNOWN_GROUP" });
   });
 }
+
+test("both clients, the command line and HTTP set and remove the backlog limit", async () => {
+  await using server = await startTestServer();
+  const client = server.client();
+  const page = connectPage(server.httpUrl);
+  const cli = (line: string) => succeeds([...line.split(" "), "--address", server.address]);
+  const post = (limit: unknown) =>
+    fetch(`${server.httpUrl}/v1/topics/change?topic=jobs`, {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({ backlog_bytes_max: limit }),
+    });
+  for (const [expected, change] of [
+    [1_000, () => client.createTopic("jobs", { backlogBytesMax: 1_000 })],
+    [-1, () => page.changeTopic("jobs", { backlogBytesMax: "unlimited" })],
+    [2_000, () => post(2_000)],
+    [-1, () => post("unlimited")],
+    [3_072, () => cli("topic set jobs --set backlog.bytes.max=3KiB")],
+    [-1, () => cli("topic set jobs --backlog-bytes-max unlimited")],
+    [4_096, () => cli("topic set jobs --backlog-bytes-max 4KiB")],
+  ] as const) {
+    await change();
+    assert.equal(backlogLimitOf((await client.describeTopic("jobs")).settings), expected);
+  }
+  assert.match(JSON.stringify(await cli("topic describe jobs")), /backlog limit: 4,?096 bytes/);
+  assert.equal((await post("1GB")).status, 400);
+  await assert.rejects(cli("topic set jobs --backlog-bytes-max 0"), /above 0/);
+  await assert.rejects(client.changeTopic("jobs", { backlogBytesMax: 1.5 }), /must be/);
+  const twice = { backlogBytesMax: 1, settings: { "backlog.bytes.max": "2" } };
+  await assert.rejects(client.changeTopic("jobs", twice), /given twice/);
+});
 
 test("ifMissing succeeds if the topic cannot be described", async () => {
   const warnings: string[] = [];

@@ -1,6 +1,7 @@
 import { InvalidArgumentError } from "commander";
 import type { Command } from "commander";
 import {
+  BACKLOG_BYTES_MAX,
   COMPACTION_ENABLED,
   compactionOf,
   DEFAULT_PARTITIONS,
@@ -8,6 +9,7 @@ import {
   hasCompactPolicy,
   invalid,
   isInternalName,
+  isUnlimited,
   retentionOf,
   SCHEMAS_TOPIC,
   sourceIdOfDelayed,
@@ -40,13 +42,20 @@ interface TopicOptions extends PendingOptions, RetentionOptions {
   readonly partitions?: number;
   readonly compact?: boolean;
   readonly keepUnfinished?: boolean;
+  /** -1 for no limit. */
+  readonly backlogBytesMax?: number;
   readonly force?: boolean;
 }
 
-const SIZE_SETTINGS: readonly string[] = ["retention.bytes", "max.message.bytes", "segment.bytes"];
+const SIZE_SETTINGS: readonly string[] = [
+  "retention.bytes",
+  "max.message.bytes",
+  "segment.bytes",
+  BACKLOG_BYTES_MAX,
+];
 
 const NOTHING_TO_SET =
-  "there is nothing to change: specify --partitions, --retention, --retention-bytes, --keep-unfinished, --compact or --set";
+  "there is nothing to change: specify --partitions, --retention, --retention-bytes, --keep-unfinished, --backlog-bytes-max, --compact or --set";
 
 export function define(command: Command, run: Run): void {
   command.addHelpText(
@@ -207,12 +216,24 @@ function addSettings(command: Command, partitions: string): void {
       "--keep-unfinished",
       "let retention remove a record only after every group has finished it; undo it with --set retention.unfinished=delete",
     )
+    .option(
+      "--backlog-bytes-max <size>",
+      "reject appends while the slowest group has more unfinished bytes than this, like 1GB, or unlimited",
+      backlogLimit,
+    )
     .option("--compact", "enable log compaction: keep only the latest record for each key")
     .option(
       "--set <name=value>",
       "a Kafka topic config; can be repeated; an empty value removes it",
       pair,
     );
+}
+
+/** Rejects 0, which means no limit in the retention flags, but the strictest limit in the topic setting. */
+function backlogLimit(text: string): number {
+  const bytes = isUnlimited(text) ? -1 : byteSize(text);
+  if (bytes === 0) throw new InvalidArgumentError("Expected a size above 0, or unlimited.");
+  return bytes;
 }
 
 function pair(text: string, before: TopicSettings = {}): TopicSettings {
@@ -260,12 +281,14 @@ function givenSettings({
   retention,
   retentionBytes,
   keepUnfinished,
+  backlogBytesMax,
   set,
 }: TopicOptions): TopicSettings {
   return {
     ...(retention !== undefined && { "retention.ms": limitOf(retention) }),
     ...(retentionBytes !== undefined && { "retention.bytes": limitOf(retentionBytes) }),
     ...(keepUnfinished === true && unfinishedSetting(true)),
+    ...(backlogBytesMax !== undefined && { [BACKLOG_BYTES_MAX]: String(backlogBytesMax) }),
     ...set,
   };
 }

@@ -1,5 +1,6 @@
 /** Topics as `topic list` and `topic describe` print them. */
 import {
+  backlogLimitOf,
   compactionOf,
   deferredUntilOf,
   keepsUnfinished,
@@ -80,8 +81,10 @@ export function described(topic: TopicInfo): string {
     compaction === undefined ? [] : [compactionRow(partition, compaction)],
   );
   const pairs = Object.entries(storedSettings(topic)).sort(([a], [b]) => (a < b ? -1 : 1));
+  const limitBytes = backlogLimitOf(topic.settings);
+  const backlog = limitBytes < 0 ? "" : `; backlog limit: ${counted(limitBytes, "byte")}`;
   const paragraphs = [
-    `${name}: ${counted(partitions.length, "partition")}, ${size}; retention: ${retentionInWords(topic)}`,
+    `${name}: ${counted(partitions.length, "partition")}, ${size}; retention: ${retentionInWords(topic)}${backlog}`,
     table([PARTITION_HEADINGS, ...rows]),
     compactionProblem(topic),
     rounds.length === 0 ? undefined : table([COMPACTION_HEADINGS, ...rounds]),

@@ -89,6 +89,7 @@ export function CreateTopicDialog({ onClose }: Closable): VNode {
       />
       <Retention form={form} onChange={setForm} placeholder="Server default" />
       <Unfinished form={form} onChange={setForm} isNew />
+      <Backlog form={form} onChange={setForm} />
       <Others form={form} onChange={setForm} />
     </FormDialog>
   );
@@ -129,6 +130,7 @@ export function ChangeTopicDialog({
       )}
       <Retention form={form} onChange={setForm} placeholder="Unlimited" />
       {name !== DEFAULT_TOPIC && <Unfinished form={form} onChange={setForm} />}
+      {name !== DEFAULT_TOPIC && <Backlog form={form} onChange={setForm} />}
       {name !== DEFAULT_TOPIC && <Others form={form} onChange={setForm} />}
       {setsLimit && (
         <Notice tone="warning">Records beyond a new limit are deleted within seconds.</Notice>
@@ -295,8 +297,23 @@ function Retention({
   );
 }
 
+function Backlog({ form, onChange }: FormProps): VNode {
+  return (
+    <Limit
+      label="Backlog limit"
+      hint="Appends are rejected while the slowest group has more unfinished data."
+      unitLabel="Backlog unit"
+      units={BYTE_UNITS}
+      placeholder="Unlimited"
+      amount={form.backlog}
+      onChange={(backlog) => onChange({ ...form, backlog })}
+    />
+  );
+}
+
 interface LimitProps {
   readonly label: string;
+  readonly hint?: string;
   readonly unitLabel: string;
   readonly placeholder: string;
   readonly units: Units;
@@ -304,9 +321,17 @@ interface LimitProps {
   readonly onChange: (amount: Amount) => void;
 }
 
-function Limit({ label, unitLabel, placeholder, units, amount, onChange }: LimitProps): VNode {
+function Limit({
+  label,
+  hint,
+  unitLabel,
+  placeholder,
+  units,
+  amount,
+  onChange,
+}: LimitProps): VNode {
   return (
-    <Field label={label}>
+    <Field label={label} hint={hint}>
       {(control) => (
         <div class="row">
           <input

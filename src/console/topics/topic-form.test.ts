@@ -35,6 +35,13 @@ test("the form of a new topic can override the server's default for unfinished r
   assert.deepEqual(changedSettings(fresh, form), { "retention.unfinished": "delete" });
 });
 
+test("the form of a topic sets and removes the backlog limit", () => {
+  const limited = formOf(1, { "backlog.bytes.max": "2048" });
+  assert.deepEqual([limited.backlog, limited.others], [{ number: "2", unit: "KiB" }, ""]);
+  assert.deepEqual(changedSettings(formOf(1, {}), limited), { "backlog.bytes.max": "2048" });
+  assert.deepEqual(changedSettings(limited, formOf(1, {})), { "backlog.bytes.max": "" });
+});
+
 test("the form of a topic refuses lines that it would have to guess", () => {
   assert.throws(() => changedSettings(form, { ...form, others: "compact" }), /name=value/);
   assert.throws(() => changedSettings(form, { ...form, others: "retention.ms=1" }), /twice/);

@@ -1,5 +1,6 @@
 /** The fields of the form that creates or changes a topic, and their conversion to a request. */
 import {
+  BACKLOG_BYTES_MAX,
   invalid,
   isUnlimited,
   keepsUnfinished,
@@ -22,6 +23,7 @@ export interface TopicForm {
   readonly partitions: string;
   readonly age: Amount;
   readonly size: Amount;
+  readonly backlog: Amount;
   /** Undefined gives a new topic the server's default. */
   readonly keepsUnfinished: boolean | undefined;
   /** The other settings, as lines `name=value`. */
@@ -46,13 +48,17 @@ function amountOf(setting: string | undefined, units: Units, usualUnit: string):
 export function formOf(partitions: number, settings: TopicSettings): TopicForm {
   // Multi-line settings are left out of the form, so saving the form does not change them.
   const lines = Object.entries(settings)
-    .filter(([name]) => ![AGE, SIZE, RETENTION_UNFINISHED].includes(name) && !name.includes("="))
+    .filter(
+      ([name]) =>
+        ![AGE, SIZE, BACKLOG_BYTES_MAX, RETENTION_UNFINISHED].includes(name) && !name.includes("="),
+    )
     .map(([name, value]) => `${name}=${value}`)
     .filter((line) => !/[\r\n]/.test(line));
   return {
     partitions: String(partitions),
     age: amountOf(settings[AGE], TIME_UNITS, "d"),
     size: amountOf(settings[SIZE], BYTE_UNITS, "GiB"),
+    backlog: amountOf(settings[BACKLOG_BYTES_MAX], BYTE_UNITS, "GiB"),
     keepsUnfinished: keepsUnfinished(settings),
     others: lines.join("\n"),
   };
@@ -63,7 +69,7 @@ export function isLimit(number: string): boolean {
 }
 
 function settingsOf(form: TopicForm): Map<string, string> {
-  const { age, size, others } = form;
+  const { age, size, backlog, others } = form;
   const settings = new Map<string, string>();
   const limit = (name: string, { number, unit }: Amount, units: Units): void => {
     if (!isLimit(number)) return;
@@ -76,6 +82,7 @@ function settingsOf(form: TopicForm): Map<string, string> {
   };
   limit(AGE, age, TIME_UNITS);
   limit(SIZE, size, BYTE_UNITS);
+  limit(BACKLOG_BYTES_MAX, backlog, BYTE_UNITS);
   if (form.keepsUnfinished !== undefined) {
     settings.set(RETENTION_UNFINISHED, form.keepsUnfinished ? "keep" : "delete");
   }

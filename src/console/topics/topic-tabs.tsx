@@ -157,7 +157,7 @@ function settingsOf(topic: TopicInfo): Setting[] {
 function meaningOf({ name, value }: Setting): string | undefined {
   const format = name.endsWith(".ms")
     ? formatPeriod
-    : name.endsWith(".bytes")
+    : /\.bytes(\.max)?$/.test(name)
       ? formatBytes
       : undefined;
   if (format === undefined || !/^-?\d+$/.test(value)) return undefined;

@@ -13,6 +13,7 @@ import {
 } from "#api/codecs";
 import type { JsonObject, ListTopicsRequest } from "#api/codecs";
 import {
+  BACKLOG_BYTES_MAX,
   checkPartitionCount,
   DEFAULT_TOPIC,
   invalid,
@@ -40,7 +41,12 @@ interface TopicSettingsRequest {
   readonly settings: TopicSettings;
 }
 
-const CHANGE_FIELDS: readonly string[] = ["partitions", "retention", "settings"];
+const CHANGE_FIELDS: readonly string[] = [
+  "partitions",
+  "retention",
+  "backlog_bytes_max",
+  "settings",
+];
 const CREATION_FIELDS: readonly string[] = [...CHANGE_FIELDS, "if_missing"];
 const RETENTION_FIELDS: ReadonlySet<string> = new Set(["ms", "bytes", "keep_unfinished"]);
 
@@ -63,7 +69,7 @@ export async function getTopic({ topics }: GatewayContext, exchange: HttpExchang
   exchange.respond(200, JSON_TYPE, `${toJson("Topic", topic)}\n`);
 }
 
-/** `POST /v1/topics?topic=` with `{"partitions", "retention", "settings", "if_missing"}`. */
+/** `POST /v1/topics?topic=` with the `CREATION_FIELDS`. */
 export async function createTopic(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const name = topicNameIn(exchange);
   const body = await readFields(context, exchange, CREATION_FIELDS);
@@ -92,7 +98,7 @@ async function differenceOf(
   return topic instanceof ProglogError || !isAllowed ? undefined : topicDifference(request, topic);
 }
 
-/** `POST /v1/topics/change?topic=` with `{"partitions", "retention", "settings"}`. */
+/** `POST /v1/topics/change?topic=` with the `CHANGE_FIELDS`. */
 export async function changeTopic(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const name = topicNameIn(exchange);
   const body = await readFields(context, exchange, CHANGE_FIELDS);
@@ -121,7 +127,7 @@ function readRequest(name: string, body: JsonObject): TopicSettingsRequest {
 
 /**
  * Merges the body's `settings` and `retention` objects. The fields of `retention` (`ms`, `bytes`, `keep_unfinished`)
- * are shorthand for the corresponding topic settings. The leader validates the values later.
+ * and `backlog_bytes_max` are shorthand for the corresponding topic settings. The leader validates the values later.
  */
 function readSettings(body: JsonObject): TopicSettings {
   const given = asObject(fieldOf(body, "settings") ?? {}, '"settings"');
@@ -140,11 +146,20 @@ function readSettings(body: JsonObject): TopicSettings {
     if (isFlag) settings.push([name, flagOf(limit, unit) ? "keep" : "delete"]);
     else settings.push([name, limitAsSetting(limit, name)]);
   }
+  const backlogLimit = fieldOf(body, "backlog_bytes_max");
+  if (backlogLimit !== undefined) {
+    if (Object.hasOwn(given, BACKLOG_BYTES_MAX)) {
+      throw invalid(
+        `${BACKLOG_BYTES_MAX} is set in both "backlog_bytes_max" and "settings": remove one`,
+      );
+    }
+    settings.push([BACKLOG_BYTES_MAX, limitAsSetting(backlogLimit, "backlog_bytes_max")]);
+  }
   return withNumericRetention(Object.fromEntries(settings));
 }
 
 function limitAsSetting(limit: unknown, name: string): string {
-  if (limit === -1 || isUnlimited(limit)) return "unlimited";
+  if (limit === -1 || isUnlimited(limit)) return "-1";
   try {
     return String(asWholeNumber(limit, name));
   } catch (caught) {

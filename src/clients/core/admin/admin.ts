@@ -97,6 +97,7 @@ const PAGE_OPTIONS = {
 const TOPIC_CHANGE_OPTIONS = {
   partitions: true,
   retention: true,
+  backlogBytesMax: true,
   settings: true,
   ...CALL_OPTIONS,
 } as const;

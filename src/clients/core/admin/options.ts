@@ -1,5 +1,6 @@
 /** The options of `Admin`, and their validation: JavaScript programs can pass values of any type. */
 import {
+  BACKLOG_BYTES_MAX,
   type ChangeGroupRequest,
   checkPartitionCount,
   checkTopicName,
@@ -80,6 +81,12 @@ export interface ChangeTopicOptions extends SignalOptions {
   /** The number of partitions, from 1 to 1,024. It cannot decrease. */
   readonly partitions?: number | undefined;
   readonly retention?: TopicRetention | undefined;
+  /**
+   * While the slowest group has more unfinished bytes than this, appends to the topic are rejected. `"unlimited"` removes
+   * the limit.
+   * @defaultValue no limit
+   */
+  readonly backlogBytesMax?: RetentionLimit | undefined;
   /** Kafka topic configs, such as `max.message.bytes`. In `changeTopic`, an empty value removes a setting. */
   readonly settings?: TopicSettings | undefined;
 }
@@ -228,7 +235,7 @@ function withCompaction(settings: TopicSettings, compact: unknown): TopicSetting
   };
 }
 
-/** Merges `settings` with the `retention` option, which is shorthand for three settings. */
+/** Merges `settings` with the options `retention` and `backlogBytesMax`, which are shorthand for settings. */
 function settingsOf(options: ChangeTopicOptions): TopicSettings {
   const retention = options.retention ?? {};
   checkOptions('"retention"', retention, RETENTION_OPTIONS);
@@ -242,19 +249,22 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
       `the topic setting ${name} must be a string such as "1000", not ${describeType(value)}`,
     );
   }
-  for (const unit of ["ms", "bytes"] as const) {
-    const limit = digitsAsNumber(retention[unit]);
+  for (const [name, option, given] of [
+    ["retention.ms", "retention", retention.ms],
+    ["retention.bytes", "retention", retention.bytes],
+    [BACKLOG_BYTES_MAX, "backlogBytesMax", options.backlogBytesMax],
+  ] as const) {
+    const limit = digitsAsNumber(given);
     if (limit === undefined) continue;
-    const name = `retention.${unit}`;
     if (name in all) {
-      throw rejected(`${name} is given twice, in "retention" and in "settings": remove one`);
+      throw rejected(`${name} is given twice, in "${option}" and in "settings": remove one`);
     }
     if (!isUnlimited(limit) && !(Number.isSafeInteger(limit) && Number(limit) >= -1)) {
       throw rejected(
         `${name} must be a non-negative integer or "unlimited", not ${describeValue(limit)}`,
       );
     }
-    all[name] = isUnlimited(limit) ? "unlimited" : String(limit);
+    all[name] = isUnlimited(limit) ? "-1" : String(limit);
   }
   const { keepUnfinished } = retention;
   if (keepUnfinished === undefined) return withNumericRetention(all);

@@ -34,6 +34,11 @@ const changeFields = {
     },
     additionalProperties: false,
   },
+  backlog_bytes_max: {
+    ...retentionLimit,
+    description:
+      "The setting `backlog.bytes.max`: appends are rejected while the slowest group has more unfinished bytes. `unlimited` or -1: no limit.",
+  },
   settings: {
     description:
       "Topic settings, by their Kafka names. In a change, an empty value removes the setting.",
