@@ -128,6 +128,7 @@ const CLUSTER_EXCEPTIONS: Exceptions = {
   "JobReport.attempts": { absent: "omitted" },
   "JobReport.error": { absent: "omitted" },
   "JobReport.next_attempt_at_ms": { absent: "omitted" },
+  "JobReport.receipt": { absent: "omitted" },
   "ListGroupsRequest.after_value": { absent: "omitted" },
   "ListGroupsRequest.contains": { absent: "omitted" },
   "ListGroupsRequest.descending": { absent: "omitted" },

@@ -32,8 +32,10 @@ export async function recoverDataLog(dataDir: string, observer?: Observer): Prom
     const text = `the server that uses ${dataDir} has not joined a cluster yet: start it with --bootstrap instead`;
     throw new ProglogError("CONFIGURATION", text);
   }
+  const formerIds = [directory.meta.clusterId];
   const clusterId = await directory.leaveCluster();
-  const { before } = await recoverAlone(log, { name, replicaId }, systemClock.now());
+  const fork = { clusterId, formerIds };
+  const { before } = await recoverAlone(log, { name, replicaId }, systemClock.now(), fork);
   await removeDivergenceMarker(directory);
   const damagedRecords = log.repairs.damage.reduce(
     (sum, range) => sum + range.toOffset - range.fromOffset,

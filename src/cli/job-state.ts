@@ -9,6 +9,7 @@ interface JobOptions extends ClientOptions {
   readonly topic?: string;
   readonly partition?: number;
   readonly offset: number;
+  readonly receipt?: string;
   readonly wait?: boolean;
 }
 
@@ -26,6 +27,7 @@ export function addJobCommand(command: Command, run: Run): void {
       wholeNumber(0, UINT32_MAX),
     )
     .requiredOption("--offset <offset>", "offset of the record", wholeNumber(0))
+    .option("--receipt <receipt>", "receipt that the append returned; detects a reused offset")
     .option(
       "--wait",
       "wait up to --timeout for the job's state to become finished, dead or unknown",
@@ -41,17 +43,14 @@ async function showJob(
   options: JobOptions,
   group: string,
 ): Promise<void> {
-  const { topic: name = DEFAULT_TOPIC, partition, offset, wait = false } = options;
+  const { topic: name = DEFAULT_TOPIC, partition, offset, receipt, wait = false } = options;
   await using client = connectTo(context, options);
   const topic = client.topic(name, { partition: ALL_PARTITIONS });
   const { signal } = context;
+  const position = { partition, offset, receipt };
   const status = wait
-    ? await topic.waitForJob(
-        group,
-        { partition, offset },
-        { signal, timeoutMs: 1_000 * options.timeout },
-      )
-    : await topic.jobState(group, { partition, offset }, { signal });
+    ? await topic.waitForJob(group, position, { signal, timeoutMs: 1_000 * options.timeout })
+    : await topic.jobState(group, position, { signal });
   const { state, attempts, error, nextAttemptAt } = status;
   const lines: string[] = [state];
   if (attempts !== undefined) lines.push(`attempts: ${attempts}`);

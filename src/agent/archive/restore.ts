@@ -168,7 +168,7 @@ export async function restoreDataDirectory(
         log: data.log,
         losses: found,
         source: packSourceOf(data, () => Promise.resolve()),
-        makeOnlyVoter: () => makeOnlyVoter(data),
+        makeOnlyVoter: () => makeOnlyVoter(data, plan),
         reserveSchemaIds: () => reserveLostIds({ ...access, plan, log: data.log }),
       });
       return { ...result(), losses };
@@ -183,7 +183,7 @@ export async function restoreDataDirectory(
       onStart: options.onStart,
       onProgress,
     });
-    await makeOnlyVoter(data);
+    await makeOnlyVoter(data, plan);
     const nowMs = systemClock.now();
     await appendLaterErasures({ ...access, plan, log: data.log, nowMs, observer });
     const lacksSchemas = await reserveLaterIds({ ...access, plan, log: data.log });
@@ -276,7 +276,7 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
         observer.log("info", "archive.restoring", { index: plan.index, ...sizes });
       },
     });
-    await makeOnlyVoter(data);
+    await makeOnlyVoter(data, plan);
   }).finally(release);
 }
 
@@ -425,8 +425,11 @@ export async function create<T>(
   return result;
 }
 
-async function makeOnlyVoter({ log, directory }: DataLog): Promise<void> {
-  const { name, replicaId } = directory.meta;
-  await recoverAlone(log, { name, replicaId }, systemClock.now());
+async function makeOnlyVoter({ log, directory }: DataLog, { view }: RestorePlan): Promise<void> {
+  const { name, replicaId, clusterId } = directory.meta;
+  const { owner, firstOwner = NO_OWNER } = view.head;
+  // A log with a lineage already names the cluster that wrote its last entries.
+  const formerIds = log.control.lineage === undefined ? [firstOwner, owner] : [owner];
+  await recoverAlone(log, { name, replicaId }, systemClock.now(), { clusterId, formerIds });
   await abortOpenTransactions(log, systemClock.now());
 }

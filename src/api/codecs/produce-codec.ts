@@ -185,24 +185,27 @@ export function encodeProduceResponse(response: AppendResponse): Buffer {
 }
 
 export function produceResponseSize(response: AppendResponse): number {
-  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = response;
+  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0, receipt } = response;
   return (
     varintFieldSize(1, baseOffset) +
     varintFieldSize(10, term) +
     varintFieldSize(11, timestampMs) +
     varintFieldSize(12, Number(duplicate)) +
     varintFieldSize(13, Number(response.replacedTimestamps === true)) +
+    (receipt === undefined ? 0 : lengthDelimitedSize(14, receipt.length)) +
     varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch)
   );
 }
 
 export function writeProduceResponse(writer: ProtoWriter, response: AppendResponse): void {
-  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = response;
+  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0, receipt } = response;
   writer.varintField(1, baseOffset);
   writer.varintField(10, term);
   writer.varintField(11, timestampMs);
   writer.varintField(12, Number(duplicate));
   writer.varintField(13, Number(response.replacedTimestamps === true));
+  // A receipt is ASCII, so its length is its size.
+  if (receipt !== undefined) writer.textField(14, receipt, receipt.length);
   writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
 }
 
@@ -216,6 +219,7 @@ export function readProduceResponse(reader: ProtoReader): AppendResponse {
   let timestampMs = 0;
   let duplicate = false;
   let replacedTimestamps = false;
+  let receipt: string | undefined;
   let topicEpoch: number | undefined;
   while (reader.next()) {
     if (reader.field === 1) baseOffset = reader.safeUint64("offset");
@@ -223,21 +227,15 @@ export function readProduceResponse(reader: ProtoReader): AppendResponse {
     else if (reader.field === 11) timestampMs = reader.safeInt64("timestamp_ms");
     else if (reader.field === 12) duplicate = reader.bool();
     else if (reader.field === 13) replacedTimestamps = reader.bool();
+    else if (reader.field === 14) receipt = reader.text();
     else if (reader.field === TOPIC_EPOCH_FIELD) topicEpoch = reader.safeUint64("topic_epoch");
     else reader.skip();
   }
-  if (replacedTimestamps) {
-    return {
-      baseOffset,
-      recordCount: 1,
-      term,
-      timestampMs,
-      duplicate,
-      topicEpoch,
-      replacedTimestamps,
-    };
-  }
-  return topicEpoch === undefined
-    ? { baseOffset, recordCount: 1, term, timestampMs, duplicate }
-    : { baseOffset, recordCount: 1, term, timestampMs, duplicate, topicEpoch };
+  const response: MutableResponse = { baseOffset, recordCount: 1, term, timestampMs, duplicate };
+  if (receipt !== undefined) response.receipt = receipt;
+  if (topicEpoch !== undefined) response.topicEpoch = topicEpoch;
+  if (replacedTimestamps) response.replacedTimestamps = true;
+  return response;
 }
+
+type MutableResponse = { -readonly [K in keyof AppendResponse]: AppendResponse[K] };

@@ -983,6 +983,8 @@ export interface GetJobStateRequest {
   readonly partition?: number | undefined;
   /** Required. The record's offset. */
   readonly offset: number;
+  /** The receipt that the append returned. With it, a record that was lost in a restore or with its topic is `unknown`, even if another record now has its offset. */
+  readonly receipt?: string | undefined;
 }
 
 /** The state of a record in a worker group. */
@@ -999,6 +1001,8 @@ export interface JobReport {
   readonly error?: string;
   /** For a retrying or postponed record: when its next attempt is due, in milliseconds since 1970. */
   readonly nextAttemptAtMs?: number;
+  /** The receipt in the request, if any. */
+  readonly receipt?: string;
 }
 
 /** Where a record was appended. */
@@ -1007,6 +1011,8 @@ export interface JobPosition {
   readonly partition?: number | undefined;
   /** Required. The record's offset. */
   readonly offset: number;
+  /** The receipt that the append returned. With it, a record that was lost in a restore or with its topic is `unknown`, even if another record now has its offset. */
+  readonly receipt?: string | undefined;
 }
 
 export interface WaitForJobsRequest {

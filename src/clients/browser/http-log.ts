@@ -72,6 +72,7 @@ import {
   type Json,
   parseJson,
   type ReadRecord,
+  receiptIn,
   recordFromJson,
   recordToJson,
   unreadable,
@@ -107,6 +108,11 @@ interface Selection extends TopicOptions {
 
 export interface ProduceAnswer {
   readonly offset: number;
+  /**
+   * Lets `jobState` and `waitForJob` distinguish this record from others that get its offset after a restore, or in a
+   * recreated topic. Store it with the offset. Servers up to 0.7.0 return none.
+   */
+  readonly receipt?: string;
 }
 
 export type ServerListing = Omit<ServerInfo, "fsyncRelaxed">;
@@ -264,7 +270,10 @@ export class HttpLog extends Admin {
     const { expectedOffset, signal } = options;
     const condition = expectedOffset === undefined ? {} : { expected_offset: expectedOffset };
     const body = JSON.stringify({ ...recordToJson(record, this.#endpoint.warnings), ...condition });
-    const appended = this.#append(body, signal).then(([offset]) => ({ offset: offset as number }));
+    const appended = this.#append(body, signal).then(({ offsets, ...rest }) => ({
+      offset: offsets[0] as number,
+      ...rest,
+    }));
     return withScheduleFields(options, appended);
   }
 
@@ -322,7 +331,7 @@ export class HttpLog extends Admin {
     this.#endpoint.warnings.ofAppendOptions("produceAll()", options, { signal: true });
     checkArray("the records", records, "topic(name).produceAll([{ value }])");
     const json = records.map((record) => recordToJson(record, this.#endpoint.warnings));
-    return this.#append(JSON.stringify({ records: json }), options.signal);
+    return (await this.#append(JSON.stringify({ records: json }), options.signal)).offsets;
   }
 
   /**
@@ -540,13 +549,17 @@ export class HttpLog extends Admin {
     return this.#freshness(options) + (options.decode === true ? "&decode=true" : "");
   }
 
-  async #append(body: string, signal: AbortSignal | undefined): Promise<readonly number[]> {
+  async #append(
+    body: string,
+    signal: AbortSignal | undefined,
+  ): Promise<{ readonly offsets: readonly number[]; readonly receipt?: string }> {
     const path = withQuery("/v1/records", this.#topic + (this.#create ? "&create=true" : ""));
-    const { offsets, topic_epoch: topicEpoch = 0 } = await this.#endpoint.post(path, body, signal);
+    const json = await this.#endpoint.post(path, body, signal);
+    const { offsets, topic_epoch: topicEpoch = 0 } = json;
     if (!Array.isArray(offsets)) throw unreadable();
     const end = { next: Number(offsets.at(-1)) + 1, topicEpoch: Number(topicEpoch) };
     this.#endpoint.acknowledged(this.#partition, end);
-    return offsets as readonly number[];
+    return { offsets: offsets as readonly number[], ...receiptIn(json) };
   }
 
   #pending(): PendingCalls {

@@ -120,3 +120,8 @@ function bytesFromJson(object: Json, name: string): Uint8Array | null {
   const text = object[name];
   return typeof text === "string" ? new TextEncoder().encode(text) : null;
 }
+
+/** The receipt in the response to an append, as a field of the result. */
+export function receiptIn({ receipt }: Json): { readonly receipt?: string } {
+  return typeof receipt === "string" ? { receipt } : {};
+}

@@ -50,6 +50,7 @@ import {
   type HttpRecordInput,
   type Json,
   type ReadRecord,
+  receiptIn,
   recordFromJson,
   recordToJson,
   unreadable,
@@ -67,6 +68,8 @@ interface Demands {
 export interface PartitionAnswer {
   readonly partition: number;
   readonly offset: number;
+  /** See {@link ProduceAnswer.receipt}. `produceAll` returns none. */
+  readonly receipt?: string;
 }
 
 export interface TopicRecordsOptions extends StreamOptions {
@@ -118,7 +121,7 @@ export class HttpWholeTopic {
       const target = { topic: this.#name, create: this.#create };
       return produceScheduled(this.#endpoint, target, record, options);
     }
-    const appended = this.produceAll([record], options).then(([first]) => first as PartitionAnswer);
+    const appended = this.#append([record], options).then(([first]) => first as PartitionAnswer);
     return withScheduleFields(options, appended);
   }
 
@@ -166,6 +169,14 @@ export class HttpWholeTopic {
     options: SignalOptions = {},
   ): Promise<readonly PartitionAnswer[]> {
     checkArray("the records", records, "topic(name).produceAll([{ value }])");
+    const appended = await this.#append(records, options);
+    return appended.map(({ partition, offset }) => ({ partition, offset }));
+  }
+
+  async #append(
+    records: readonly HttpRecordInput[],
+    options: SignalOptions,
+  ): Promise<readonly PartitionAnswer[]> {
     if ("expectedOffset" in options && options.expectedOffset !== undefined) {
       throw rejected(
         'expectedOffset applies to one partition: pass a partition number instead of "all"',
@@ -184,7 +195,7 @@ export class HttpWholeTopic {
       const partition = Number(partitions[index]);
       const end = { next: offset + 1, topicEpoch: Number(topicEpoch) };
       endpoint.acknowledged({ topic: this.#name, partition }, end);
-      return { partition, offset };
+      return { partition, offset, ...receiptIn(json) };
     });
   }
 

@@ -71,6 +71,11 @@ export interface ProduceAnswer {
   readonly timestampMs: number;
   /** Whether an earlier attempt had already appended the record. */
   readonly duplicate: boolean;
+  /**
+   * Lets `jobState` and `waitForJob` distinguish this record from others that get its offset after a restore, or in a
+   * recreated topic. Store it with the offset. Servers up to 0.7.0 return none.
+   */
+  readonly receipt?: string;
 }
 
 export interface TopicProduceAnswer extends ProduceAnswer {

@@ -18,6 +18,7 @@ import type {
   AppendOrigin,
   AppendOutcome,
   Clock,
+  EntryId,
   Observer,
   ProducerIdentity,
   Random,
@@ -266,6 +267,10 @@ export class ClusterLog {
 
   readBarrier(signal?: AbortSignal): Promise<void> {
     return this.#replica.readBarrier(signal);
+  }
+
+  hasEntry(id: EntryId): boolean {
+    return this.#replica.receipts.hasEntry(id);
   }
 
   servers(): ServersInfo {

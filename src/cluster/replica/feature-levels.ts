@@ -1,4 +1,4 @@
-import { PLACEMENT_LEVEL, TOPICS_LEVEL } from "#base";
+import { PLACEMENT_LEVEL, RECEIPTS_LEVEL, TOPICS_LEVEL } from "#base";
 import type { ConfigurationMember, Observer, ProglogError } from "#base";
 import type { Log } from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
@@ -93,20 +93,29 @@ export class FeatureLevels {
    * count.
    */
   get isPlacementChecked(): boolean {
-    const leader = this.#deps.leader();
-    return leader !== undefined && !this.#withoutPlacement.some(({ name }) => name === leader.name);
+    return this.#leaderSupports(PLACEMENT_LEVEL);
+  }
+
+  /** Whether the current leader is known to accept a forwarded append that asks for a receipt. */
+  get hasForwardedReceipts(): boolean {
+    return this.#leaderSupports(RECEIPTS_LEVEL);
   }
 
   /** Whether every server checks `partitionCount`, so that the check survives a leader change. */
   get isPlacementAlwaysChecked(): boolean {
-    return this.isPlacementChecked && this.#withoutPlacement.length === 0;
+    return this.isPlacementChecked && this.#without(PLACEMENT_LEVEL).length === 0;
+  }
+
+  #leaderSupports(level: number): boolean {
+    const leader = this.#deps.leader();
+    return leader !== undefined && !this.#without(level).some(({ name }) => name === leader.name);
   }
 
   /**
-   * The servers that do not check the `partitionCount` of appends. Servers that are only held back by
-   * `feature-level-max` are excluded: the check does not affect stored data, so they still perform it.
+   * The servers that lack a feature that does not affect stored data. Servers that are only held back by
+   * `feature-level-max` are excluded, because they still provide it.
    */
-  get #withoutPlacement(): readonly OlderServer[] {
-    return this.#deps.olderServers(PLACEMENT_LEVEL).filter(({ isHolding }) => isHolding !== true);
+  #without(level: number): readonly OlderServer[] {
+    return this.#deps.olderServers(level).filter(({ isHolding }) => isHolding !== true);
   }
 }

@@ -1,7 +1,7 @@
 import { membersOf, soleVoter, withFields } from "#base";
 import type { ConfigurationMember } from "#base";
-import { ENTRY_TYPE, nextAppendedAt } from "#storage/log";
-import type { Log } from "#storage/log";
+import { ENTRY_TYPE, lineageAfter, nextAppendedAt, withLineage } from "#storage/log";
+import type { Fork, Log } from "#storage/log";
 import { encodeConfigurationEntry } from "#cluster/raft";
 
 /**
@@ -13,11 +13,14 @@ import { encodeConfigurationEntry } from "#cluster/raft";
  *
  * The new configuration entry has a new term and must not reach replicas of the old cluster, so the caller first
  * assigns a new cluster id. An interrupted recovery is repeated from the start.
+ *
+ * Pass that id in `fork`, so that receipts of the former cluster stay valid for the entries that this log has.
  */
 export async function recoverAlone(
   log: Log,
   member: ConfigurationMember,
   nowMs: number,
+  fork?: Fork,
 ): Promise<{ readonly before: readonly ConfigurationMember[] }> {
   const { configuration } = log.hardState;
   const before = membersOf(configuration);
@@ -33,10 +36,11 @@ export async function recoverAlone(
     configuration: alone,
     operations: others.map((other) => ({ kind: "remove", member: other })),
   });
+  const last = { term: log.lastTerm, index: log.lastIndex };
   log.append({
     index,
     term,
-    payload,
+    payload: withLineage(payload, fork && lineageAfter(log.control.lineage, fork, last)),
     type: ENTRY_TYPE.configuration,
     recordCount: 0,
     baseOffset: log.nextOffset,

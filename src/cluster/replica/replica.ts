@@ -30,6 +30,7 @@ import { PeerEntries } from "./peer-entries.ts";
 import { ProducerExpiry } from "./producers/expiry.ts";
 import { RangeEraser } from "./range-eraser.ts";
 import { Repair } from "./repair.ts";
+import { Receipts } from "./receipts.ts";
 import { ReplicaPartition } from "./replica-partition.ts";
 import type { ReplicaPartitionDeps } from "./replica-partition.ts";
 import { Retention } from "./retention.ts";
@@ -63,6 +64,7 @@ export class Replica implements AsyncDisposable {
   /** Finds the committed records of all partitions, including that of `default`. See `reader`. */
   readonly partitions: Partitions;
   readonly levels: FeatureLevels;
+  readonly receipts: Receipts;
   readonly appends: Appends;
   readonly transactions: ReplicaTransactions;
   readonly compaction: Compaction;
@@ -118,8 +120,10 @@ export class Replica implements AsyncDisposable {
     });
     const readBarrier = (signal?: AbortSignal): Promise<void> => this.readBarrier(signal);
 
+    this.receipts = new Receipts({ log, consensus, clusterId: () => options.describe().clusterId });
     const appends = (this.appends = new Appends({
       log,
+      receipts: this.receipts,
       consensus,
       producers,
       clock,

@@ -132,7 +132,12 @@ export async function produceRecords(
   const duplicate = result.duplicate ? ',"duplicate":true' : "";
   const { topicEpoch } = result;
   const epoch = topicEpoch === undefined ? "" : `,"topic_epoch":${topicEpoch}`;
-  exchange.respond(200, JSON_TYPE, `{"offsets":[${offsets.join(",")}]${duplicate}${epoch}}\n`);
+  const receipt = count > 1 || result.receipt === undefined ? "" : `,"receipt":"${result.receipt}"`;
+  exchange.respond(
+    200,
+    JSON_TYPE,
+    `{"offsets":[${offsets.join(",")}]${duplicate}${epoch}${receipt}}\n`,
+  );
 }
 
 /** Returns the same request with its large records already parsed. Yields to the event loop between steps. */
@@ -277,7 +282,7 @@ async function placeAndAppend(
   assert(first !== undefined, "a request has records");
   // `appendAll` does not support the `default` topic. That topic has one partition and so always yields a single batch,
   // which is sent through `appendBatch`.
-  const appended: readonly Pick<AppendResponse, keyof AppendedBatch>[] =
+  const appended: readonly Pick<AppendResponse, keyof AppendedBatch | "receipt">[] =
     batches.length === 1
       ? [await topics.appendBatch(first.batch, { to: first.to, signal, span, origin })]
       : await topics.appendAll(batches, { signal, span, origin });
@@ -286,6 +291,7 @@ async function placeAndAppend(
     offsets: partitions.map((each, at) => (bases.get(each) as number) + (deltas[at] as number)),
     partitions,
     topic_epoch: appended[0]?.topicEpoch,
+    receipt: request.count === 1 ? appended[0]?.receipt : undefined,
   });
 }
 

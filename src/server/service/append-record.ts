@@ -63,8 +63,8 @@ async function appendEncoded(
     // If this append is a retry that was deduplicated, the stored record got its timestamp during the first attempt.
     // Report that attempt's append time as an approximation.
     const timestampMs = givenMs || (result.duplicate ? result.timestampMs : nowMs);
-    const { baseOffset, recordCount, term, duplicate, topicEpoch } = result;
-    return { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch };
+    const { baseOffset, recordCount, term, duplicate, topicEpoch, receipt } = result;
+    return { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch, receipt };
   });
 }
 

@@ -7,6 +7,7 @@ import type {
   AppendOrigin,
   AppendOutcome,
   CompactionRound,
+  EntryId,
   Isolation,
   ProducerIdentity,
   ProglogError,
@@ -108,6 +109,12 @@ export interface Topics {
    * `isChecked` set to skip a second validation.
    */
   readonly validator?: RecordValidator | undefined;
+
+  /**
+   * Whether the entry that a receipt names is part of this log's history, even if retention has deleted it. False if a
+   * restore has lost it, or if it belongs to an unrelated cluster. Call `readBarrier` first.
+   */
+  hasEntry(id: EntryId): boolean;
 
   servers(): ServersInfo;
 

@@ -605,6 +605,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [1, "group", "string", { isRequired: true }],
     [2, "partition", "uint32", { isOptional: true, absent: "undefined" }],
     [3, "offset", "uint64", { isOptional: true, absent: "undefined", isRequired: true }],
+    [4, "receipt", "string", { isOptional: true, absent: "undefined" }],
     [10, "log", "string"],
   ],
   "JobReport": [
@@ -614,10 +615,12 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [4, "attempts", "uint32", { absent: "omitted" }],
     [5, "error", "string", { absent: "omitted" }],
     [6, "next_attempt_at_ms", "uint64", { isMeasured: true, absent: "omitted" }],
+    [7, "receipt", "string", { absent: "omitted" }],
   ],
   "JobPosition": [
     [1, "partition", "uint32", { isOptional: true, absent: "undefined" }],
     [2, "offset", "uint64", { isOptional: true, absent: "undefined", isRequired: true }],
+    [3, "receipt", "string", { isOptional: true, absent: "undefined" }],
   ],
   "WaitForJobsRequest": [
     [1, "group", "string", { isRequired: true }],

@@ -80,15 +80,28 @@ export class JobWaits {
       Math.min(longestMs, limits.jobWaitMs),
       call.over.signal,
     ).then(
-      (jobs) => new Map(jobs.map((job) => [job.offset, job])),
+      (jobs) => new Map(jobs.map((job) => [keyOf(job), job])),
       (caught: unknown) => ProglogError.from(caught),
     );
     this.#openCalls -= 1;
     for (const wait of call.waits) {
       this.#sent.delete(wait);
-      const outcome = ended instanceof Map ? ended.get(wait.position.offset) : ended;
+      const outcome = ended instanceof Map ? reportFor(wait.position, ended) : ended;
       if (outcome === undefined) this.add(wait);
       else wait.end(outcome);
     }
   }
+}
+
+/** A lost job and its replacement have the same offset. */
+function keyOf({ offset, receipt = "" }: JobPosition): string {
+  return `${offset} ${receipt}`;
+}
+
+function reportFor(
+  position: JobPosition,
+  ended: ReadonlyMap<string, JobReport>,
+): JobReport | undefined {
+  // Release 0.7.0 ignores receipts, and reports only offsets.
+  return ended.get(keyOf(position)) ?? ended.get(keyOf({ offset: position.offset }));
 }

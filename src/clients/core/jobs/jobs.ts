@@ -3,7 +3,9 @@ import {
   abortError,
   checkConsumerName,
   checkSignal,
+  decodeReceipt,
   describeValue,
+  hasCode,
   invalid,
   limits,
   onAbort,
@@ -62,8 +64,11 @@ export class JobCalls {
   ): Promise<JobStatus> {
     checkOptions("jobState()", options, { signal: true });
     checkConsumerName(group);
-    const request = { log: of.topic, group, ...checkedPosition(given, of) };
-    return statusOf(await this.#ports.call("GetJobState", request, options.signal));
+    const report = await withFallback([checkedPosition(given, of)], ([position]) => {
+      const request = { log: of.topic, group, ...(position as JobPosition) };
+      return this.#ports.call("GetJobState", request, options.signal);
+    });
+    return statusOf(report);
   }
 
   wait(
@@ -109,13 +114,31 @@ export class JobCalls {
    */
   #waitsFor(log: string, group: string, { partition }: JobPosition): JobWaits {
     const key = `${log} ${group} ${partition}`;
-    const poll: Poll = async (jobs, waitMs, signal) => {
-      const request = { log, group, jobs, waitMs };
-      return (await this.#ports.call("WaitForJobs", request, signal)).jobs;
-    };
+    const poll: Poll = (positions, waitMs, signal) =>
+      withFallback(positions, async (jobs) => {
+        const request = { log, group, jobs, waitMs };
+        return (await this.#ports.call("WaitForJobs", request, signal)).jobs;
+      });
     const waits = this.#waits.get(key) ?? new JobWaits(poll, () => this.#waits.delete(key));
     this.#waits.set(key, waits);
     return waits;
+  }
+}
+
+/**
+ * Repeats a rejected lookup without receipts, because the HTTP API of release 0.7.0 rejects unknown fields. If the
+ * request was invalid for another reason, it is rejected again.
+ */
+async function withFallback<T>(
+  positions: readonly JobPosition[],
+  lookUp: (positions: readonly JobPosition[]) => Promise<T>,
+): Promise<T> {
+  try {
+    return await lookUp(positions);
+  } catch (error) {
+    const hasReceipts = positions.some(({ receipt }) => receipt !== undefined);
+    if (!hasReceipts || !hasCode(error, "INVALID_ARGUMENT")) throw error;
+    return lookUp(positions.map(({ partition, offset }) => ({ partition, offset })));
   }
 }
 
@@ -124,7 +147,12 @@ function checkedPosition(given: Partial<JobPosition> | undefined, of: JobTopic):
   const isWhole = (value: unknown): value is number =>
     Number.isSafeInteger(value) && Number(value) >= 0;
   if (isWhole(offset) && (partition === undefined || isWhole(partition))) {
-    return { partition, offset };
+    // A database returns null for a position that was stored without a receipt.
+    const receipt = given?.receipt ?? "";
+    if (receipt === "") return { partition, offset };
+    // Validate it here, because the server would reject the whole long poll, which other waits share.
+    decodeReceipt(receipt);
+    return { partition, offset, receipt };
   }
   throw invalid(
     "a job's position must be the result of produce(), or an object with an integer offset and an optional integer partition. Delayed and deduplicated appends do not return a position",

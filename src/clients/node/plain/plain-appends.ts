@@ -10,7 +10,7 @@ import {
   type PartitionQueueCalls,
   type PartitionQueueHost,
 } from "./partition-queue.ts";
-import { PlainCall, type ProduceCall } from "./plain-call.ts";
+import { answerOf, PlainCall, type ProduceCall } from "./plain-call.ts";
 import { ProduceGroups } from "./produce-groups.ts";
 import { Registration } from "./registration.ts";
 
@@ -81,8 +81,7 @@ export class PlainAppends implements PartitionQueueHost {
 
   #succeed({ target, resolve }: ProduceCall, response: AppendResponse): void {
     this.calls.acknowledged(target, response);
-    const { baseOffset, term, timestampMs, duplicate } = response;
-    resolve({ offset: baseOffset, term, timestampMs, duplicate });
+    resolve(answerOf(response.baseOffset, response.timestampMs, response));
   }
 
   #retry(call: ProduceCall, error: ProglogError, backoff = new Backoff(this.calls.retry)): void {

@@ -56,10 +56,10 @@ export class PlainCall {
     });
   }
 
-  succeed(offset: number, timestampMs: number, { term, duplicate }: AppendResponse): void {
+  succeed(offset: number, timestampMs: number, response: AppendResponse): void {
     if (!this.leave()) return;
     this.#slots.release();
-    this.given.resolve({ offset, term, timestampMs, duplicate });
+    this.given.resolve(answerOf(offset, timestampMs, response));
   }
 
   /**
@@ -98,4 +98,14 @@ export class PlainCall {
 function withUnknownOutcome(error: ProglogError): ProglogError {
   const { code, message, details, notAppended } = error;
   return notAppended ? new ProglogError(code, message, { cause: error, details }) : error;
+}
+
+export function answerOf(
+  offset: number,
+  timestampMs: number,
+  { term, duplicate, receipt }: AppendResponse,
+): ProduceAnswer {
+  return receipt === undefined
+    ? { offset, term, timestampMs, duplicate }
+    : { offset, term, timestampMs, duplicate, receipt };
 }

@@ -105,8 +105,12 @@ export class WholeTopic {
       const { key } = record;
       const partition = key ? partitionOfKey(key, count) : this.#keylessCount++ % count;
       const topic = new Topic(this.#calls, { log, partition, create, partitionCount: count });
-      const { offset, term, timestampMs, duplicate } = await topic.produce(record, { signal });
-      return { partition, offset, term, timestampMs, duplicate };
+      const { offset, term, timestampMs, duplicate, receipt } = await topic.produce(record, {
+        signal,
+      });
+      return receipt === undefined
+        ? { partition, offset, term, timestampMs, duplicate }
+        : { partition, offset, term, timestampMs, duplicate, receipt };
     });
     return withScheduleFields(options, result).catch(throwToCaller);
   }

@@ -9,11 +9,12 @@ export function responseOf(
   timestampMs: number,
   duplicate: boolean,
   { topicId }: TargetPartition,
+  receipt?: string,
 ): AppendResponse {
   const topicEpoch = topicEpochOf(topicId);
   return topicEpoch === undefined
-    ? { baseOffset, recordCount, term, timestampMs, duplicate }
-    : { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch };
+    ? { baseOffset, recordCount, term, timestampMs, duplicate, receipt }
+    : { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch, receipt };
 }
 
 /** Writes the append time into the batch if its topic is configured for that. Returns the same batch. */

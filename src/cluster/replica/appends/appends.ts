@@ -35,6 +35,7 @@ import * as limits from "../limits.ts";
 import type { AppendAllOptions } from "../options.ts";
 import { checkProducerName } from "../producers/codec.ts";
 import type { ProducerTable } from "../producers/producers.ts";
+import type { Receipts } from "../receipts.ts";
 import { TableReports } from "../table-reports.ts";
 import { TransactionRules } from "../transactions/rules.ts";
 import type { TransactionRequest } from "../transactions/rules.ts";
@@ -77,6 +78,7 @@ export interface AppendsDeps {
   readonly consensus: Consensus;
   /** The table that was passed to the log when it was opened; the log applies each entry to it. */
   readonly producers: ProducerTable;
+  readonly receipts: Receipts;
   readonly clock: Clock;
   readonly observer: Observer;
   /** If undefined, compressed batches are rejected with `UNSUPPORTED_COMPRESSION`. */
@@ -177,6 +179,7 @@ export class Appends {
       transactions: this.#transactions,
       creators,
       newTopics: () => this.newTopics,
+      receipts: deps.receipts,
       queue: this.#queue,
       responses: this.#responses,
       rejections: this.#rejections,

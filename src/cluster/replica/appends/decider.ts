@@ -162,6 +162,7 @@ import type { TopicCreators } from "./topic-creators.ts";
 import { levelOf, partitionCountRejection, reasonOf, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, NewTopics, OlderServers } from "./topic-rules.ts";
 import { missedValidation } from "./schema-validation.ts";
+import type { Receipts } from "../receipts.ts";
 import { responseOf, timeOf, timed } from "./append-response.ts";
 
 export interface DeciderDeps {
@@ -170,6 +171,7 @@ export interface DeciderDeps {
   /** The table that was passed to the log when it was opened; the log applies each entry to it. */
   readonly producers: ProducerTable;
   readonly olderServers: OlderServers;
+  readonly receipts: Receipts;
   readonly creators: TopicCreators;
   readonly newTopics: () => NewTopics;
   readonly queue: ProposalQueue;
@@ -185,6 +187,7 @@ export class Decider {
   lastRise: LevelContent | undefined;
   readonly #consensus: DeciderDeps["consensus"];
   readonly #producers: ProducerTable;
+  readonly #receipts: Receipts;
   readonly #queue: ProposalQueue;
   readonly #responses: PendingResponses;
   readonly #rejections: PendingRejections;
@@ -210,6 +213,7 @@ export class Decider {
     this.#log = log;
     this.#consensus = deps.consensus;
     this.#producers = producers;
+    this.#receipts = deps.receipts;
     this.#queue = deps.queue;
     this.#responses = deps.responses;
     this.#rejections = deps.rejections;
@@ -467,7 +471,7 @@ export class Decider {
       // `missedValidation` ran only for the first proposal. Its result holds for this one only if both have the same
       // `isChecked`. Otherwise, a record could be appended without schema validation.
       if (head.isChecked !== isChecked) break;
-      if (!this.#pack(head, round, baseOffset + count, partition)) break;
+      if (!this.#pack(head, round, index, baseOffset + count, partition)) break;
       this.#queue.shift();
       this.#awaitBatch(head, round, partition, index, baseOffset + count, head.count);
       bytes += head.bytes;
@@ -482,6 +486,7 @@ export class Decider {
   #pack(
     { content, bytes }: Proposal,
     { term, appendedAt }: DecisionRound,
+    index: number,
     baseOffset: number,
     partition: TargetPartition,
   ): boolean {
@@ -489,11 +494,12 @@ export class Decider {
     if (content.kind === "record") return builder.addChecked(content.record, appendedAt);
     assert(content.kind === "records", "only single records are packed");
     if (builder.count > 0 && builder.size + bytes > baseLimits.batchBytesMax) return false;
+    const receipt = this.#receipts.of(term, index);
     content.answers = content.records.map((record, at) => {
       const added = builder.addChecked(record, appendedAt);
       assert(added, "the records of a proposal fit into one batch");
       const position = { baseOffset: baseOffset + at, recordCount: 1, term };
-      return responseOf(position, timeOf(record, appendedAt, partition), false, partition);
+      return responseOf(position, timeOf(record, appendedAt, partition), false, partition, receipt);
     });
     return true;
   }
@@ -726,12 +732,9 @@ export class Decider {
     recordCount: number,
   ): void {
     const timestampMs = timeOf(recordOf(proposal), appendedAt, partition);
-    proposal.response = responseOf(
-      { baseOffset, recordCount, term },
-      timestampMs,
-      false,
-      partition,
-    );
+    const position = { baseOffset, recordCount, term };
+    const receipt = this.#receipts.of(term, index);
+    proposal.response = responseOf(position, timestampMs, false, partition, receipt);
     proposal.waitIndex = index;
     this.#responses.add(proposal);
   }
@@ -770,7 +773,8 @@ export class Decider {
     partition: TargetPartition,
   ): void {
     const timestampMs = timeOf(recordOf(proposal), original.appendedAt, partition);
-    proposal.response = responseOf(original, timestampMs, true, partition);
+    const receipt = this.#receipts.of(original.term, original.index);
+    proposal.response = responseOf(original, timestampMs, true, partition, receipt);
     proposal.waitIndex = original.index;
     this.#respondOrWait(proposal, round);
   }

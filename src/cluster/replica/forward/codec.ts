@@ -13,7 +13,8 @@
  * Response, for each append in the same order: 0 u8 · base offset u64 · records u32 · term u64 ·
  * timestamp u64 · duplicate u8; or 1 u8 · producer id u64 · epoch u32; or 2 u8 · length u32 · error
  * as JSON; or 3 u8 · count u32 · for each batch: base offset u64 · topic epoch u64; or, for a topic,
- * 4 u8 · the fields of 0 · topic epoch u64.
+ * 4 u8 · the fields of 0 · topic epoch u64. If the append has the flag `receipt`, 5 and 6 replace 0 and 4, and
+ * end with the receipt (length u16).
  */
 import {
   decodeError,
@@ -56,6 +57,8 @@ export interface ForwardedAppend {
   readonly stream: { readonly id: number; readonly position: number } | undefined;
   /** W3C `traceparent` of the span on the forwarding server, if the call is sampled. */
   readonly trace?: string | undefined;
+  /** Leaders without `RECEIPTS_LEVEL` reject a request that sets this, and such followers cannot decode a receipt. */
+  readonly wantsReceipt?: boolean | undefined;
   readonly body: Uint8Array;
 }
 
@@ -76,7 +79,7 @@ export type ForwardResult =
 const HEAD_BYTES = 16;
 /** The maximum size of the fields before a body, without the subject. */
 const APPEND_HEAD_BYTES_MAX = 105;
-const FLAG = { expectedOffset: 1, stamp: 2, stream: 4, trace: 8, to: 16 } as const;
+const FLAG = { expectedOffset: 1, stamp: 2, stream: 4, trace: 8, to: 16, receipt: 32 } as const;
 const TARGET_FLAG = { create: 1, partitionCount: 2 } as const;
 /**
  * Topic names are truncated to this length, because only the leader validates them. One character over the limit is
@@ -84,6 +87,7 @@ const TARGET_FLAG = { create: 1, partitionCount: 2 } as const;
  */
 const TOPIC_CHARS_SENT_MAX = baseLimits.topicNameCharsMax + 1;
 const APPENDED_BYTES = 38;
+const RECEIPT_BYTES_MAX = 52;
 /** Larger errors are replaced by a short one. */
 const ERROR_BYTES_MAX = 4_096;
 
@@ -112,7 +116,8 @@ function writeAppend(writer: FieldWriter, append: ForwardedAppend): void {
       (stamp === undefined ? 0 : FLAG.stamp) |
       (stream === undefined ? 0 : FLAG.stream) |
       (trace === undefined ? 0 : FLAG.trace) |
-      (to === undefined ? 0 : FLAG.to),
+      (to === undefined ? 0 : FLAG.to) |
+      (append.wantsReceipt === true ? FLAG.receipt : 0),
   );
   writer.shortText(subject);
   if (expectedOffset !== undefined) writer.u64(expectedOffset);
@@ -146,7 +151,7 @@ export function decodeForwardRequest(bytes: Uint8Array): ForwardRequest {
 function readAppend(reader: FieldReader): ForwardedAppend {
   const kind = FORWARD_KINDS[reader.u8()];
   const flags = reader.u8();
-  if (kind === undefined || flags >= 32) throw malformed();
+  if (kind === undefined || flags >= 64) throw malformed();
   const subject = reader.shortText();
   const expectedOffset = (flags & FLAG.expectedOffset) === 0 ? undefined : reader.u64();
   const stamp =
@@ -157,7 +162,10 @@ function readAppend(reader: FieldReader): ForwardedAppend {
     (flags & FLAG.stream) === 0 ? undefined : { id: reader.u64(), position: reader.u64() };
   const trace = (flags & FLAG.trace) === 0 ? undefined : reader.shortText();
   const to = (flags & FLAG.to) === 0 ? undefined : readTarget(reader);
-  return { kind, subject, expectedOffset, stamp, stream, trace, to, body: reader.bytesAsView() };
+  const body = reader.bytesAsView();
+  return (flags & FLAG.receipt) === 0
+    ? { kind, subject, expectedOffset, stamp, stream, trace, to, body }
+    : { kind, subject, expectedOffset, stamp, stream, trace, to, body, wantsReceipt: true };
 }
 
 /** The body of an append to several topics. */
@@ -221,19 +229,25 @@ export function encodeForwardResults(results: readonly ForwardResult[]): Uint8Ar
   const errors = results.map((result) =>
     result.kind === "failed" ? errorBytes(result.error) : undefined,
   );
-  let bytesMax = errors.reduce((sum, error) => sum + APPENDED_BYTES + (error?.length ?? 0), 0);
+  let bytesMax = errors.reduce(
+    (sum, error) => sum + APPENDED_BYTES + (error?.length ?? RECEIPT_BYTES_MAX),
+    0,
+  );
   for (const each of results) if (each.kind === "appendedAll") bytesMax += 16 * each.batches.length;
   const writer = new FieldWriter(bytesMax);
   for (const [at, result] of results.entries()) {
     if (result.kind === "appended") {
       const { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch } = result.response;
-      writer.u8(topicEpoch === undefined ? 0 : 4);
+      const { receipt } = result.response;
+      if (receipt === undefined) writer.u8(topicEpoch === undefined ? 0 : 4);
+      else writer.u8(topicEpoch === undefined ? 5 : 6);
       writer.u64(baseOffset);
       writer.u32(recordCount);
       writer.u64(term);
       writer.u64(timestampMs);
       writer.u8(duplicate ? 1 : 0);
       if (topicEpoch !== undefined) writer.u64(topicEpoch);
+      if (receipt !== undefined) writer.shortText(receipt);
     } else if (result.kind === "producer") {
       writer.u8(1);
       writer.u64(result.identity.id);
@@ -264,11 +278,19 @@ export function decodeForwardResults(bytes: Uint8Array, count: number): ForwardR
 }
 
 function readResult(reader: FieldReader, budget: ElementBudget): ForwardResult {
-  switch (reader.u8()) {
+  const kind = reader.u8();
+  switch (kind) {
     case 0:
       return { kind: "appended", response: readResponse(reader, false) };
     case 4:
       return { kind: "appended", response: readResponse(reader, true) };
+    case 5:
+    case 6: {
+      const response = Object.assign(readResponse(reader, kind === 6), {
+        receipt: reader.shortText(),
+      });
+      return { kind: "appended", response };
+    }
     case 1:
       return { kind: "producer", identity: { id: reader.u64(), epoch: reader.u32() } };
     case 2:

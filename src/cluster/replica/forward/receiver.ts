@@ -1,4 +1,4 @@
-import { problemOf, ProglogError, reportLimit, spanErrorOf } from "#base";
+import { problemOf, ProglogError, reportLimit, spanErrorOf, withFields } from "#base";
 import type {
   AppendOptions,
   AppendOrigin,
@@ -149,7 +149,8 @@ export class ForwardedAppends {
       kind === "batch"
         ? await local.appends.appendBatch(body.slice(), options)
         : await local.appends.append(recordOf(body), options);
-    return { kind: "appended", response };
+    if (append.wantsReceipt === true) return { kind: "appended", response };
+    return { kind: "appended", response: withFields(response, { receipt: undefined }) };
   }
 
   #streamOf({ stream, subject }: ForwardedAppend, from: ReplicaId): AppendStream {

@@ -58,7 +58,7 @@ export interface LocalReplica {
   /**
    * `isPlacementChecked` is true if the leader's version can decode the `partitionCount` field of a forwarded append.
    */
-  readonly levels: { readonly isPlacementChecked: boolean };
+  readonly levels: { readonly isPlacementChecked: boolean; readonly hasForwardedReceipts: boolean };
 }
 
 /**
@@ -364,12 +364,13 @@ export class Forwarder {
     const spans = carried.map(({ options }) =>
       options.span?.child("log.forward", { leader: leader.name }),
     );
-    const isOlder = !this.#local.levels.isPlacementChecked;
+    const { isPlacementChecked, hasForwardedReceipts } = this.#local.levels;
     const appends = carried.map(({ append, session }, at) =>
       placed(
-        isOlder ? withoutPartitionCounts(append) : append,
+        isPlacementChecked ? append : withoutPartitionCounts(append),
         session?.route,
         spans[at]?.traceparent,
+        hasForwardedReceipts,
       ),
     );
     observer.count("appends_forwarded_total", carried.length);
@@ -435,9 +436,10 @@ function placed(
   { kind, subject, expectedOffset, stamp, to, body }: ForwardedAppend,
   route: Route | undefined,
   trace: string | undefined,
+  wantsReceipt: boolean,
 ): ForwardedAppend {
   const stream = route && { id: route.id, position: route.next++ };
-  return { kind, subject, expectedOffset, stamp, to, stream, trace, body };
+  return { kind, subject, expectedOffset, stamp, to, stream, trace, wantsReceipt, body };
 }
 
 function timeoutOf({ origin }: AppendOptions, nowMs: number): number {

@@ -163,6 +163,11 @@ const produceResponse = {
         "True if an earlier attempt had already appended the records. The offsets are those of that attempt.",
     },
     topic_epoch: topicEpoch,
+    receipt: {
+      type: "string",
+      description:
+        "Only for a request with one record. Send it with the offset to `/v1/jobs/state` and `/v1/jobs/wait`.",
+    },
   },
 };
 

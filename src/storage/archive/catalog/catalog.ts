@@ -81,7 +81,7 @@ export interface CatalogState {
 
 export type CatalogChange = Partial<
   Pick<Head, "epoch" | "kind" | "owner" | "goalIndex" | "isFirstUpload" | "tails" | "erasures"> &
-    Pick<Head, "isOnlyCopy" | "isReserved" | "verifiedEnd" | "lostPacks"> &
+    Pick<Head, "firstOwner" | "isOnlyCopy" | "isReserved" | "verifiedEnd" | "lostPacks"> &
     Pick<CatalogState, "packs">
 >;
 

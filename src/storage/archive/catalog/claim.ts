@@ -11,7 +11,14 @@
  *
  * `writer/session.ts` has a worked example, and describes the effect of a crash between the steps.
  */
-import { hasCode, misconfigured, printable, ProglogError, systemClock } from "#base";
+import {
+  hasCode,
+  misconfigured,
+  printable,
+  ProglogError,
+  shortClusterId,
+  systemClock,
+} from "#base";
 import type { Cursor } from "#storage/log";
 import * as limits from "../limits.ts";
 import { fitsLog, keyOf, PACK_PREFIX } from "../packs/row.ts";
@@ -178,7 +185,9 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
   const goalIndex = request.log === undefined ? state.head.goalIndex : first.commitIndex;
   await catalog.update(({ head }) => {
     const tails = [...head.tails, ...own];
-    return { epoch, kind, owner, isReserved, goalIndex, isFirstUpload, tails };
+    const isTakenOver = head.owner !== owner && head.owner !== NO_OWNER;
+    const former = isTakenOver && { firstOwner: head.firstOwner ?? shortClusterId(head.owner) };
+    return { epoch, kind, owner, isReserved, goalIndex, isFirstUpload, tails, ...former };
   });
   let last = first;
   if (state.head.tails.some(({ end }) => end === Infinity)) {

@@ -57,6 +57,11 @@ export interface HeadSummary {
   /** The id of the cluster that owns the archive, or `NO_OWNER`. */
   readonly owner: string;
   /**
+   * The short id of the first owner, once the archive has been taken over. A restore needs it for the log's lineage,
+   * because no entry names the cluster that created the log. Releases up to 0.7.0 ignore and clear it.
+   */
+  readonly firstOwner?: string | undefined;
+  /**
    * Whether the archive may hold the only copy of some entries, because servers may have evicted them from their disks.
    * Releases without tiered storage reject a `head` that has this flag.
    */
@@ -166,13 +171,14 @@ const AT = {
   isFirstUpload: 54,
   isReserved: 55,
   owner: 56,
+  firstOwner: 88,
 } as const;
 
 /** Throws `RESOURCE_EXHAUSTED` if the encoded `head` would be larger than `headBytesMax`. */
 export function encodeHead(head: Head): Uint8Array {
   const rest = encodeRest(head);
   const owner = new TextEncoder().encode(head.owner);
-  assert(owner.length <= SUMMARY_BYTES - AT.owner, "a cluster id has 32 characters");
+  assert(owner.length <= AT.firstOwner - AT.owner, "a cluster id has 32 characters");
   const bytes = new Uint8Array(SUMMARY_BYTES);
   putU32(bytes, 0, MAGIC);
   putU32(bytes, AT.version, head.isOnlyCopy ? ONLY_COPY_VERSION : VERSION);
@@ -187,6 +193,7 @@ export function encodeHead(head: Head): Uint8Array {
   bytes[AT.isFirstUpload] = Number(head.isFirstUpload);
   bytes[AT.isReserved] = Number(head.isReserved);
   bytes.set(owner, AT.owner);
+  bytes.set(Buffer.from(head.firstOwner ?? "", "hex"), AT.firstOwner);
   putU32(bytes, AT.summaryChecksum, crc32(bytes.subarray(AT.version)));
   if (SUMMARY_BYTES + rest.length <= limits.headBytesMax) return concatBytes([bytes, rest]);
   throw new ProglogError(
@@ -257,6 +264,7 @@ function decodeSummary(bytes: Uint8Array, store: NamedStore): HeadSummary {
   const featureLevel = getU32(bytes, AT.featureLevel);
   checkFeatureLevel(featureLevel);
   const owner = bytes.subarray(AT.owner, AT.owner + (bytes[AT.ownerLength] as number));
+  const firstOwner = Buffer.from(bytes.subarray(AT.firstOwner, SUMMARY_BYTES));
   return {
     archiveId: getU64(bytes, AT.archiveId),
     token: getU64(bytes, AT.token),
@@ -265,6 +273,7 @@ function decodeSummary(bytes: Uint8Array, store: NamedStore): HeadSummary {
     featureLevel,
     kind,
     owner: new TextDecoder().decode(owner),
+    ...(firstOwner.some((byte) => byte !== 0) && { firstOwner: firstOwner.toString("hex") }),
     isOnlyCopy: version === ONLY_COPY_VERSION,
     isReserved: bytes[AT.isReserved] === 1,
   };

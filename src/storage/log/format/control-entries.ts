@@ -1,5 +1,7 @@
 import { AssertionError, decodeConfiguration, ENTRY_TYPE, getU32 } from "#base";
 import type { Configuration, Entry } from "#base";
+import { lineageIn } from "./lineage.ts";
+import type { Lineage } from "./lineage.ts";
 import { decodeLogStart } from "./log-start.ts";
 import type { LogStart } from "./log-start.ts";
 import type { LostEnd } from "./topic-entry.ts";
@@ -18,12 +20,21 @@ export interface Control {
    * the `default` topic in a segment is computed by subtracting such entries from the segment's size.
    */
   readonly topicBytes?: number | undefined;
+  /** Absent unless the log was restored or recovered. */
+  readonly lineage?: Lineage | undefined;
 }
 
 /** Extracts the control state from a `.side` file's content. */
 export function controlOf(side: Control): Control {
-  const { configuration, configurationIndex, featureLevel, logStart, topicBytes } = side;
-  return { configuration, configurationIndex, featureLevel, logStart, topicBytes };
+  return withTopicBytes(side, side.topicBytes);
+}
+
+/** Lists the fields, because this runs for most entries and a spread is slow. */
+function withTopicBytes(control: Control, topicBytes: number | undefined): Control {
+  const { configuration, configurationIndex, featureLevel, logStart, lineage } = control;
+  return lineage === undefined
+    ? { configuration, configurationIndex, featureLevel, logStart, topicBytes }
+    : { configuration, configurationIndex, featureLevel, logStart, topicBytes, lineage };
 }
 
 /** The control state after one more entry. */
@@ -34,17 +45,15 @@ export function controlAfter(control: Control, entry: Entry): Control {
         ...control,
         configuration: decodeConfiguration(entry.payload),
         configurationIndex: entry.index,
+        ...lineageIn(entry.payload),
       };
     case ENTRY_TYPE.logStart:
       return { ...control, logStart: decodeLogStart(entry.payload) };
     case ENTRY_TYPE.featureLevel:
       return { ...control, featureLevel: getU32(entry.payload, 0) };
     case ENTRY_TYPE.topicRecords:
-    case ENTRY_TYPE.transaction: {
-      const { configuration, configurationIndex, featureLevel, logStart } = control;
-      const topicBytes = (control.topicBytes ?? 0) + entry.payload.length;
-      return { configuration, configurationIndex, featureLevel, logStart, topicBytes };
-    }
+    case ENTRY_TYPE.transaction:
+      return withTopicBytes(control, (control.topicBytes ?? 0) + entry.payload.length);
     case ENTRY_TYPE.skip:
       throw new AssertionError("a sparse segment is never replayed");
     case ENTRY_TYPE.records:

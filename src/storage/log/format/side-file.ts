@@ -12,6 +12,8 @@ import type { Configuration } from "#base";
 import { type Control, controlOf } from "./control-entries.ts";
 import type { Cursor } from "./cursor.ts";
 import { checkFeatureLevel, SALT_BYTES } from "./entry.ts";
+import { lineageIn, withLineage } from "./lineage.ts";
+import type { Lineage } from "./lineage.ts";
 import { readLogStart, writeLogStart } from "./log-start.ts";
 import type { LogStart } from "./log-start.ts";
 
@@ -67,6 +69,7 @@ export interface SideHead {
 export interface Side extends SideHead {
   readonly configurationIndex: number;
   readonly configuration: Configuration;
+  readonly lineage?: Lineage | undefined;
   /** The encoded side state: the topics and the producer table (`topics/log-state.ts`). */
   readonly state: Uint8Array;
 }
@@ -108,7 +111,7 @@ const VERSION = 1;
 const FOLLOWS_SPARSE = 1;
 
 export function encodeSide(side: Side): Uint8Array {
-  const configuration = encodeConfiguration(side.configuration);
+  const configuration = withLineage(encodeConfiguration(side.configuration), side.lineage);
   const bytes = new Uint8Array(SIDE_HEAD_BYTES + configuration.length + side.state.length);
   bytes.set(configuration, SIDE_HEAD_BYTES);
   bytes.set(side.state, SIDE_HEAD_BYTES + configuration.length);
@@ -184,10 +187,12 @@ export function decodeSide(bytes: Uint8Array): Side | undefined {
   const stateAt = SIDE_HEAD_BYTES + configurationBytes;
   if (bytes.length !== stateAt + stateBytes) return undefined;
   if (getU32(bytes, 12) !== crc32(bytes.subarray(SIDE_HEAD_BYTES))) return undefined;
+  const configuration = bytes.subarray(SIDE_HEAD_BYTES, stateAt);
   return {
     ...head,
     configurationIndex: getU64(bytes, 96),
-    configuration: decodeConfiguration(bytes.subarray(SIDE_HEAD_BYTES, stateAt)),
+    configuration: decodeConfiguration(configuration),
+    ...lineageIn(configuration),
     state: bytes.slice(stateAt),
   };
 }

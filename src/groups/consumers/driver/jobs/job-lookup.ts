@@ -32,6 +32,8 @@ export interface JobCaller extends ReadCaller {
 interface Tracked {
   readonly log: PartitionReader;
   readonly offset: number;
+  /** A receipt proves that the offset had a record, rather than a transaction marker or an aborted record. */
+  readonly hasReceipt?: boolean;
   /** The parts of the record that lookups need, or "gone" if it no longer exists. Undefined until it has been read. */
   content?:
     | "gone"
@@ -54,7 +56,7 @@ export interface Job extends Tracked {
   letter?: Tracked | undefined;
 }
 
-export interface Finding extends Omit<JobReport, "partition" | "offset"> {
+export interface Finding extends Omit<JobReport, "partition" | "offset" | "receipt"> {
   /** Set only if the job is unfinished. Cheaply checks whether the job may have ended since this lookup. */
   readonly mayHaveEnded?: () => boolean;
 }
@@ -84,7 +86,8 @@ export class JobView {
     this.#basis = `${this.#group?.epoch} ${this.#letters?.topicId}`;
   }
 
-  look(job: Job): Finding | Read {
+  look(job: Job | "lost"): Finding | Read {
+    if (job === "lost") return UNKNOWN;
     const { log, offset } = job;
     if (offset >= log.highWatermark) return UNKNOWN;
     const source = this.#group?.partitions[log.partition];
@@ -161,7 +164,8 @@ export class JobView {
     if (offset < outcomes.unknownBelow) return UNKNOWN;
     // The offset may be a gap left by compaction or an aborted transaction. Groups pass gaps without counting them as
     // skipped. If the partition can have gaps, check that the record exists before reporting it as finished.
-    if (log.isCompacted !== true && log.hasHiddenOffsets !== true) return FINISHED;
+    const mayBeHidden = log.hasHiddenOffsets === true && record.hasReceipt !== true;
+    if (log.isCompacted !== true && !mayBeHidden) return FINISHED;
     if (content === undefined) return this.#readOf(record);
     return content === "gone" ? UNKNOWN : FINISHED;
   }

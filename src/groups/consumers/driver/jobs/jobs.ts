@@ -1,4 +1,13 @@
-import { abortError, limitError, onAbort, ProglogError, Quota, rejected, reported } from "#base";
+import {
+  abortError,
+  decodeReceipt,
+  limitError,
+  onAbort,
+  ProglogError,
+  Quota,
+  rejected,
+  reported,
+} from "#base";
 import type { JobPosition, JobReport } from "#base";
 import { findPartition } from "#server/service";
 import type { ConsumerKey } from "#server/service";
@@ -34,7 +43,7 @@ export class Jobs {
   stateOf(key: ConsumerKey, position: JobPosition, caller: JobCaller): Promise<JobReport> {
     return this.#watching(key, [position], caller, async (jobs) => {
       const [finding] = await this.#find(key, jobs, caller);
-      return reportOf(jobs[0] as Job, finding as Finding);
+      return reportOf(position, finding as Finding);
     });
   }
 
@@ -54,7 +63,7 @@ export class Jobs {
       for (;;) {
         const findings = await this.#find(key, jobs, caller);
         const ended = findings.flatMap((finding, at) =>
-          finding.mayHaveEnded === undefined ? reportOf(jobs[at] as Job, finding) : [],
+          finding.mayHaveEnded === undefined ? reportOf(positions[at] as JobPosition, finding) : [],
         );
         const leftMs = untilMs - clock.monotonic();
         if (ended.length > 0 || leftMs <= 0) return ended;
@@ -86,7 +95,7 @@ export class Jobs {
     key: ConsumerKey,
     positions: readonly JobPosition[],
     { subject, signal }: JobCaller,
-    use: (jobs: readonly Job[]) => Promise<T>,
+    use: (jobs: readonly (Job | "lost")[]) => Promise<T>,
   ): Promise<T> {
     const { topics, observer, isKafkaGroup } = this.#groups.deps;
     if (!this.#watched.admits(subject, positions.length)) {
@@ -110,15 +119,27 @@ export class Jobs {
     }
   }
 
-  #jobAt(topic: string, { partition, offset }: JobPosition): Job {
+  #jobAt(topic: string, { partition, offset, receipt = "" }: JobPosition): Job | "lost" {
     const { topics } = this.#groups.deps;
+    const hasReceipt = receipt !== "";
+    // Check this first, because the job's topic or partition may have been lost with it.
+    if (hasReceipt) {
+      const entry = decodeReceipt(receipt);
+      // A topic's id is the index of the entry that created it.
+      const isRecreated = (topics.named(topic)?.id ?? 0) > entry.index;
+      if (isRecreated || !topics.hasEntry(entry)) return "lost";
+    }
     if (partition === undefined && (topics.named(topic)?.partitionCount ?? 1) > 1) {
       throw rejected(`the topic "${topic}" has several partitions: specify the job's partition`);
     }
-    return { log: findPartition(topics, { topic, partition: partition ?? 0 }), offset };
+    return { log: findPartition(topics, { topic, partition: partition ?? 0 }), offset, hasReceipt };
   }
 
-  async #find(key: ConsumerKey, jobs: readonly Job[], caller: JobCaller): Promise<Finding[]> {
+  async #find(
+    key: ConsumerKey,
+    jobs: readonly (Job | "lost")[],
+    caller: JobCaller,
+  ): Promise<Finding[]> {
     let found: (Finding | Read)[] = [];
     for (let pass = 0; pass < limits.jobLookupPassesMax; pass++) {
       found = await this.#whenCommitted(() => {
@@ -161,12 +182,16 @@ function mayHaveEnded(finding: Finding): boolean {
   return finding.mayHaveEnded?.() === true;
 }
 
-function reportOf({ log, offset }: Job, finding: Finding): JobReport {
+function reportOf(
+  { partition = 0, offset, receipt = "" }: JobPosition,
+  finding: Finding,
+): JobReport {
   const { state, attempts = 0, error = "", nextAttemptAtMs = 0 } = finding;
   return {
     state,
-    partition: log.partition,
+    partition,
     offset,
+    ...(receipt !== "" && { receipt }),
     ...(attempts > 0 && { attempts }),
     ...(error !== "" && { error }),
     ...(nextAttemptAtMs > 0 && { nextAttemptAtMs }),

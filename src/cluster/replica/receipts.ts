@@ -1,0 +1,41 @@
+import { encodeReceipt, shortClusterId } from "#base";
+import type { EntryId } from "#base";
+import { inherits } from "#storage/log";
+import type { Lineage } from "#storage/log";
+
+export interface ReceiptsDeps {
+  readonly log: { readonly control: { readonly lineage?: Lineage | undefined } };
+  readonly consensus: { readonly lastIndex: number; termAt(index: number): number | undefined };
+  readonly clusterId: () => string;
+}
+
+/** Issues the receipts of appends, and checks them against the log. */
+export class Receipts {
+  readonly #deps: ReceiptsDeps;
+  /** The records of an entry share one string. */
+  #last = { term: 0, index: 0, receipt: "" };
+
+  constructor(deps: ReceiptsDeps) {
+    this.#deps = deps;
+  }
+
+  of(term: number, index: number): string {
+    if (this.#last.index !== index || this.#last.term !== term) {
+      this.#last = { term, index, receipt: encodeReceipt({ cluster: this.#cluster, term, index }) };
+    }
+    return this.#last.receipt;
+  }
+
+  /** See `Topics.hasEntry`. */
+  hasEntry(id: EntryId): boolean {
+    const { log, consensus } = this.#deps;
+    const { cluster, term, index } = id;
+    // A data directory that was restored from a disk snapshot keeps its cluster id, so only the term reveals the loss.
+    if (index > consensus.lastIndex || (consensus.termAt(index) ?? term) !== term) return false;
+    return cluster === this.#cluster || inherits(log.control.lineage, id);
+  }
+
+  get #cluster(): string {
+    return shortClusterId(this.#deps.clusterId());
+  }
+}
