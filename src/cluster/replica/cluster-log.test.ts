@@ -81,7 +81,7 @@ for (const role of ["leader", "follower"]) {
       const follower = {
         decides: false,
         consensus: replica.consensus,
-        levels: { isPlacementChecked: false },
+        levels: { isPlacementChecked: false, hasForwardedReceipts: false },
         leader: { name: "one", replicaId: 7 },
         onChange: () => undefined,
         transactions: replica.transactions,

@@ -119,7 +119,7 @@ test("nothing is acknowledged before it is durable", async () => {
   assert.equal(replica.partitions.default.highWatermark, 0);
   disk.release();
   const answer = { baseOffset: 0, recordCount: 1, term: 1, timestampMs: 1_000_000 };
-  assert.deepEqual(await append, { ...answer, duplicate: false });
+  assert.deepEqual(await append, { ...answer, duplicate: false, receipt: "c-1-2" });
   assert.equal(replica.partitions.default.highWatermark, 1);
 });
 

@@ -24,7 +24,8 @@ test("a produced record can be consumed", async () => {
     timestampMs: 1_234,
   };
   const reply = await client.unary("Produce", produceRequest("", { record }));
-  const answer = api.decodeProduceResponse(reply);
+  const { receipt = "", ...answer } = api.decodeProduceResponse(reply);
+  assert.match(receipt, /-1-\d+$/);
   assert.deepEqual(answer, {
     baseOffset: 0,
     recordCount: 1,

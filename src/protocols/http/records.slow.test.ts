@@ -43,7 +43,7 @@ describe("POST /v1/records", () => {
     await using server = await HttpServer.start({}, await ServedLog.start({ now: () => 1_000 }));
     const one = await server.post("/v1/records", '{"value":"a"}');
     assert.equal(one.status, 200);
-    assert.equal(one.text, '{"offsets":[0]}\n');
+    assert.match(one.text, /^\{"offsets":\[0\],"receipt":"[\w-]+"\}\n$/);
     const records = [{ value: "b" }, { value: "c", key: "k" }];
     const several = await server.post("/v1/records", json({ records }));
     assert.deepEqual(several.json, { offsets: [1, 2] });
@@ -52,7 +52,7 @@ describe("POST /v1/records", () => {
       offsets: [3, 4, 5],
     });
     const single = await server.post("/v1/records", '{"value":"g"}\n', NDJSON);
-    assert.deepEqual(single.json, { offsets: [6] });
+    assert.match(single.text, /^\{"offsets":\[6\],"receipt":/);
     const values = linesOf(await server.get("/v1/records")).map((record) => {
       return (record as { value: string }).value;
     });

@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { seededRandom } from "../../../src/base/index.ts";
+import * as browser from "../../../src/clients/browser/index.ts";
 import { connect, ProglogError } from "../../../src/clients/node/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
 import { makeFolder } from "../../support/program.ts";
@@ -136,5 +137,38 @@ test("a rollback to 0.6.0 can make outcomes unknown, but never wrong", async (t)
   t.diagnostic(JSON.stringify(counts));
   for (const state of ["finished", "dead", "unknown"]) {
     assert.ok((counts[state] ?? 0) > QUEUES, state);
+  }
+});
+
+test("0.7.0 opens a log that this version has restored, and ignores receipts", async (t) => {
+  const folder = makeFolder(t);
+  const { main } = installRelease(folder, "0.7.0");
+  const backup = join(folder, "backup");
+  const dataDir = join(folder, "restored");
+  await using original = new AgentProcess({ dataDir: join(folder, "data") });
+  await using producer = connect(await original.ready);
+  const job = await producer.topic("jobs", { create: true }).produce({ value: "job" });
+  assert.ok(job.receipt);
+  await succeeds(["backup", backup, "--address", await original.ready]);
+  await succeeds(["restore", backup, "--data-dir", dataDir]);
+  // The second run rolls a segment, so that the third reads a `.side` file with a lineage.
+  for (const release of [{ main }, {}, { main }]) {
+    await using server = new AgentProcess({
+      dataDir,
+      flags: ["--segment-bytes", "65536"],
+      ...release,
+    });
+    await using client = connect(await server.ready);
+    await client
+      .topic("jobs")
+      .consumer("g", { follow: false })
+      .run(() => undefined);
+    for (const each of [client, browser.connect(`http://${await server.ready}`)]) {
+      assert.equal((await each.topic("jobs").jobState("g", job)).state, "finished");
+      assert.equal((await each.topic("jobs").waitForJob("g", job)).state, "finished");
+      if (release.main === undefined) await client.produce({ value: "x".repeat(70_000) });
+    }
+    server.signal("SIGTERM");
+    assert.equal(await server.ended, 0);
   }
 });

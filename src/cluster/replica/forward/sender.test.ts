@@ -36,7 +36,7 @@ class Local implements LocalReplica {
   term = 3;
   readonly consensus = this;
   readonly appends = this;
-  readonly levels = { isPlacementChecked: false };
+  readonly levels = { isPlacementChecked: false, hasForwardedReceipts: false };
   leader: LocalReplica["leader"] = LEADER;
   readonly appended: { value: string; options: AppendOptions }[] = [];
   refusal: ProglogError | undefined;
