@@ -42,7 +42,7 @@ export const PHASE = { kind: "phase" } as const;
 
 /**
  * A key in `deadlines`. When this deadline passes, a KIP-848 group continues computing its target assignment, or
- * retries appending its member changes.
+ * retries appending its member changes. A classic group retries the entry that marks it as empty.
  */
 export const RESUME = { kind: "resume" } as const;
 

@@ -2,7 +2,7 @@ import { assert } from "#base";
 import type { GroupAction } from "./action.ts";
 import { GroupContext, RESUME } from "./context.ts";
 import type { GroupHost } from "./context.ts";
-import { expire, leave } from "./departure.ts";
+import { endEmptying, expire, leave } from "./departure.ts";
 import {
   describe,
   describeModern,
@@ -209,7 +209,7 @@ export class GroupCore {
         endMembers(group, group.modern, purpose.count, isCommitted);
         break;
       case "emptied":
-        if (isCommitted && group.emptying === token) group.emptying = undefined;
+        endEmptying(group, token, isCommitted);
         break;
       case "offsets":
         endOffsets(group, purpose.waiting, isCommitted);
