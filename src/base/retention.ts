@@ -47,11 +47,6 @@ export function keepsUnfinished(settings: TopicSettings | undefined): boolean {
   return settings?.[RETENTION_UNFINISHED] === "keep";
 }
 
-/** Whether a group's unfinished records have an effect on the topic: they are kept, or they limit appends. */
-export function waitsForGroups(settings: TopicSettings | undefined): boolean {
-  return keepsUnfinished(settings) || Number(settings?.["backlog.bytes.max"] ?? -1) >= 0;
-}
-
 /** The setting that the option `keepUnfinished` stands for. */
 export function unfinishedSetting(keeps: boolean): TopicSettings {
   return { [RETENTION_UNFINISHED]: keeps ? "keep" : "delete" };

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Deferred, type GroupProgress, type TopicState } from "#base";
+import { assignment, Lab } from "../kafka/core/testing/lab.ts";
 import { RemovalFence } from "./removal-fence.ts";
 import { GroupRetentionGuard, type GroupRetentionGuardOptions } from "./retention-guard.ts";
 
@@ -13,11 +14,14 @@ const NAMES = new Set(TOPICS.map(({ name }) => name));
 const PROGRESS: GroupProgress = { group: "billing", offset: 10 };
 
 /** One native group has made `PROGRESS` in every topic. There are no Kafka groups. */
-function setUp(): { fence: RemovalFence; guard: GroupRetentionGuard } {
+function setUp(pendingEntries: Uint8Array[] = []): {
+  fence: RemovalFence;
+  guard: GroupRetentionGuard;
+} {
   const fence = new RemovalFence();
   const workers = { progressIn: () => [PROGRESS], whenCommitted: (run: () => unknown) => run() };
   const table = { readersOf: () => [] };
-  const groups = { table, coordinator: { table, pendingEntries: [] } };
+  const groups = { table, coordinator: { table, pendingEntries } };
   const kafka = { use: (run: (loaded: unknown) => unknown) => run(groups) };
   const options = { fence, consumers: { table: workers }, kafka };
   return {
@@ -41,6 +45,15 @@ test("retention sees no progress in a topic while it is pinned", async () => {
   const duringReset = await fence.pinning("orders", () => plannedProgress(guard));
   assert.deepEqual(duringReset, [[], [PROGRESS]]);
   assert.deepEqual(await plannedProgress(guard), [[PROGRESS], [PROGRESS]]);
+});
+
+test("retention sees no progress in a topic while a first assignment is being committed", async () => {
+  const lab = new Lab();
+  lab.isSlow = true;
+  const { id: memberId } = lab.enter();
+  lab.sync(memberId, 1, { assignments: [{ memberId, assignment: assignment("orders") }] });
+  const { guard } = setUp(lab.entries.map(({ payload }) => payload));
+  assert.deepEqual(await plannedProgress(guard), [[], [PROGRESS]]);
 });
 
 test("a change waits for a proposed removal from its topic", async () => {

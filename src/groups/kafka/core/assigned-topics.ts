@@ -5,8 +5,8 @@
  * committed, and a join needs no further entry. A topic is *vacated* when no member is assigned any of its partitions
  * any more. Only the time of that event is lost when the entries are deleted, so snapshots store it.
  */
-import { Deadlines, waitsForGroups } from "#base";
-import type { TopicState } from "#base";
+import { backlogLimitOf, Deadlines, keepsUnfinished } from "#base";
+import type { TopicSettings, TopicState } from "#base";
 import { decodeEntry, decodeGroup } from "./entry-codec.ts";
 import type { MemberChange } from "./entry-codec.ts";
 import * as limits from "./limits.ts";
@@ -170,6 +170,11 @@ export class AssignedTopics {
   #idOf(key: TopicKey): number | undefined {
     return (typeof key === "string" ? this.#topics.named(key) : this.#topics.withId(key))?.id;
   }
+}
+
+/** Whether a group's unfinished records have an effect on the topic: they are kept, or they limit appends. */
+export function waitsForGroups(settings: TopicSettings | undefined): boolean {
+  return keepsUnfinished(settings) || backlogLimitOf(settings) >= 0;
 }
 
 /** The topics that an encoded entry assigns to members. */

@@ -1,6 +1,6 @@
-import { FieldWriter, UsageBySubject, textFieldBytes, waitsForGroups } from "#base";
+import { FieldWriter, UsageBySubject, textFieldBytes } from "#base";
 import type { Entry, FieldReader } from "#base";
-import { AssignedTopics } from "./assigned-topics.ts";
+import { AssignedTopics, waitsForGroups } from "./assigned-topics.ts";
 import type { KnownTopic, KnownTopics, StoredMembers } from "./assigned-topics.ts";
 import {
   decodeEntry,

@@ -1,4 +1,6 @@
+import type { TopicSettings } from "#base";
 import type { GroupReply } from "../action.ts";
+import type { KnownTopic, KnownTopics } from "../assigned-topics.ts";
 import type { GroupRequest, JoinEvent, SyncEvent } from "../event.ts";
 import { Groups, type GroupsAction } from "../groups.ts";
 import type { GroupProtocol } from "../stored.ts";
@@ -20,6 +22,13 @@ export function subscription(...topics: string[]): Uint8Array {
   return Uint8Array.from([0, 0, 0, 0, 0, topics.length, ...names]);
 }
 
+/** Encodes a Kafka consumer assignment of the first partition of each topic. */
+export function assignment(...topics: string[]): Uint8Array {
+  const partitions = [0, 0, 0, 1, 0, 0, 0, 0];
+  const names = topics.flatMap((name) => [0, name.length, ...Buffer.from(name), ...partitions]);
+  return Uint8Array.from([0, 0, 0, 0, 0, topics.length, ...names]);
+}
+
 export function protocols(...names: string[]): GroupProtocol[] {
   return names.map((name) => ({ name, metadata: subscription("orders") }));
 }
@@ -27,8 +36,15 @@ export function protocols(...names: string[]): GroupProtocol[] {
 /** A single leader whose log commits each entry immediately or, with `isSlow`, when `decide` is called. */
 export class Lab {
   groups: Groups;
-  readonly table = new GroupTable();
-  readonly topics = new Map<string, { id: number; partitionCount: number }>();
+  readonly topics = new Map<
+    string,
+    { id: number; partitionCount: number; settings?: TopicSettings }
+  >();
+  readonly known: KnownTopics = {
+    named: (name) => this.#named(name),
+    withId: (id) => this.#named([...this.topics].find(([, topic]) => topic.id === id)?.[0] ?? ""),
+  };
+  readonly table = new GroupTable(this.known);
   nowMs = 0;
   /** The principal on whose behalf subsequent requests are sent. */
   subject = "";
@@ -41,6 +57,11 @@ export class Lab {
   constructor(initialDelayMs = 0) {
     this.groups = new Groups({ initialDelayMs, topicNamed: (name) => this.topics.get(name) });
     this.groups.elected(this.table, 0);
+  }
+
+  #named(name: string): KnownTopic | undefined {
+    const topic = this.topics.get(name);
+    return topic && { name, settings: {}, ...topic };
   }
 
   /** The number of the last request. */
