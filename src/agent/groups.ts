@@ -1,11 +1,5 @@
 /** Assembles both kinds of groups: proglog consumer groups and Kafka groups. */
-import {
-  CONSUMERS_TOPIC,
-  GROUPS_TOPIC,
-  keepsUnfinished,
-  MODERN_GROUPS_SETTINGS,
-  systemClock,
-} from "#base";
+import { CONSUMERS_TOPIC, GROUPS_TOPIC, MODERN_GROUPS_SETTINGS, systemClock } from "#base";
 import type { Observer } from "#base";
 import { Consumers } from "#groups/consumers/driver";
 import { Coordinator, GroupService } from "#groups/kafka/driver";
@@ -127,14 +121,6 @@ export function startGroups(
     clock,
     observer,
   });
-  // When the disk is nearly full, entries that record consumer progress are still accepted, using reserved space. Those
-  // entries can also carry new data: consumer outputs and delayed records. New data must not use the reserve, so apply
-  // the normal disk space check to it here.
-  //
-  // Outputs skip the check if the consumed topic keeps records until consumers have finished them. Rejecting the
-  // outputs would leave those records unfinished, so retention could not delete them to free space.
-  const admission = () =>
-    replica.appends.admitsProgress ? replica.appends.admission() : undefined;
   const work = new WorkRouter({
     replica,
     topics,
@@ -142,18 +128,9 @@ export function startGroups(
     consumers: {
       // Worker calls do not go through `transfers.admit`, because a leadership transfer would then have to wait for
       // their long polls. If a transfer interrupts a call, the worker retries it on the new leader.
-      work: (request, caller) => {
-        const isNewData =
-          request.results.some(({ outputs = [] }) => outputs.length > 0) &&
-          !keepsUnfinished(topics.named(request.topic)?.settings);
-        const full = isNewData ? admission() : undefined;
-        return full === undefined ? consumers.work(request, caller) : Promise.reject(full);
-      },
-      schedule: (request, caller) => {
-        const full = admission();
-        if (full !== undefined) return Promise.reject(full);
-        return transfers.admit(() => consumers.schedule(request, caller), caller.signal);
-      },
+      work: (request, caller) => consumers.work(request, caller),
+      schedule: (request, caller) =>
+        transfers.admit(() => consumers.schedule(request, caller), caller.signal),
     },
     appendDrain,
     olderServers: (level) => links.below(level),

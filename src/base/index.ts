@@ -32,6 +32,7 @@ export { Deadlines } from "./deadlines.ts";
 export * from "./deque.ts";
 export * from "./derived-topics.ts";
 export * from "./element-budget.ts";
+export * from "./admission.ts";
 export * from "./entry.ts";
 export * from "./errors.ts";
 export * from "./is-date.ts";

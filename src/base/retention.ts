@@ -61,6 +61,9 @@ export interface GroupProgress {
    * and is finished. `offset` covers only redriven letters, because the topic's own limits may delete the others.
    */
   readonly lettersFrom?: number;
+  /** For a worker group: of the records from `offset` up to `cursor`, only `pendingRecords` are unfinished. */
+  readonly cursor?: number;
+  readonly pendingRecords?: number;
 }
 
 /** The progress of each group of a topic. */
@@ -73,8 +76,10 @@ export interface RetentionGuard {
    * include uncommitted progress. Rejects if the state of Kafka groups or of worker groups cannot be loaded.
    */
   estimate(): Promise<ProgressLookup>;
-  /** Group progress for logging. Groups that are not loaded are omitted. */
+  /** Group progress for logging and for backlog limits. Groups that are not loaded are omitted. */
   readonly loadedProgress: ProgressLookup;
+  /** Whether `loadedProgress` has all groups that can make progress on this server. */
+  readonly isLoaded: boolean;
   /**
    * Calls `propose` with the groups' committed progress, so that it can propose deleting finished records. `propose`
    * must read the progress before its first `await`, after which it is no longer valid.

@@ -50,6 +50,8 @@ const OWN_MIB = {
    * for delivery. In addition, all topics share one budget of this size for records that are being rescheduled.
    */
   delayedRecordBytes: [2, 8, 16, 16],
+  /** Workers' outputs that wait for disk space or for a topic's backlog to shrink. */
+  waitingOutputBytes: [8, 24, 64, 128],
   /** The limit for in-flight appends, summed over all gRPC streams. */
   grpcAppendingBytes: [6, 12, 24, 24],
   /**

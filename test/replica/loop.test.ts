@@ -104,7 +104,7 @@ describe("appends", () => {
     const { voters } = leader.running.status.configuration;
     const { name } =
       voters.find((each) => each.replicaId === follower.running.replicaId) ?? assert.fail();
-    const message = leader.running.appends.admission()?.message ?? "";
+    const message = leader.running.appends.admission.room().diskRejection("records")?.message ?? "";
     assert.ok(message.startsWith(`the disk of server "${name}" is nearly full`), message);
     follower.disk.capacityBytes = Infinity;
     await cluster.run(2_500);

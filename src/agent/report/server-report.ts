@@ -90,6 +90,7 @@ export class ServerReport {
     replica.compaction.collect();
     if (own.leader === own.answeredBy) await this.#refreshGroups();
     const system = await this.#deps.system?.();
+    const kept = own.leader === own.answeredBy ? await this.#kept() : undefined;
     const { readiness } = state;
     const nowMs = this.#clock.now();
     return warningsOf(own, {
@@ -102,12 +103,20 @@ export class ServerReport {
       space: log.space,
       damage: log.repairs,
       reclaim: log.retention.reclaim.outlook,
+      kept,
       levelRejection: replica.levels.rejection(replica.levels.wanted)?.message,
       readings,
       followers: speed.followerSpeeds(),
       reached: this.#deps.reached(),
       nowMs,
     });
+  }
+
+  async #kept(): Promise<ServerFacts["kept"]> {
+    const { log, replica } = this.#deps;
+    const { isShort, kept } = replica.appends.admission;
+    if (!isShort && log.space.freeBytes >= limits.diskLowBytes) return undefined;
+    return { isShort, ...(await kept.survey()) };
   }
 
   async status(): Promise<ServerStatus> {

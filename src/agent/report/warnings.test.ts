@@ -599,7 +599,7 @@ describe("the report of a server", () => {
       decides: own.answeredBy === "a",
       partitions: { default: { highWatermark: 7 } },
       topicTable: { appliedRecords: 5 },
-      appends: { reportTables: () => undefined },
+      appends: { reportTables: () => undefined, admission: { isShort: false } },
       compaction: { collect: () => undefined },
       levels: { rejection: () => undefined },
     };

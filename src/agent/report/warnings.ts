@@ -4,11 +4,13 @@
  */
 import { CONSUMERS_TOPIC, LAST_COPY_ADVICE, remedyFor, SPARSE_LEVEL, withFields } from "#base";
 import type { ClusterStatus, SharedTable, StatusWarning } from "#base";
+import type { KeptSurvey } from "#cluster/replica";
 import type { Log, ReclaimOutlook } from "#storage/log";
 import type { AgentConfig } from "../config/settings.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Readiness } from "../server-state.ts";
+import { keptAdvice, keptText } from "./kept-advice.ts";
 import type { ReachedLimit } from "./limit-log.ts";
 import type { Readings } from "./readings.ts";
 import { isOften, slownessOf, speedOf } from "./speed.ts";
@@ -16,6 +18,7 @@ import type { Slowness, Speed } from "./speed.ts";
 import type { SystemResources } from "./system-resources.ts";
 import { evictionAdvice, isAboveLimit, isTiered, diskSpaceAdvice } from "./tiering-advice.ts";
 import type { Views } from "./tiering-advice.ts";
+import { counted, duration, size } from "./wording.ts";
 
 /** The local state from which warnings are computed, in addition to the fields of the `GetStatus` response. */
 export interface ServerFacts {
@@ -38,6 +41,8 @@ export interface ServerFacts {
    * it is undefined before then.
    */
   readonly reclaim: ReclaimOutlook | undefined;
+  /** Set on the leader while disk space is low. `isShort` means that a voter has less than twice the reserve free. */
+  readonly kept?: (KeptSurvey & { readonly isShort: boolean }) | undefined;
   /** Set if this server needs a higher feature level, but the log cannot be raised to it. The text gives the reason. */
   readonly levelRejection?: string | undefined;
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
@@ -57,7 +62,6 @@ export type ListenerFlag = (typeof LISTENER_FLAGS)[number];
 
 type Warnings = Generator<StatusWarning, void>;
 
-const DAY_MS = 86_400_000;
 const KEEP_DISKS =
   "Until then, do not empty or replace any server's disk, because it may hold the last copy.";
 
@@ -211,9 +215,14 @@ function* diskWarnings(status: ClusterStatus, facts: ServerFacts, views: Views):
   const { answeredBy: name, damaged } = status;
   const { freeBytes, reserveBytes } = facts.space;
   const free = `The disk on ${name} has ${size(freeBytes)} free.`;
-  const { reclaim } = facts;
-  const spaceAdvice = diskSpaceAdvice(views, { mayReclaim: mayReclaim(reclaim) });
-  const held = heldText(facts.readings);
+  const { reclaim, kept, leaderStatus } = facts;
+  // Only the leader knows the groups' progress, so a follower repeats its advice.
+  const ofLeader = leaderStatus?.warnings?.find(({ code }) => code === "kept-records");
+  const spaceAdvice =
+    keptAdvice(kept) ??
+    ofLeader?.advice ??
+    diskSpaceAdvice(views, { mayReclaim: mayReclaim(reclaim) });
+  const held = keptText(kept);
   if (freeBytes < reserveBytes) {
     const missing = size(reserveBytes - freeBytes, Math.ceil);
     yield critical(
@@ -226,6 +235,13 @@ function* diskWarnings(status: ClusterStatus, facts: ServerFacts, views: Views):
     yield warning(
       "disk-low",
       `${free} Appends will be rejected if free space drops below ${size(reserveBytes)}.${deleted}${held}`,
+      spaceAdvice,
+    );
+  }
+  if (kept?.isShort === true && kept.isMainUse) {
+    yield warning(
+      "kept-records",
+      `Disk space is low, so ${name} rejects appends to the topics that keep the most unfinished records.${held}`,
       spaceAdvice,
     );
   }
@@ -664,21 +680,6 @@ function* groupWarnings(readings: ServerFacts["readings"]): Warnings {
   }
 }
 
-/**
- * Retention can be held back by a consumer group that has not finished the records. Returns a sentence that names the
- * topic where this has lasted longest, and the group. Returns an empty string if there is no such topic, and always on
- * followers, because only the leader has the metric.
- */
-function heldText(readings: ServerFacts["readings"]): string {
-  const [oldest] = readings.series("retention_held_seconds").toSorted((a, b) => b.value - a.value);
-  if (oldest === undefined) return "";
-  const { group, topic } = oldest.labels;
-  const cause = group
-    ? `the group ${group} has not finished processing them`
-    : "it does not have a consumer group";
-  return ` The topic ${topic} is keeping records past its retention limit (the oldest for ${duration(1_000 * oldest.value)}) because ${cause}.`;
-}
-
 type Samples = ReturnType<ServerFacts["readings"]["series"]>;
 type Labels = Samples[number]["labels"];
 
@@ -705,23 +706,4 @@ function warning(code: string, message: string, advice: string): StatusWarning {
 
 function critical(code: string, message: string, advice: string): StatusWarning {
   return { code, severity: "critical", message, advice };
-}
-
-function counted(count: number, one: string, many = `${one}s`): string {
-  return `${String(count).replace(/\B(?=(\d{3})+$)/g, ",")} ${count === 1 ? one : many}`;
-}
-
-function duration(ms: number): string {
-  if (ms >= 2 * DAY_MS) return counted(Math.floor(ms / DAY_MS), "day");
-  if (ms >= 7_200_000) return counted(Math.floor(ms / 3_600_000), "hour");
-  if (ms >= 120_000) return counted(Math.floor(ms / 60_000), "minute");
-  return counted(Math.floor(ms / 1_000), "second");
-}
-
-/** Formats a size, rounded down by default. Callers round up an amount that the operator must provide. */
-function size(bytes: number, round: (value: number) => number = Math.floor): string {
-  if (bytes < 2 ** 20) return `${round(bytes / 2 ** 10)} KiB`;
-  return bytes >= 2 ** 30
-    ? `${(round((10 * bytes) / 2 ** 30) / 10).toFixed(1)} GiB`
-    : `${round(bytes / 2 ** 20)} MiB`;
 }

@@ -88,6 +88,11 @@ export interface AppendOptions {
   /** Marks a multi-topic append whose batches the leader built and size-checked itself. It is never forwarded. */
   readonly isOfServer?: boolean | undefined;
   /**
+   * If true, neither a nearly full disk nor a backlog rejects the append. The server sets this if it has checked each
+   * part against a `Room`, or if the append stores an operator's command. A follower does not forward the option.
+   */
+  readonly isAdmitted?: boolean | undefined;
+  /**
    * The transaction to which the append belongs. Required if the batch is transactional, or carries a transactional
    * producer's id. Followers never forward such an append to the leader. If the partition has no state for the
    * producer, the batch must start at sequence 0, unless `adoptsProducer` is set.

@@ -52,6 +52,10 @@ const REMEDIES = {
   job_waits: "Wait for fewer jobs at a time.",
   dedupe_ids:
     "Shorten dedupeMs for the topic with the most deduplication ids. The leader logs that topic in the table.nearly-full event.",
+  backlog_bytes:
+    "Run or repair the consumers of the topic's slowest group, or raise backlog.bytes.max. proglog group list shows each group's lag.",
+  kept_bytes:
+    "Run or repair the consumers of the groups that the kept-records warning names, or enlarge the disk.",
   delayed_topics: "Delete unused topics.",
 } as const;
 

@@ -25,6 +25,7 @@ import type {
   ReclaimStatus,
   RecordInput,
   RecordValidator,
+  Room,
   ServersInfo,
   Span,
   TargetedBatch,
@@ -129,6 +130,10 @@ export class ClusterLog {
 
   isChanging(topic: string): boolean {
     return this.#replica.appends.isChanging(topic);
+  }
+
+  room(): Room {
+    return this.#replica.appends.admission.room();
   }
 
   append(record: RecordInput, options: AppendOptions = {}): Promise<AppendResponse> {

@@ -59,3 +59,5 @@ export { Replica } from "./replica.ts";
 export type { RetentionRule } from "./retention.ts";
 export { needsUpgrade } from "./appends/topic-rules.ts";
 export type { OlderServer, OlderServers } from "./appends/topic-rules.ts";
+export type { GroupBacklog } from "./admission/backlogs.ts";
+export type { KeptSurvey } from "./admission/kept-space.ts";

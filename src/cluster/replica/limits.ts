@@ -390,11 +390,21 @@ export const holdReadsMax = 1_000;
  */
 export const lossLogIntervalMs: number = 10 * 60_000;
 export const lossesLoggedMax = 1_000;
-/**
- * When a disk is nearly full, consumer groups may still use this fraction of the disk reserve to store their progress.
- * This applies only if a topic keeps records until its groups have finished them (`retention.unfinished=keep`).
- */
-export const progressReserveFraction: number = 1 / 2;
+/** The fraction of the disk reserve that each kind of data must leave free. See `admission/admission.ts`. */
+export const reserveLeftFractions = { outputs: 0.75, deadLetters: 0.5, progress: 0.25 } as const;
+/** Low disk space never stops a topic that keeps less than this fraction of the reserve, such as a healthy queue. */
+export const keptReserveFractionMin: number = 1 / 32;
+/** The minimum pause between two surveys of all kept records, which run only while disk space is low. */
+export const keptSurveyPauseMs = 100;
+/** The number of topics that the disk warnings name. */
+export const keptTopicsListedMax = 3;
+/** A backlog is estimated in this many steps of its limit, each of at least `backlogStepBytesMin`. */
+export const backlogSteps = 16;
+export const backlogStepBytesMin = 256;
+/** An estimate is reused for 1 ms for each this many pairs of partition and group, which bounds its CPU time. */
+export const backlogLooksPerMs = 64;
+/** The minimum pause between the reads that improve one topic's estimate. */
+export const backlogMeasurePauseMs = 1_000;
 
 /**
  * Creating a topic counts as this many appends toward `roundProposalsMax`. This keeps a burst of topic creations from

@@ -19,7 +19,7 @@ import type { ProducerTable } from "./producers/producers.ts";
 /** The options of an atomic append to several partitions. */
 export type AppendAllOptions = Pick<
   AppendOptions,
-  "origin" | "signal" | "span" | "isChecked" | "isOfServer"
+  "origin" | "signal" | "span" | "isChecked" | "isOfServer" | "isAdmitted"
 >;
 
 /** This server's identity, addresses and fsync mode, for the server list that `Replica.servers` returns. */

@@ -107,6 +107,7 @@ export class Retention {
    */
   guardBy(guard: RetentionGuard): void {
     this.#guard = guard;
+    this.#appends.admission.backlogs.guard = guard;
   }
 
   /**
@@ -304,7 +305,6 @@ export class Retention {
       else await this.#startByLimit(plan);
       if (this.#appends.isLeading && planned() === undefined) await this.#expire();
       const { hasTopics, finished, backlogs } = await this.#removals.survey();
-      this.#appends.admitsProgress = hasTopics;
       // Topics with `retention.unfinished=keep` need `KEEP_UNFINISHED_LEVEL`. A leader of an older release may have
       // stored that setting without raising the feature level, so raise the level now.
       if (hasTopics && this.#log.control.featureLevel < KEEP_UNFINISHED_LEVEL) {

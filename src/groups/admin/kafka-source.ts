@@ -228,7 +228,7 @@ export class KafkaSource implements GroupSource {
 
   get #client(): GroupClient {
     const { access } = this.#command;
-    return { subject: access?.caller.subject ?? "", access };
+    return { subject: access?.caller.subject ?? "", access, isOperator: true };
   }
 
   #throwFirstError(codes: readonly number[], group: string): void {

@@ -30,6 +30,12 @@ export class GroupRetentionGuard implements RetentionGuard {
     return lookupIn(consumers.table, kafka.running?.table);
   }
 
+  get isLoaded(): boolean {
+    const { consumers, kafka } = this.#options;
+    const isLoading = kafka.running !== undefined && kafka.running.table === undefined;
+    return consumers.table !== undefined && !isLoading;
+  }
+
   estimate(): Promise<ProgressLookup> {
     return this.#withGroups((workers, { table }) => Promise.resolve(lookupIn(workers, table)));
   }
@@ -71,8 +77,7 @@ export class GroupRetentionGuard implements RetentionGuard {
     // without a Kafka port does not load the Kafka groups in advance. On such a server, `kafka.use` loads them on
     // demand.
     const workers = consumers.table;
-    const isLoading = kafka.running !== undefined && kafka.running.table === undefined;
-    if (workers === undefined || isLoading) {
+    if (workers === undefined || !this.isLoaded) {
       throw new ProglogError("UNAVAILABLE", "the consumer groups are not loaded yet");
     }
     return kafka.use((groups) => use(workers, groups));

@@ -15,6 +15,7 @@ import type {
   RecordInput,
   RecordValidator,
   RetentionSettings,
+  Room,
   ServersInfo,
   TargetedBatch,
   TopicPartition,
@@ -89,7 +90,10 @@ export interface Topics {
    */
   appendAll(
     batches: readonly TargetedBatch[],
-    options: Pick<AppendOptions, "origin" | "signal" | "span" | "isChecked" | "isOfServer">,
+    options: Pick<
+      AppendOptions,
+      "origin" | "signal" | "span" | "isChecked" | "isOfServer" | "isAdmitted"
+    >,
   ): Promise<readonly AppendedBatch[]>;
 
   /**
@@ -139,6 +143,9 @@ export interface Topics {
    * append would run against the changed topic.
    */
   isChanging?(topic: string): boolean;
+
+  /** The room for new data on this leader. Without this method, there is always room. */
+  room?(): Room;
 
   /** When compaction of the partition will next run, if it is deferred. See `PartitionCompaction.deferredUntilMs`. */
   deferredUntilMs?(of: Pick<PartitionReader, "topicId" | "partition">): number | undefined;

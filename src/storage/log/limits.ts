@@ -660,3 +660,5 @@ export const copyKeptMs = 30_000;
 export const spareSegmentsMin = 2;
 /** The maximum number of cold segments whose indexes stay in memory. */
 export const coldIndexesMax = 16;
+/** For each partition with a backlog limit: at how many offsets the leader remembers its cumulative size. */
+export const backlogMarksMax = 64;

@@ -1,5 +1,13 @@
 /** Reports the problems after which a worker continues. */
-import { type GroupWait, hasCode, limits, NOT_RETRYABLE, printable, ProglogError } from "#base";
+import {
+  type GroupWait,
+  hasCode,
+  limits,
+  NO_ROOM,
+  NOT_RETRYABLE,
+  printable,
+  ProglogError,
+} from "#base";
 import type { ConsumerErrorListener, Delivery } from "./consumer-types.ts";
 import { describeError } from "./error-text.ts";
 import type { WorkerPorts } from "./ports.ts";
@@ -54,8 +62,9 @@ export class Problems {
       // Mark the error as not retryable. If `onError` gets a retryable error and no record, applications assume that
       // the cluster is unavailable.
       if (isNews) {
+        const code = reason === NO_ROOM ? "RESOURCE_EXHAUSTED" : "UNAVAILABLE";
         this.reportWorkerError(
-          new ProglogError("UNAVAILABLE", message, { details: { reason, ...NOT_RETRYABLE } }),
+          new ProglogError(code, message, { details: { reason, ...NOT_RETRYABLE } }),
         );
       }
     }

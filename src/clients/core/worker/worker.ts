@@ -4,6 +4,7 @@ import {
   isError,
   limits,
   type LinkedWorker,
+  NO_ROOM,
   ProglogError,
   textPrefix,
   type WorkOutcome,
@@ -258,7 +259,10 @@ export class Worker {
       error.code === "LEASE_LOST"
         ? `the lease on offset ${offset} was lost, so the record may be handled again, unless an operator has skipped it. If handlers block the event loop for a long time, raise leaseMs`
         : `the record at offset ${offset} has failed because its outputs could not be appended: ${error.message}`;
-    const reason = new ProglogError(error.code, message, { cause: error, details: error.details });
+    const isWaiting = error.details["reason"] === NO_ROOM;
+    const reason = isWaiting
+      ? error
+      : new ProglogError(error.code, message, { cause: error, details: error.details });
     const isNews = held === undefined ? !isRepeated : !held.isLost;
     if (held !== undefined) {
       held.isLost = true;
@@ -266,7 +270,8 @@ export class Worker {
       if (held.handling === undefined) this.#continue(held);
       else held.handling.abort(reason);
     }
-    if (isNews || error.code !== "LEASE_LOST") {
+    // The server reports waiting results once for the whole group, in `waits`.
+    if (!isWaiting && (isNews || error.code !== "LEASE_LOST")) {
       this.#problems.reportRecordError(reason, record, () => message);
     }
   }

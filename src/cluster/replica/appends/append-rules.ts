@@ -1,8 +1,9 @@
-import { CONSUMERS_TOPIC, GROUPS_TOPIC, isDerivedName, ProglogError } from "#base";
-import type { TopicPartition } from "#base";
+import { GROUPS_TOPIC, ProglogError } from "#base";
+import type { Room, TopicPartition } from "#base";
 import type { ProducerBatch } from "../producers/codec.ts";
 import type { ProducerDecision } from "../producers/producers.ts";
 import { needsSpace } from "./compaction-rules.ts";
+import { PROPOSAL_BYTES } from "./proposals.ts";
 import type { Content, Proposal } from "./proposals.ts";
 
 /** The inputs shared by all proposals in one decision round, which is one synchronous run of `Decider.decide`. */
@@ -13,8 +14,7 @@ export interface DecisionRound {
   readonly appendedAt: number;
   /** The reason to reject new data: a voter's disk is nearly full. Undefined if there is none. */
   readonly admission: ProglogError | undefined;
-  /** Whether consumer groups may store their progress even while a nearly full disk blocks new data. See `isExempt`. */
-  readonly admitsProgress?: boolean;
+  readonly room: Room;
   /**
    * Whether a rejection must wait until a quorum has confirmed that this replica is still the leader. A deposed leader
    * could otherwise reject an append based on an outdated log.
@@ -43,7 +43,7 @@ const APPEND: Decision = { kind: "append" };
 /**
  * Decides whether a proposal is appended, acknowledged as a duplicate, or rejected.
  *
- * The duplicate check must come before the checks for disk space and the expected offset. A duplicate needs no space,
+ * The duplicate check must come before the checks for room and the expected offset. A duplicate needs no room,
  * and its expected offset no longer matches because the first attempt was appended. In the opposite order, the retry of
  * a successful append would be rejected.
  */
@@ -71,22 +71,43 @@ export function decide(
     const error = offsetMismatch(expectedOffset, nextOffset);
     return { kind: "refuse", error, waitIndex: lastIndex };
   }
-  return APPEND;
+  const error = backlogRejection(proposal, round);
+  return error === undefined ? APPEND : { kind: "refuse", error, waitIndex: 0 };
 }
 
-/** Whether a proposal may be appended although a disk is nearly full, because it stores consumer group progress. */
+/** Whether a proposal may be appended although a disk is nearly full, because consumer groups need it to progress. */
 export function isExempt(
-  { content, to, subject }: Proposal,
-  { admitsProgress }: DecisionRound,
+  { content, to, subject, isAdmitted }: Proposal,
+  { room }: DecisionRound,
 ): boolean {
-  if (admitsProgress !== true || subject !== undefined) return false;
-  // Also allow the server to create a dead-letter topic. A group cannot finish a permanently failed record until its
-  // dead letter is stored.
-  if (content.kind === "topic") {
-    return content.request.isOfServer === true && isDerivedName(content.request.name);
-  }
-  const topic = (content.kind === "batches" ? content.batches[0]?.to : to)?.topic;
-  return topic === CONSUMERS_TOPIC || topic === GROUPS_TOPIC;
+  if (isAdmitted) return true;
+  if (subject !== undefined || room.diskRejection("progress") !== undefined) return false;
+  // The server creates topics for dead letters and delayed outputs, without which a group cannot finish their records.
+  return content.kind === "topic"
+    ? content.request.isOfServer === true
+    : to?.topic === GROUPS_TOPIC;
+}
+
+/**
+ * Returns an error if a topic's backlog is too large for the proposal's records. Records that the server has checked or
+ * created itself, such as the tombstones of an erasure, always pass.
+ */
+export function backlogRejection(
+  { content, to, isAdmitted, isChecked }: Proposal,
+  { room }: DecisionRound,
+): ProglogError | undefined {
+  if (isAdmitted || isChecked) return undefined;
+  if (content.kind !== "batches") return to && room.backlogRejection(to.topic);
+  let error: ProglogError | undefined;
+  for (const each of content.batches) error ??= room.backlogRejection(each.to.topic);
+  return error;
+}
+
+/** Counts the records of an accepted proposal toward the backlogs of their topics. */
+export function takeRoom({ content, to, bytes }: Proposal, room: Room): void {
+  if (to !== undefined) room.take(to.topic, bytes - PROPOSAL_BYTES);
+  if (content.kind !== "batches") return;
+  for (const each of content.batches) room.take(each.to.topic, each.batch.length);
 }
 
 /** False for changes that free space. They may use the disk reserve, because a full disk would otherwise stay full. */

@@ -30,6 +30,7 @@ import type {
   TargetedBatch,
 } from "#base";
 import type { Log, TopicRequest, TransactionRow } from "#storage/log";
+import { Admission } from "../admission/admission.ts";
 import type { Consensus } from "../consensus/consensus.ts";
 import * as limits from "../limits.ts";
 import type { AppendAllOptions } from "../options.ts";
@@ -97,12 +98,7 @@ export interface AppendsDeps {
  */
 export class Appends {
   newTopics: NewTopics = { retention: {} };
-  /**
-   * Whether consumer groups may store their progress even if a disk is nearly full. Set while any topic has
-   * `retention.unfinished=keep`. Such a topic deletes only records that its groups have finished, so the disk would
-   * otherwise stay full.
-   */
-  admitsProgress = false;
+  readonly admission: Admission;
   /** Without a validator, topics with `schema.validation` reject all records. */
   validator: RecordValidator | undefined;
   readonly #deps: AppendsDeps;
@@ -140,6 +136,8 @@ export class Appends {
     this.#clock = clock;
     this.#observer = observer;
     this.#leader = deps.leader;
+    const isLeading = (): boolean => this.isLeading && !this.#closed;
+    this.admission = new Admission({ log, consensus, clock, isLeading });
     this.#ordered = new OrderedAppends({
       inflate,
       observer,
@@ -475,12 +473,13 @@ export class Appends {
 
   #decideRound(): void {
     const { term, commitIndex, isAlone, lastIndex, nextPosition } = this.#consensus;
+    const room = this.admission.room();
     const round: DecisionRound = {
       term,
       committedIndex: commitIndex,
       appendedAt: nextPosition.appendedAt,
-      admission: this.admission(),
-      admitsProgress: this.admitsProgress && this.#hasCapacityForProgress(),
+      admission: room.diskRejection("records"),
+      room,
       confirmsRejections: !isAlone,
     };
     try {
@@ -495,32 +494,6 @@ export class Appends {
     const isIdle = this.#consensus.lastIndex === lastIndex;
     if (this.#queue.length > 0 && isIdle) this.#consensus.wake();
     this.#resolveIdleWaiters();
-  }
-
-  #hasCapacityForProgress(): boolean {
-    const { freeBytes, reserveBytes } = this.#log.space;
-    const votersFreeBytes = this.#consensus.isAlone
-      ? Infinity
-      : this.#consensus.fullestVoter().freeBytes;
-    return (
-      Math.min(freeBytes, votersFreeBytes) >= reserveBytes * (1 - limits.progressReserveFraction)
-    );
-  }
-
-  /**
-   * Returns the error with which to reject new data if the disk of this server or of any voter is nearly full. Returns
-   * undefined if there is enough space.
-   */
-  admission(): ProglogError | undefined {
-    const own = this.#log.space.admission();
-    if (own !== undefined || this.#consensus.isAlone) return own;
-    const { name, freeBytes } = this.#consensus.fullestVoter();
-    if (freeBytes >= this.#log.space.reserveBytes) return undefined;
-    return new ProglogError(
-      "RESOURCE_EXHAUSTED",
-      `the disk of server "${name}" is nearly full (${freeBytes} bytes free); free disk space there. GET /v1/status on that server shows the cause`,
-      { notAppended: true, details: { free_bytes: String(freeBytes) } },
-    );
   }
 
   #confirm(): number | undefined {

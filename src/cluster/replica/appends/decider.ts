@@ -90,7 +90,7 @@
  *
  * - **If any voter's free space is below the disk reserve,** `round.admission` rejects new data with `notAppended`.
  *   Duplicates are still acknowledged, and changes that free space are still appended: deletions, removals, topic
- *   settings, and the ends of open transactions.
+ *   settings, and the ends of open transactions. `../admission/admission.ts` divides the reserve.
  * - **If a write finds no space** despite the reserve, the log truncates its unsynced entries, and Raft restarts from
  *   the remaining log as after a crash (`Appends.diskFull`). A sole voter had the only copy, so its decided appends
  *   fail with `notAppended`, and it campaigns again for the queued ones. With other replicas, the decided appends are
@@ -140,7 +140,7 @@ import type { TargetPartition } from "../target-partition.ts";
 import { rejection } from "../transactions/errors.ts";
 import type { TransactionRules, TransactionStep } from "../transactions/rules.ts";
 import type { PendingResponses } from "./pending-responses.ts";
-import { decide, isExempt, offsetMismatch } from "./append-rules.ts";
+import { backlogRejection, decide, isExempt, offsetMismatch, takeRoom } from "./append-rules.ts";
 import type { Decision, DecisionRound } from "./append-rules.ts";
 import { notAppended } from "./checks.ts";
 import type { Comparisons } from "./comparisons.ts";
@@ -267,7 +267,7 @@ export class Decider {
       // Check again that all servers support large records. An older server may have joined while this proposal was
       // queued.
       const tooEarly = isLarge ? this.#topics.rejectionOf(LARGE_RECORDS_LEVEL) : undefined;
-      if (isLarge && (tooEarly ?? round.admission) === undefined) {
+      if (isLarge && tooEarly === undefined && (round.admission === undefined || head.isAdmitted)) {
         if (!this.#handOver()) return;
         this.#raiseLevel(LARGE_RECORDS_LEVEL, "a large record");
         if (!this.#handOver()) return;
@@ -283,7 +283,7 @@ export class Decider {
         if (written === undefined) return;
         bytes += written;
         count += 1;
-      } else if (head.isPackable && round.admission === undefined) {
+      } else if (head.isPackable && !(round.admission ?? backlogRejection(head, round))) {
         const packed = this.#appendPacked(round, baseLimits.writeBytesMax - bytes, partition);
         bytes += packed.bytes;
         count += packed.count;
@@ -467,7 +467,7 @@ export class Decider {
       const head = this.#queue.peek();
       if (!head?.isPackable || !isSameTarget(head.to, to)) break;
       if (count > 0 && bytes + head.bytes > bytesMax) break;
-      if (this.#queue.isHeldUp(head)) break;
+      if (this.#queue.isHeldUp(head) || backlogRejection(head, round) !== undefined) break;
       // `missedValidation` ran only for the first proposal. Its result holds for this one only if both have the same
       // `isChecked`. Otherwise, a record could be appended without schema validation.
       if (head.isChecked !== isChecked) break;
@@ -725,7 +725,7 @@ export class Decider {
    */
   #awaitBatch(
     proposal: Proposal,
-    { term, appendedAt }: DecisionRound,
+    { term, appendedAt, room }: DecisionRound,
     partition: TargetPartition,
     index: number,
     baseOffset: number,
@@ -736,6 +736,7 @@ export class Decider {
     const receipt = this.#receipts.of(term, index);
     proposal.response = responseOf(position, timestampMs, false, partition, receipt);
     proposal.waitIndex = index;
+    takeRoom(proposal, room);
     this.#responses.add(proposal);
   }
 

@@ -145,7 +145,7 @@ export interface LogStartContent {
 export type Outcome = "same" | "other" | ProglogError;
 
 /** The bytes added to a proposal's size to account for the entry header, the batch header and the object in memory. */
-const PROPOSAL_BYTES = 128;
+export const PROPOSAL_BYTES = 128;
 
 /** An append from its arrival until its response. `decider.ts` describes its states. */
 export class Proposal {
@@ -163,6 +163,8 @@ export class Proposal {
   readonly adoptsProducer: boolean;
   /** If true, schema validation is skipped. See `AppendOptions.isChecked`. */
   readonly isChecked: boolean;
+  /** See `AppendOptions.isAdmitted`. */
+  readonly isAdmitted: boolean;
   /** The caller's authenticated identity. Its producers and new topics count toward this subject's limits. */
   readonly subject: string | undefined;
   /** The proposal's size, as counted toward the byte limits on pending appends and on a decision round. */
@@ -205,6 +207,7 @@ export class Proposal {
     this.stream = options.stream;
     this.adoptsProducer = options.adoptsProducer === true;
     this.isChecked = options.isChecked === true;
+    this.isAdmitted = options.isAdmitted === true;
     this.subject = options.origin?.subject;
     this.signal = options.signal;
     this.bytes = bytes;

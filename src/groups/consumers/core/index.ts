@@ -48,7 +48,7 @@ export { NEVER, Timetable } from "./delays/timetable.ts";
 export { markUnknown } from "./outcomes.ts";
 export { within, without } from "./ranges.ts";
 export { chooseLetters, isRedriveDue, onlyChosen, settledOf, wantedBelow } from "./redrive.ts";
-export { applyResult, doom, restartLease, type Verdict } from "./results.ts";
+export { applyResult, deferResult, doom, restartLease, type Verdict } from "./results.ts";
 export {
   type Changes,
   type Group,

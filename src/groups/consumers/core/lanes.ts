@@ -195,9 +195,19 @@ export function forgetError(lane: Lane): void {
   lane.source.group.context.changes.lane(lane);
 }
 
-/** Whether the lane's first record has had a failure or lease expiry, was postponed, or is to be dead-lettered. */
-export function isWaiting({ failures, expiries, notBeforeMs, isDoomed }: Lane): boolean {
-  return failures + expiries + notBeforeMs > 0 || isDoomed;
+/**
+ * Whether the lane's first record has had a failure or lease expiry, was postponed, is to be dead-lettered, or has
+ * outputs that wait for room.
+ */
+export function isWaiting({
+  failures,
+  expiries,
+  notBeforeMs,
+  isDoomed,
+  list,
+  source,
+}: Lane): boolean {
+  return failures + expiries + notBeforeMs > 0 || isDoomed || list === source.group.deferred;
 }
 
 /** Whether the lane's first record is delayed because its handler postponed it, rather than because it failed. */

@@ -77,6 +77,32 @@ export function applyResult(
   return ACCEPTED;
 }
 
+/**
+ * Handles a `done` result whose outputs cannot be appended yet. Ends its lease without counting an attempt, and returns
+ * its lane, which is not leased again until the caller calls `requeue`.
+ *
+ * Returns undefined and changes nothing unless the result would finish a record under a valid lease. Then call
+ * `applyResult` with an `outputsError`, which counts no attempt in those cases.
+ */
+export function deferResult(group: Group, { lease: text, offset }: WorkResult): Lane | undefined {
+  const token = readToken(group, text);
+  const lane = token?.source.lanes.get(token.key);
+  const lease = lane?.lease;
+  if (lane === undefined || lease === undefined || lease.serial !== token?.serial) return undefined;
+  if (lease.to !== token.to || offset < Math.max(lane.from, token.from) || offset >= lease.to) {
+    return undefined;
+  }
+  if (offset > lane.from) finish(lane, offset, "done");
+  endLease(lane);
+  // A later result of this lease would otherwise finish the record without its outputs, even under the next leader.
+  lane.endedSerial = lease.serial;
+  lane.notBeforeMs = 0;
+  group.context.timers.delete(lane);
+  group.context.changes.lane(lane);
+  group.deferred.push(lane);
+  return lane;
+}
+
 /** Restarts the timer of a lease at `fromMs`, unless the lease has ended. */
 export function restartLease(group: Group, text: string, fromMs: number): void {
   const token = readToken(group, text);

@@ -202,6 +202,8 @@ export class Group implements GroupValue {
   /** Lanes that cannot be leased until the scanner has found the offset of their first record. */
   readonly starved: List<Lane> = new List();
   readonly doomed: List<Lane> = new List();
+  /** Lanes whose first record is handled, but whose outputs wait for room. See `deferResult`. This is not stored. */
+  readonly deferred: List<Lane> = new List();
   /**
    * Lanes that wait for another lane with the same key, indexed by that key. During a redrive, a key can have a lane of
    * dead letters as well as a normal lane. See `parkIfTwinned`.

@@ -1,5 +1,5 @@
 import { allowsControls, CONSUMERS_TOPIC, deadTopicOf, isDerivedName, Quota } from "#base";
-import type { Dispatcher, Group } from "#groups/consumers/core";
+import type { Dispatcher, Group, Lane } from "#groups/consumers/core";
 import { topicDeleted } from "#server/service";
 import { topicNameCharsMax } from "../../../base/limits.ts";
 import type { Call } from "./call.ts";
@@ -11,6 +11,7 @@ import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { Polls } from "./polls.ts";
 import { RecordCache } from "./record-cache.ts";
+import { WaitingResults } from "./waiting-results.ts";
 import { Waits } from "./waits.ts";
 
 /** The driver's state for a group that is in use. */
@@ -36,9 +37,12 @@ export class ActiveGroups {
   readonly core: Dispatcher;
   readonly polls: Polls = new Polls();
   readonly waits: Waits = new Waits();
+  readonly waitingResults: WaitingResults;
   readonly cache: RecordCache;
   readonly counters: Counters;
   readonly deadTopics: DeadTopics;
+  /** The offsets that an operator has skipped, by lane. Their dead letters may use the room for commands. */
+  readonly skipped: WeakMap<Lane, number> = new WeakMap();
   readonly deps: Dependencies;
   /** Schedules a `ConsumerRound`, which applies the pending work and commits it as one log entry. */
   readonly onChange: () => void;
@@ -51,6 +55,7 @@ export class ActiveGroups {
     this.core = core;
     this.deps = deps;
     this.onChange = onChange;
+    this.waitingResults = new WaitingResults(deps.topics);
     this.cache = new RecordCache(deps);
     this.counters = new Counters(deps.clock);
     this.deadTopics = new DeadTopics(core, deps);
@@ -162,6 +167,7 @@ export class ActiveGroups {
 
   delete(group: Group): void {
     this.#forget(group);
+    this.waitingResults.forget(group);
     this.core.delete(group);
     this.deadTopics.follow(group);
   }

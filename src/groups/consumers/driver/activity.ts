@@ -3,6 +3,7 @@ import { hasCapacityForLane, isRedriveDue, waitsForAttempt } from "#groups/consu
 import type { Group, Source } from "#groups/consumers/core";
 import type { ActiveGroups } from "./active-groups.ts";
 import * as limits from "./limits.ts";
+import { roomIn } from "./options.ts";
 import { partitionsOf, topicOf, workerProgressOf } from "./progress.ts";
 
 export interface GroupName {
@@ -95,12 +96,16 @@ function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
       });
     }
   }
+  const canResume = groups.waitingResults.canResume(group, roomIn(groups.deps.topics));
   const throttledMs = group.rateAllowsAtMs - nowMs;
   return {
     topic: group.topic,
     group: group.name,
     running,
-    hasRecords: group.doomed.first !== undefined || (!group.isPaused && hasRecords(groups, group)),
+    hasRecords:
+      group.doomed.first !== undefined ||
+      canResume ||
+      (!group.isPaused && hasRecords(groups, group)),
     hasPausedRecords: group.isPaused && hasRecords(groups, group),
     hasPolls: groups.pollCountOf(group) > 0,
     throttledUntilMs: throttledMs > 0 ? wallMs + throttledMs : undefined,
@@ -114,6 +119,7 @@ function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
  * records that are queued behind a record waiting for a retry.
  */
 function hasRecords(groups: ActiveGroups, group: Group): boolean {
+  if (groups.waitingResults.isFull(group)) return false;
   const { ready, probes, pass, unread, starved, dead, partitions } = group;
   if ([ready, probes, pass, unread, starved].some(({ first }) => first !== undefined)) return true;
   if (group.lacksLane && !hasCapacityForLane(group)) return false;

@@ -22,6 +22,7 @@ import type {
   AppendTarget,
   Delay,
   RecordInput,
+  Room,
   TargetedBatch,
   WorkOutput,
 } from "#base";
@@ -29,11 +30,14 @@ import type { Changes } from "#groups/consumers/core";
 import type { Topics } from "#server/service";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
+import { roomIn } from "./options.ts";
 import { checkRange, exceedsCall } from "./request.ts";
 
 export interface Attachment extends AppendTarget {
   readonly record: RecordInput;
   readonly index?: AttachmentIndex;
+  /** Marks a new delayed record, which will add to the backlog of its topic. */
+  readonly isNewDelay?: boolean;
   /**
    * If a schedule produced this record: the schedule's key. After the commit, the record's offset is saved in that
    * schedule for its next `overlap` check.
@@ -54,6 +58,7 @@ export interface AttachmentIndex {
 export class Attachments {
   /** Whether an attachment must wait for a later entry, because its topic is being deleted or gaining partitions. */
   awaitsChange = false;
+  readonly room: Room;
   readonly #changes: Changes;
   readonly #topics: Topics;
   readonly #batches = new Map<
@@ -67,6 +72,7 @@ export class Attachments {
   >();
 
   constructor(changes: Changes, topics: Topics) {
+    this.room = roomIn(topics);
     this.#topics = topics;
     this.#changes = changes;
   }
@@ -97,7 +103,9 @@ export class Attachments {
       const { topic, partition, partitionCount, record, index } = attachment;
       index?.add(record);
       const known = this.#batches.get(keyOf(attachment));
-      this.#changes.attachedBytes += recordSize(record);
+      const bytes = recordSize(record);
+      this.#changes.attachedBytes += bytes;
+      this.room.take(topic, bytes);
       if (known !== undefined) {
         known.records.push(record);
         if (partitionCount !== undefined) known.to = { topic, partition, partitionCount };

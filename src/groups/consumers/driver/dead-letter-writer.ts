@@ -29,9 +29,14 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
   const { records } = groups.use(group);
   const { changes, nowMs } = group.context;
   const mayBeLarge = groups.deps.topics.takesLargeRecords === true;
+  const isFull = entry.room.diskRejection("deadLetters") !== undefined;
   let steps = 0;
   const { doomed } = group;
   for (let lane = doomed.first; lane !== undefined; lane = doomed.first) {
+    if (isFull && groups.skipped.get(lane) !== lane.from) {
+      group.wakeAt(nowMs + limits.roomCheckMs);
+      break;
+    }
     const found = records.of(lane.source).recordAt(lane.from, "front");
     if (found === undefined) break;
     if (found.kind === "unreadable" && !isLasting(found.error)) {

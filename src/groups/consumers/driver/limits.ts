@@ -222,3 +222,16 @@ export const jobLookupPassesMax = 100;
 /** The maximum number of indexed dead letters per group, and in total. Each takes 16 bytes. */
 export const indexedLettersMax = 500_000;
 export const allIndexedLettersMax = 1_000_000;
+
+/** The interval at which outputs, dead letters and due records that wait for room are tried again. */
+export const roomCheckMs = 100;
+/**
+ * A group gets no leases while this many of its lanes have waiting outputs, or while those outputs take this fraction
+ * of `waitingOutputBytes`. The remaining memory is for handlers that are still running, and for other groups.
+ */
+export const waitingLanesMax = 1_000;
+export const waitingOutputsGroupFraction: number = 1 / 4;
+/** The memory that a waiting result, output or header takes besides its bytes. */
+export const waitingObjectBytes = 384;
+/** If a result's outputs do not fit into memory, its record waits for room in at most this many of their topics. */
+export const waitingTargetsMax = 16;

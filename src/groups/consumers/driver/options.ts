@@ -1,4 +1,4 @@
-import type { Clock, Observer, Random, TopicSettings } from "#base";
+import type { Clock, Observer, Random, Room, TopicSettings } from "#base";
 import type { LaneLimits } from "#groups/consumers/core";
 import type { Meter, Topics } from "#server/service";
 import type { delays } from "./limits.ts";
@@ -94,6 +94,16 @@ export interface ConsumersOptions {
 export type Dependencies = {
   readonly [Name in keyof ConsumersOptions]-?: NonNullable<ConsumersOptions[Name]>;
 };
+
+const ENDLESS_ROOM: Room = {
+  diskRejection: () => undefined,
+  backlogRejection: () => undefined,
+  take: () => undefined,
+};
+
+export function roomIn(topics: Topics): Room {
+  return topics.room?.() ?? ENDLESS_ROOM;
+}
 
 export function nextTurn({ schedule }: Pick<Dependencies, "schedule">): Promise<void> {
   return new Promise((resolve) => schedule(resolve));

@@ -23,6 +23,8 @@ import type { ActiveGroups } from "./active-groups.ts";
 import { isErasedIn } from "./gone-heads.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
+import { roomIn } from "./options.ts";
+import { roomWaitOf } from "./waiting-results.ts";
 import { unreadableWaitOf } from "./waits.ts";
 
 export type WorkerProgress = Pick<WorkResponse, "lagRecords" | "heldBack" | "waits">;
@@ -32,6 +34,7 @@ export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProg
   const logs = partitionsOf(topics, group);
   const waits = groups.waits.forWorkers(group, logs, group.context.nowMs);
   waits.push(...unreadableWaitOf(group, groups.peek(group)?.records));
+  waits.push(...roomWaitOf(group, groups.waitingResults, roomIn(topics)));
   waits.push(...groups.waits.deletionWaits(group, topics));
   const why = waits.length > 0 && { waits };
   // A worker may exit when the lag is 0, so never report 0 while records may remain. `lagOf` can undercount the records
@@ -56,7 +59,8 @@ export function progressIn(
   for (const { name, topicId, partitions } of groups.core.reading(topic.name)) {
     if (topicId !== topic.id) continue;
     const source = partitions[partition];
-    all.push({ group: name, offset: source === undefined ? 0 : lowestOf(source) });
+    const lanes = source && { cursor: source.cursor, pendingRecords: source.pending };
+    all.push({ group: name, ...lanes, offset: source === undefined ? 0 : lowestOf(source) });
   }
   const owner = partition === 0 ? groups.withDeadTopic(topic.name) : undefined;
   if (owner === undefined) return all;
@@ -116,6 +120,7 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
     skippedRecords += Math.max(0, lowestOffset - (group.partitions[partition]?.cursor ?? 0));
   }
   const waits = groups.waits.forOperators(group, partitionsOf(topics, group), nowMs);
+  waits.push(...roomWaitOf(group, groups.waitingResults, roomIn(topics)));
   waits.push(...unreadableWaitOf(group, groups.peek(group)?.records));
   const deadKeptMs = deadTopics.keptMsOf(group);
   return {

@@ -7,18 +7,19 @@ import {
   UsageBySubject,
   RoundRobinQueue,
 } from "#base";
-import type { WorkResult } from "#base";
-import { applyResult, leasesOfRequest, Offer } from "#groups/consumers/core";
-import type { Changes, Group } from "#groups/consumers/core";
+import type { WorkOutput, WorkResult } from "#base";
+import { applyResult, deferResult, leasesOfRequest, Offer } from "#groups/consumers/core";
+import type { Changes, Group, Lane } from "#groups/consumers/core";
 import { topicDeleted } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
-import { Attachments, placeOutputs } from "./attachments.ts";
+import { type Attachment, Attachments, placeOutputs } from "./attachments.ts";
 import { leaseLost } from "./call.ts";
 import type { PendingResponse, Call } from "./call.ts";
 import { writeDeadLetters } from "./dead-letter-writer.ts";
-import type { Delays } from "./delays/delays.ts";
+import type { Delays, OutputTopics } from "./delays/delays.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
+import { noRoom, type PlaceOutputs, targetsOf } from "./waiting-results.ts";
 
 /**
  * The worker calls and the groups that are waiting to be processed by a `ConsumerRound`. Both queues serve
@@ -78,6 +79,9 @@ export class ConsumerRound {
   readonly #arrived: Call[] = [];
   /** The groups that have no more records to lease in this round, and are not still searching for any. */
   readonly #idle = new Set<Group>();
+  /** The leases whose results began to wait for room in this round, by token. */
+  readonly #deferred = new Map<string, { readonly call: Call; readonly lane: Lane }>();
+  readonly #resumed = new Set<Group>();
   #steps = limits.roundStepsMax;
 
   constructor(groups: ActiveGroups, delays: Delays) {
@@ -220,6 +224,8 @@ export class ConsumerRound {
     if (cursors === undefined) {
       return new ProglogError("UNAVAILABLE", `the group "${name}" was just deleted: try again`);
     }
+    const full = this.attachments.room.diskRejection("progress");
+    if (full !== undefined) return full;
     const value = {
       name,
       topic,
@@ -237,13 +243,16 @@ export class ConsumerRound {
   #apply(group: Group, call: Call, result: WorkResult): boolean {
     const { outputs, lease } = result;
     this.#steps -= consumerLimits.stepsPerLease * (1 + (outputs?.length ?? 0));
-    const placed =
-      outputs === undefined || outputs.length === 0
-        ? undefined
-        : (call.invalidOutputs?.get(result) ??
-          placeOutputs(this.#groups.deps.topics, outputs, group.context.serial, (output, delay) =>
-            this.#delays.planOutput(output, delay, call.outputTopics),
-          ));
+    if (this.#followsDeferred(call, result)) return true;
+    let placed: Attachment[] | ProglogError | undefined = call.invalidOutputs?.get(result);
+    if (placed === undefined && outputs !== undefined && outputs.length > 0) {
+      // Earlier results get the room first.
+      if (!this.#resumed.has(group)) this.#resume(group);
+      const { room } = this.attachments;
+      const full = this.#groups.waitingResults.rejection(group, targetsOf(outputs), room);
+      if (full !== undefined && this.#defer(group, call, result, full)) return true;
+      placed = full ? noRoom(result, full) : this.#place(group, outputs, call.outputTopics);
+    }
     const error = placed instanceof ProglogError ? placed : undefined;
     const attachments = placed instanceof ProglogError ? undefined : placed;
     if (attachments !== undefined && !this.attachments.fit(attachments)) return false;
@@ -256,6 +265,51 @@ export class ConsumerRound {
     if (rejection !== "outputs") call.rejections.push(leaseLost(result, rejection));
     else if (error !== undefined) call.rejections.push({ lease, error });
     return true;
+  }
+
+  /** Lets a result wait until its outputs fit. Returns false if its lease has already ended. */
+  #defer(group: Group, call: Call, result: WorkResult, full: ProglogError): boolean {
+    const lane = deferResult(group, result);
+    if (lane === undefined) return false;
+    this.#groups.waitingResults.begin(lane, result, full);
+    this.#deferred.set(result.lease, { call, lane });
+    this.#steps -= limits.stepsPerCall;
+    call.rejections.push({ lease: result.lease, error: noRoom(result, full) });
+    return true;
+  }
+
+  /** If an earlier result of the same call and lease is waiting, lets this one wait behind it, and returns true. */
+  #followsDeferred(call: Call, result: WorkResult): boolean {
+    const { lease, outcome, offset } = result;
+    const deferred = this.#deferred.get(lease);
+    if (deferred?.call !== call) return false;
+    const isDone = outcome === "done" && call.invalidOutputs?.get(result) === undefined;
+    if (isDone && offset < deferred.lane.leasedTo) {
+      this.#groups.waitingResults.add(deferred.lane, result);
+    } else if (outcome !== "extend") {
+      // This record must run again. Results are cumulative, so no later one may be held.
+      this.#deferred.delete(lease);
+    }
+    return true;
+  }
+
+  /** Applies the group's waiting results that fit now. */
+  #resume(group: Group): void {
+    const { waitingResults } = this.#groups;
+    if (waitingResults.errorOf(group) === undefined) return;
+    this.#resumed.add(group);
+    const place: PlaceOutputs = (outputs) => this.#place(group, outputs);
+    this.#steps -= waitingResults.resume(group, this.attachments, place);
+  }
+
+  #place(
+    group: Group,
+    outputs: readonly WorkOutput[],
+    opened?: OutputTopics,
+  ): Attachment[] | ProglogError {
+    return placeOutputs(this.#groups.deps.topics, outputs, group.context.serial, (output, delay) =>
+      this.#delays.planOutput(output, delay, opened),
+    );
   }
 
   #enter(group: Group, call: Call): void {
@@ -281,9 +335,13 @@ export class ConsumerRound {
     if (!groups.refresh(group)) return;
     this.#steps -= groups.freeGone(group);
     this.#steps -= writeDeadLetters(groups, group, this.attachments);
+    this.#resume(group);
     const calls = groups.polls.of(group);
     if (calls.size === 0 || !this.#coversTopic(group)) return;
-    if (group.isPaused) {
+    // Without room for progress, only new leases stop. The existing ones need little space to end.
+    const isDiskFull = this.attachments.room.diskRejection("progress") !== undefined;
+    if (isDiskFull) group.wakeAt(this.#nowMs + limits.roomCheckMs);
+    if (group.isPaused || isDiskFull || groups.waitingResults.isFull(group)) {
       this.#idle.add(group);
       return;
     }

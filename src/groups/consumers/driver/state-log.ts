@@ -18,9 +18,10 @@ const POLICIES_HEADER = "policies";
 const OUTCOMES_HEADER = "outcomes";
 /**
  * Append options that disable schema validation. Handler outputs were already validated when the worker's call arrived,
- * and dead letters must be stored even if they are invalid.
+ * and dead letters must be stored even if they are invalid. The round has also checked the room for each part,
+ * because a rejection of the whole entry would stop all groups.
  */
-const CHECKED = { isChecked: true, isOfServer: true };
+const CHECKED = { isChecked: true, isOfServer: true, isAdmitted: true };
 const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FORMAT"];
 
 /**

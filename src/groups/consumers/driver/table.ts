@@ -231,7 +231,13 @@ export class OperatorTable implements ConsumerTable {
     await this.#groups.deadTopics.prepare(group);
     const records = await this.#change(key, (found) => this.#groups.use(found).records);
     await records.fetch(source, position.offset);
-    await this.#change(key, (found) => doom(laneAt(found, position), "skipped by an operator"));
+    await this.#change(key, (found) => {
+      const lane = laneAt(found, position);
+      doom(lane, "skipped by an operator");
+      // On a full disk, this dead letter must not wait behind those that do not fit.
+      found.doomed.unshift(lane);
+      this.#groups.skipped.set(lane, lane.from);
+    });
   }
 
   #change<T>(key: ConsumerKey, change: (group: Group) => T): Promise<T> {

@@ -81,6 +81,8 @@ export interface GroupClient {
   readonly subject: string;
   /** Checks the client's permissions. Undefined if every client has all permissions. */
   readonly access: CallAccess | undefined;
+  /** Set for a command of `proglog group`, which must work even on a full disk. */
+  readonly isOperator?: boolean;
 }
 
 /** A request without its request id, which `Coordinator.handle` assigns. */
@@ -195,12 +197,13 @@ export class Coordinator {
   async handle<Kind extends GroupRequest["kind"]>(
     groupId: string,
     unnumbered: Unnumbered<Extract<GroupRequest, { readonly kind: Kind }>>,
-    { subject, access }: GroupClient,
+    client: GroupClient,
     onPassed?: () => void,
   ): Promise<ReplyTo<Kind>> {
+    const { access } = client;
     const request = { request: ++this.#lastRequest, ...unnumbered } as unknown as GroupRequest;
     if (this.#isUndecided(groupId)) await this.#consumers.load();
-    if (access === undefined) return this.#pass(groupId, request, subject, onPassed);
+    if (access === undefined) return this.#pass(groupId, request, client, onPassed);
     const subscribed = subscriptionIn(request, access);
     const own = subscribed && { topics: [subscribed], owner: "", isTaken: false };
     await access.prepareFor({
@@ -212,7 +215,7 @@ export class Coordinator {
       access.groupRejection(groupId, this.#claimsOf(groupId), own) !== undefined;
     const reply = isDenied()
       ? undefined
-      : await this.#pass<Kind>(groupId, request, subject, onPassed);
+      : await this.#pass<Kind>(groupId, request, client, onPassed);
     // The group leader's JoinGroup response lists all members' subscriptions. Members with other topics may have joined
     // while the request waited, so check the permissions again before revealing those topics.
     const isRevoked =
@@ -274,7 +277,7 @@ export class Coordinator {
   #pass<Kind>(
     groupId: string,
     request: GroupRequest,
-    subject: string,
+    { subject, isOperator = false }: GroupClient,
     onPassed: (() => void) | undefined,
   ): Promise<ReplyTo<Kind>> {
     this.#state.follow();
@@ -288,7 +291,8 @@ export class Coordinator {
       if (canGrowBy(request) && this.#groups.isShortOfCapacity(groupId, subject)) {
         this.updateUsage();
       }
-      this.#carryOut(this.#groups.handle(groupId, request, this.#nowMs, subject));
+      const isCommand = isOperator || request.kind === "delete" || request.kind === "deleteOffsets";
+      this.#carryOut(this.#groups.handle(groupId, request, this.#nowMs, subject), isCommand);
     });
     if (request.kind === "commit" && this.#replies.has(request.request)) {
       this.#lastCommits.set(groupId, reply);
@@ -481,7 +485,7 @@ export class Coordinator {
     this.#reportUsage();
   }
 
-  #carryOut(actions: readonly GroupsAction[]): void {
+  #carryOut(actions: readonly GroupsAction[], isCommand = false): void {
     for (const action of actions) {
       if (action.kind === "reply") {
         const { body } = action;
@@ -491,7 +495,7 @@ export class Coordinator {
         this.#replies.get(action.request)?.(body);
         this.#replies.delete(action.request);
       } else {
-        void this.#append(action.token, action.payload);
+        void this.#append(action.token, action.payload, isCommand);
       }
     }
     const bytes = (this.table?.bytes ?? 0) + this.#groups.heldBytes;
@@ -499,12 +503,12 @@ export class Coordinator {
     this.#setTimer();
   }
 
-  async #append(token: number, payload: Uint8Array): Promise<void> {
+  async #append(token: number, payload: Uint8Array, isCommand: boolean): Promise<void> {
     const log = this.#log;
     if (log === undefined) return;
     this.#appending.set(token, payload);
     try {
-      const isCommitted = await log.append(payload).then(
+      const isCommitted = await log.append(payload, isCommand).then(
         () => true,
         (error: unknown) => {
           if (isUnchangedBy(error)) return false;

@@ -110,14 +110,15 @@ export class GroupLog {
   }
 
   /**
-   * Appends an entry, and applies it to the table once it is committed. Entries are appended in call order.
+   * Appends an entry, and applies it to the table once it is committed. Entries are appended in call order. A
+   * nearly full disk never rejects the entry of an operator's command.
    *
    * If the error has `notAppended`, neither this entry nor any later in-flight entry was stored, and the caller can
    * continue to append. After any other error, the outcome is unknown, and the caller must open a new `GroupLog`.
    */
-  append(payload: Uint8Array): Promise<void> {
+  append(payload: Uint8Array, isCommand = false): Promise<void> {
     return this.#phases.run("own", async () => {
-      const { baseOffset, timestampMs } = await this.#write(payload);
+      const { baseOffset, timestampMs } = await this.#write(payload, null, isCommand);
       this.#apply({ payload, appendedAt: timestampMs });
       this.#applied = baseOffset + 1;
       // Do not leave this to the next snapshot, because a server may be unreachable by then.
@@ -257,13 +258,20 @@ export class GroupLog {
     this.#growth.add(entry.payload.length);
   }
 
-  async #write(value: Uint8Array, key: Uint8Array | null = null): Promise<AppendResponse> {
+  async #write(
+    value: Uint8Array,
+    key: Uint8Array | null,
+    isAdmitted = false,
+  ): Promise<AppendResponse> {
     const expectedOffset = this.#next;
     this.#next += 1;
     this.#inFlight += 1;
     const stream = this.#stream;
     try {
-      return await this.#options.topics.append({ key, value }, { to: TO, expectedOffset, stream });
+      return await this.#options.topics.append(
+        { key, value },
+        { to: TO, expectedOffset, stream, isAdmitted },
+      );
     } catch (caught) {
       const error = ProglogError.from(caught);
       if (error.notAppended) this.#next = Math.min(this.#next, expectedOffset);

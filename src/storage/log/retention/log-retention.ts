@@ -11,6 +11,7 @@ import type { RunSwap } from "../segment/segment-editor.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { Tiering } from "../tiering/tiering.ts";
 import type { Partition, TopicTable } from "../topics/topic-table.ts";
+import { BacklogBytes } from "./backlog-bytes.ts";
 import { BatchRetention, expiredEnd } from "./batch-retention.ts";
 import { dropCountMax, planRetention } from "./default-retention.ts";
 import { DefaultSize } from "./default-size.ts";
@@ -44,6 +45,7 @@ export class LogRetention {
     Reclaim,
     "needsSparseLevel" | "oldestPendingErasureMs" | "outlook" | "run" | "start"
   > & { readonly sorter: Pick<Reclaim["sorter"], "needsLevel" | "onLevelNeeded"> };
+  readonly backlogs: BacklogBytes;
   readonly #deps: LogRetentionDeps;
   readonly #ages: SegmentAges;
   readonly #batches: BatchRetention;
@@ -53,10 +55,21 @@ export class LogRetention {
     const { options, segments, committed, finder } = deps;
     this.topics = deps.topicRetention;
     this.reclaim = deps.reclaim;
+    this.backlogs = new BacklogBytes(deps);
     this.#deps = deps;
     this.#ages = new SegmentAges(options, segments.active.end.appendedAt);
     this.#batches = new BatchRetention(segments, committed, finder, options.random);
     this.#defaultSize = new DefaultSize(deps);
+  }
+
+  /** The size of the `default` topic in the local segments with live records of it. It can be too high. */
+  get defaultBytes(): number {
+    const { segments, records } = this.#deps;
+    let bytes = 0;
+    for (const { isCold, end, defaultBytes, sizeBytes } of segments.all) {
+      if (!isCold && end.offset > records.lowestOffset) bytes += defaultBytes ?? sizeBytes;
+    }
+    return bytes;
   }
 
   /** Reports how much removed data is still on disk, and how much space segment rewrites have freed. */

@@ -1,10 +1,10 @@
 import { Deque, ownerOfDelayed, ProglogError } from "#base";
-import type { Quota, Semaphore, TopicState } from "#base";
+import type { Quota, Room, Semaphore, TopicState } from "#base";
 import type { Due, Position } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import { failureOf, findPartition } from "#server/service";
 import * as limits from "../limits.ts";
-import type { Dependencies } from "../options.ts";
+import { type Dependencies, roomIn } from "../options.ts";
 import { loadCron } from "./cron.ts";
 import { FIRST, Listing } from "./listing.ts";
 import { mayNeedRepair, repairOf } from "./occurrences.ts";
@@ -108,7 +108,10 @@ export class DelayedTopic {
     const { first } = this.records.table;
     if (isFetching || first === undefined || !this.#isCommitted(first.offset)) return;
     const waitMs = Math.ceil(first.atMs - deps.clock.now());
-    if (waitMs <= 0) {
+    if (waitMs <= 0 && !this.hasRoomIn(roomIn(deps.topics))) {
+      this.#fetchCountMax = limits.fetchedRecordsFirst;
+      this.#cancelTimer = deps.clock.after(limits.roomCheckMs, () => this.advance());
+    } else if (waitMs <= 0) {
       this.#start("fetch", () => this.#fetch());
     }
     // Set a timer only if the record is due soon. The periodic `sweep` calls this method again and recomputes longer
@@ -116,6 +119,11 @@ export class DelayedTopic {
     else if (waitMs <= 2 * limits.consumerSweepMs) {
       this.#cancelTimer = deps.clock.after(waitMs, () => this.advance());
     }
+  }
+
+  /** Whether due records may be appended to the topic now. */
+  hasRoomIn(room: Room): boolean {
+    return (room.diskRejection("records") ?? room.backlogRejection(this.source.name)) === undefined;
   }
 
   close(error: ProglogError): void {

@@ -15,7 +15,7 @@ import {
 import type { ScheduleRequest, TopicState } from "#base";
 import { failureOf, topicDeleted, type WorkCaller } from "#server/service";
 import * as limits from "../limits.ts";
-import type { Dependencies, OwnTopicChange } from "../options.ts";
+import { type Dependencies, type OwnTopicChange, roomIn } from "../options.ts";
 import { DelayedTopic } from "./delayed-topic.ts";
 import type { DelayHost } from "./delayed-topic.ts";
 
@@ -70,15 +70,16 @@ export class DelayedTopics implements DelayHost {
 
   /**
    * A lower bound for the time at which the next pending record is due. It is in the past while a topic is still
-   * loading.
+   * loading. Topics without room for due records do not count.
    */
   get nextAtMs(): number {
+    const room = roomIn(this.deps.topics);
     let atMs = Infinity;
     for (const id of this.#sourceIds) {
-      const records = this.#follow(id)?.records;
-      if (records !== undefined) {
-        atMs = Math.min(atMs, records.isOpen ? records.table.floor.atMs : 0);
-      }
+      const topic = this.#follow(id);
+      if (topic?.hasRoomIn(room) !== true) continue;
+      const { records } = topic;
+      atMs = Math.min(atMs, records.isOpen ? records.table.floor.atMs : 0);
     }
     return atMs;
   }

@@ -27,6 +27,7 @@ import {
 import type {
   Delay,
   RescheduleRequest,
+  Room,
   ScheduleChange,
   ScheduleRequest,
   ScheduleResult,
@@ -61,6 +62,8 @@ interface Decision {
   readonly plan: () => Plan;
   /** Whether `plan` evaluates a cron expression. If so, `plan` can be slow even when it rejects the call. */
   readonly hasCron?: boolean;
+  /** Whether the server itself updates a schedule. That needs no more room than the progress of a group. */
+  readonly isUpkeep?: boolean;
 }
 
 interface ScheduleCall extends Decision {
@@ -109,7 +112,7 @@ export class Delays implements PlanContext {
     this.topics = new DelayedTopics(deps, {
       wake: (topic) => this.#wake(topic),
       repair: (topic, key) =>
-        this.#amend(topic, key, { subject: topic.owner }, (found) =>
+        this.#amend(topic, key, { subject: topic.owner, isUpkeep: true }, (found) =>
           planRepair(this, topic, found),
         ),
     });
@@ -354,8 +357,7 @@ export class Delays implements PlanContext {
   #submit(decision: Decision): Promise<readonly PlannedResult[]> {
     return new Promise((resolve, reject) => {
       if (this.topics.closed !== undefined) throw rejectionOf(this.topics.closed);
-      const { topic, subject, steps, plan, hasCron = false } = decision;
-      this.#queue.push(subject, { topic, subject, steps, plan, hasCron, resolve, reject });
+      this.#queue.push(decision.subject, { resolve, reject, ...decision });
       this.#requestRound();
     });
   }
@@ -379,7 +381,7 @@ export class Delays implements PlanContext {
   async #amend(
     topic: DelayedTopic,
     key: Uint8Array,
-    { subject, signal }: WorkCaller,
+    { subject, signal, isUpkeep = false }: WorkCaller & Pick<Decision, "isUpkeep">,
     change: ((found: Found) => Attachment[]) | "cancel",
   ): Promise<boolean> {
     const { records } = topic;
@@ -401,7 +403,8 @@ export class Delays implements PlanContext {
           found && (change === "cancel" ? [records.tombstone(key)] : change(found));
         return { attachments: attachments ?? [], results: [] };
       };
-      await this.#submit({ topic, subject, plan, steps: isSchedule ? limits.stepsPerCron : 1 });
+      const steps = isSchedule ? limits.stepsPerCron : 1;
+      await this.#submit({ topic, subject, plan, steps, isUpkeep });
       return wasPending;
     };
     try {
@@ -440,7 +443,7 @@ export class Delays implements PlanContext {
       if (found === undefined || offset === undefined) return { attachments: [], results: [] };
       return { attachments: planOffset(topic, found, attachment.partition, offset), results: [] };
     };
-    void this.#submit({ topic, subject: topic.owner, steps: 1, plan })
+    void this.#submit({ topic, subject: topic.owner, steps: 1, plan, isUpkeep: true })
       .catch(failureOf)
       .then(() => topic.records.lookups.end(watch));
   }
@@ -461,6 +464,7 @@ export class Delays implements PlanContext {
     try {
       if (!topic.exists) throw topicDeleted(topic.source.name);
       plan = call.plan();
+      checkRoom(entry.room, call, plan);
     } catch (caught) {
       call.reject(this.#rejection(caught, call.subject));
       // Rejecting a cron expression can be slow: for 30 February, the library searches 400 years. Count it as the
@@ -489,6 +493,11 @@ export class Delays implements PlanContext {
     entry.add(expired);
     let steps = 1;
     for (let next = fetched.peek(); next !== undefined; next = fetched.peek()) {
+      if (!topic.hasRoomIn(entry.room)) {
+        // The records are read again later. Keeping them would occupy a slot that other topics need for theirs.
+        fetched.clear();
+        break;
+      }
       const attachments = planRelease(this, topic, next);
       if (!entry.fit(attachments)) return undefined;
       this.#add(entry, topic, attachments);
@@ -502,6 +511,17 @@ export class Delays implements PlanContext {
   #rejection(caught: unknown, subject: string): ProglogError {
     return reported(this.deps.observer, rejectionOf(caught), subject);
   }
+}
+
+/** Throws if there is no room for a call's new records. Duplicates and cancellations add none. */
+function checkRoom(room: Room, { topic, isUpkeep }: Decision, { attachments }: Plan): void {
+  const { name } = topic.source;
+  const addsBacklog = attachments.some((each) => each.topic === name || each.isNewDelay === true);
+  const addsData = addsBacklog || attachments.some(({ record }) => record.value !== null);
+  const error =
+    room.diskRejection(addsData && isUpkeep !== true ? "records" : "progress") ??
+    (addsBacklog ? room.backlogRejection(name) : undefined);
+  if (error !== undefined) throw error;
 }
 
 function stepsOf(cron: string | undefined): number {

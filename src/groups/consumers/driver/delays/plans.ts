@@ -172,7 +172,9 @@ function planChange(
     // and the `overlap` check must still detect that this occurrence is unfinished.
     const previous = watch?.found?.terms.previous;
     const terms = { id, partition, cron, timeZone, fromMs, overlap, previous };
-    into.push(records.attachment(encodePending(key, atMs, { terms, record })));
+    const pending = records.attachment(encodePending(key, atMs, { terms, record }));
+    // A backlog must not reject a schedule. Applications resend those at startup, before their workers run.
+    into.push({ isNewDelay: cron === undefined, ...pending });
   }
   return { id, atMs, duplicate: false };
 }

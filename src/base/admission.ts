@@ -1,0 +1,24 @@
+/** The checks that new data must pass on the leader: free disk space, and the backlog of its topic. */
+import type { ProglogError } from "./errors.ts";
+
+/**
+ * The kinds of data, in the order in which a filling disk rejects them. `records` stop at the disk reserve. Each later
+ * kind may use a further part of the reserve, because it is needed to finish the records that fill the disk.
+ */
+export type DiskUse = "records" | "outputs" | "deadLetters" | "progress";
+
+/** Decides on the appends of one round. It caches its measurements, so use it only within one event loop turn. */
+export interface Room {
+  /** Returns an error if any voter has too little free space for this kind of data. */
+  diskRejection(use: DiskUse): ProglogError | undefined;
+  /** Returns an error if the topic's backlog is too large for further records. */
+  backlogRejection(topic: string): ProglogError | undefined;
+  /** Counts accepted records toward the topic's backlog, so that one round cannot exceed a limit many times over. */
+  take(topic: string, bytes: number): void;
+}
+
+/**
+ * The `details.reason` of a worker's result that waits until its outputs fit, and the reason of its group's
+ * `GroupWait`.
+ */
+export const NO_ROOM = "no-room";

@@ -1,0 +1,155 @@
+/**
+ * Decides on the leader whether there is room for new data. As the fullest voter's disk fills, data stops in this
+ * order:
+ *
+ *     free space    rejected from there on
+ *     2 reserves    records of the topics that keep the most unfinished records (`KeptSpace`)
+ *     1 reserve     all records
+ *     3/4           outputs of workers that drain a topic with `retention.unfinished=keep`
+ *     1/2           dead letters
+ *     1/4           the progress of groups
+ *
+ * The rest is for operators' commands and for the entries that delete records, which are never rejected. Whatever the
+ * free space, a topic also rejects records while it exceeds its `backlog.bytes.max`.
+ */
+import { backlogLimitOf, isInternalTopic, keepsUnfinished, limitError, ProglogError } from "#base";
+import type { DiskUse, Room } from "#base";
+import type { Partition } from "#storage/log";
+import type { Consensus } from "../consensus/consensus.ts";
+import * as baseLimits from "../../../base/limits.ts";
+import * as limits from "../limits.ts";
+import { Backlogs } from "./backlogs.ts";
+import type { BacklogsDeps, GroupBacklog } from "./backlogs.ts";
+import { KeptSpace } from "./kept-space.ts";
+
+export interface AdmissionDeps extends BacklogsDeps {
+  readonly consensus: Pick<Consensus, "isAlone" | "fullestVoter">;
+}
+
+/** A limit on a topic's backlog, as it stands in one round. */
+interface Allowance {
+  readonly backlog: GroupBacklog;
+  readonly bytesMax: number;
+  readonly limit: "backlog_bytes" | "kept_bytes";
+  takenBytes: number;
+  error?: ProglogError;
+}
+
+const UNLIMITED: readonly Allowance[] = [];
+
+export class Admission {
+  readonly backlogs: Backlogs;
+  readonly kept: KeptSpace;
+  readonly #deps: AdmissionDeps;
+
+  constructor(deps: AdmissionDeps) {
+    this.#deps = deps;
+    this.backlogs = new Backlogs(deps);
+    this.kept = new KeptSpace({ backlogs: this.backlogs, ...deps });
+  }
+
+  room(): Room {
+    const { log } = this.#deps;
+    const { full, freeBytes } = this.#space();
+    let byTopic: Map<string, readonly Allowance[]> | undefined;
+    const allowancesOf = (name: string): readonly Allowance[] => {
+      const known = byTopic?.get(name);
+      if (known !== undefined) return known;
+      const topic = log.committedTopics.table.named(name);
+      const allowances = topic === undefined ? UNLIMITED : this.#allowancesOf(topic, freeBytes);
+      if (allowances !== UNLIMITED) (byTopic ??= new Map()).set(name, allowances);
+      return allowances;
+    };
+    return {
+      diskRejection: (use: DiskUse) =>
+        use === "records" || freeBytes < log.space.reserveBytes * limits.reserveLeftFractions[use]
+          ? full
+          : undefined,
+      backlogRejection: (topic) => {
+        const exceeded = allowancesOf(topic).find(isExceeded);
+        return exceeded && (exceeded.error ??= backlogError(exceeded));
+      },
+      take: (topic, bytes) => {
+        for (const allowance of byTopic?.get(topic) ?? UNLIMITED) allowance.takenBytes += bytes;
+      },
+    };
+  }
+
+  /** Whether any voter has less than twice the reserve free. */
+  get isShort(): boolean {
+    return this.#isShortAt(this.#space().freeBytes);
+  }
+
+  #isShortAt(freeBytes: number): boolean {
+    return freeBytes <= 2 * this.#deps.log.space.reserveBytes;
+  }
+
+  /** The least free space of any voter, and the error for new records if that is below the reserve. */
+  #space(): { readonly freeBytes: number; readonly full: ProglogError | undefined } {
+    const { log, consensus } = this.#deps;
+    const own = log.space.admission();
+    if (consensus.isAlone) return { freeBytes: log.space.freeBytes, full: own };
+    const voter = consensus.fullestVoter();
+    const freeBytes = Math.min(log.space.freeBytes, voter.freeBytes);
+    if (own !== undefined || freeBytes >= log.space.reserveBytes) return { freeBytes, full: own };
+    const full = new ProglogError(
+      "RESOURCE_EXHAUSTED",
+      `the disk of server "${voter.name}" is nearly full (${freeBytes} bytes free); free disk space there. GET /v1/status on that server shows the cause`,
+      { notAppended: true, details: { free_bytes: String(freeBytes) } },
+    );
+    return { freeBytes, full };
+  }
+
+  #allowancesOf(topic: Partition["topic"], freeBytes: number): readonly Allowance[] {
+    const bytesMax = backlogLimitOf(topic.settings);
+    const mayFillDisk = this.#isShortAt(freeBytes) && keepsUnfinished(topic.settings);
+    if ((bytesMax < 0 && !mayFillDisk) || isInternalTopic(topic)) return UNLIMITED;
+    const allowances: Allowance[] = [];
+    if (bytesMax >= 0) {
+      const backlog = this.backlogs.largest(topic, {
+        kind: "unfinished",
+        thresholdBytes: bytesMax,
+      });
+      if (backlog.group !== "") {
+        allowances.push({ limit: "backlog_bytes", backlog, bytesMax, takenBytes: 0 });
+      }
+    }
+    // This also applies with `backlog.bytes.max`, which may exceed the disk and does not count finished records.
+    if (mayFillDisk) {
+      const backlog = this.kept.backlogOf(topic);
+      allowances.push({
+        limit: "kept_bytes",
+        backlog,
+        bytesMax: this.kept.bytesMax(freeBytes),
+        takenBytes: 0,
+      });
+    }
+    return allowances;
+  }
+}
+
+function isExceeded({ backlog, takenBytes, bytesMax }: Allowance): boolean {
+  return backlog.bytes + takenBytes > bytesMax;
+}
+
+function backlogError({ limit, backlog, takenBytes, bytesMax }: Allowance): ProglogError {
+  const { topic } = backlog;
+  if (backlog.group === undefined) {
+    const message = `the backlog of the topic "${topic}" is unknown until the leader has loaded the consumer groups: try again`;
+    return new ProglogError("UNAVAILABLE", message, { notAppended: true, details: { topic } });
+  }
+  // The name of a Kafka group can be long, and can contain any character.
+  const group = backlog.group.slice(0, baseLimits.topicNameCharsMax);
+  const name = JSON.stringify(group);
+  const bytes = backlog.bytes + takenBytes;
+  const remedy = "run or repair its consumers, or reset or delete the group";
+  const cause =
+    group === ""
+      ? "because it has no consumer group: start a consumer, or set retention.unfinished=delete"
+      : `for the group ${name}: ${remedy}`;
+  const message =
+    limit === "backlog_bytes"
+      ? `the group ${name} has about ${bytes} unfinished bytes in the topic "${topic}", which exceeds backlog.bytes.max (${bytesMax}): ${remedy}`
+      : `disk space is low, and the topic "${topic}" keeps about ${bytes} bytes ${cause}`;
+  return limitError(limit, message, { notAppended: true, details: { topic, group } });
+}

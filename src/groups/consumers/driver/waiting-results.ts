@@ -1,0 +1,226 @@
+/**
+ * Holds the results whose outputs do not fit yet, because a disk is nearly full or a topic's backlog is too large.
+ *
+ * The lease of such a result ends without using an attempt, and its lane is not leased again (`Group.deferred`). The
+ * result stays in the leader's memory, and is applied once there is room, so the handler does not run twice. Nothing
+ * about it is stored: after a leader change, the record is simply redelivered.
+ */
+import { keepsUnfinished, NO_ROOM, ProglogError, Quota, recordSize } from "#base";
+import type { GroupWait, Room, WorkOutput, WorkResult } from "#base";
+import { finish, requeue } from "#groups/consumers/core";
+import type { Group, Lane } from "#groups/consumers/core";
+import { memoryPlan } from "#memory";
+import type { Topics } from "#server/service";
+import type { Attachment, Attachments } from "./attachments.ts";
+import { isErasedIn } from "./gone-heads.ts";
+import * as consumerLimits from "../core/limits.ts";
+import * as limits from "./limits.ts";
+
+interface WaitingResult {
+  readonly offset: number;
+  /** The topics that get new records. */
+  readonly targets: readonly string[];
+  /** Undefined if they did not fit into memory. The record is then redelivered once there is room. */
+  readonly outputs: readonly WorkOutput[] | undefined;
+  readonly bytes: number;
+}
+
+interface WaitingGroup {
+  /** The oldest lane comes first. A lease with several records can have several results, in offset order. */
+  readonly lanes: Map<Lane, WaitingResult[]>;
+  bytes: number;
+  /** Set until all results are gone, so that no further handler runs only to have its outputs dropped. */
+  hasDropped: boolean;
+  error: ProglogError;
+}
+
+export type PlaceOutputs = (outputs: readonly WorkOutput[]) => Attachment[] | ProglogError;
+
+export class WaitingResults {
+  readonly #topics: Topics;
+  readonly #groups = new Map<Group, WaitingGroup>();
+  readonly #memory = new Quota(memoryPlan().waitingOutputBytes);
+
+  constructor(topics: Topics) {
+    this.#topics = topics;
+  }
+
+  /** Why the group's results are waiting. Undefined if none is. */
+  errorOf(group: Group): ProglogError | undefined {
+    return this.#groups.get(group)?.error;
+  }
+
+  /** Whether so many of the group's results are waiting that it must get no further leases. */
+  isFull(group: Group): boolean {
+    const waiting = this.#groups.get(group);
+    if (waiting === undefined) return false;
+    const bytesMax = this.#memory.max * limits.waitingOutputsGroupFraction;
+    const { hasDropped, lanes, bytes } = waiting;
+    return hasDropped || lanes.size >= limits.waitingLanesMax || bytes >= bytesMax;
+  }
+
+  /** Whether a result of the group could be applied now. */
+  canResume(group: Group, room: Room): boolean {
+    const lanes = [...(this.#groups.get(group)?.lanes.values() ?? [])];
+    return lanes.some(([first]) => this.rejection(group, first?.targets ?? [], room) === undefined);
+  }
+
+  /** Returns the reason why the group cannot append outputs to these topics now. */
+  rejection(group: Group, targets: readonly string[], room: Room): ProglogError | undefined {
+    if (targets.length === 0) return undefined;
+    // Outputs may use the disk reserve only if finishing their record lets retention free space.
+    const freesSpace = keepsUnfinished(this.#topics.withId(group.topicId)?.settings);
+    let error = room.diskRejection(freesSpace ? "outputs" : "records");
+    // A group that waited for the backlog of its own topic would wait forever.
+    for (const topic of targets) if (topic !== group.topic) error ??= room.backlogRejection(topic);
+    return error;
+  }
+
+  /** Holds the result for the first record of a lane that was just deferred. */
+  begin(lane: Lane, result: WorkResult, error: ProglogError): void {
+    const { group } = lane.source;
+    this.#remove(lane);
+    const waiting = this.#groups.get(group) ?? {
+      lanes: new Map(),
+      bytes: 0,
+      hasDropped: false,
+      error,
+    };
+    this.#groups.set(group, waiting);
+    waiting.lanes.set(lane, []);
+    this.add(lane, result);
+    group.wake();
+  }
+
+  /** Holds a further `done` result of the lease with which `begin` was called. */
+  add(lane: Lane, { offset, outputs = [] }: WorkResult): void {
+    const { group } = lane.source;
+    const waiting = this.#groups.get(group);
+    const results = waiting?.lanes.get(lane);
+    if (waiting === undefined || results === undefined) return;
+    const last = results.at(-1);
+    if (last !== undefined && (last.outputs === undefined || offset <= last.offset)) return;
+    let bytes = limits.waitingObjectBytes;
+    for (const { record } of outputs) {
+      bytes += recordSize(record) + limits.waitingObjectBytes * (1 + (record.headers?.length ?? 0));
+    }
+    const targets = targetsOf(outputs);
+    if (this.#memory.admits(group.owner, bytes)) {
+      results.push({ offset, targets, outputs: outputs.map(copyOf), bytes });
+      this.#count(group, waiting, bytes);
+    } else {
+      results.push({
+        offset,
+        targets: targets.slice(0, limits.waitingTargetsMax),
+        outputs: undefined,
+        bytes: 0,
+      });
+      waiting.hasDropped = true;
+    }
+  }
+
+  /** Applies the group's results for which there is room now. Returns the cost in steps of the work budget. */
+  resume(group: Group, entry: Attachments, place: PlaceOutputs): number {
+    const waiting = this.#groups.get(group);
+    if (waiting === undefined) return 0;
+    const { changes, nowMs } = group.context;
+    let steps = 0;
+    lanes: for (const [lane, results] of waiting.lanes) {
+      // The lane leaves the list if its record is skipped, deleted or erased, or if the group is reset.
+      for (
+        let next = results[0];
+        next !== undefined && lane.list === group.deferred;
+        next = results[0]
+      ) {
+        const { offset, targets, outputs } = next;
+        if (offset < lane.from || isErasedIn(this.#topics, lane.source, offset)) break;
+        const error = this.rejection(group, targets, entry.room);
+        if (error !== undefined) {
+          waiting.error = error;
+          continue lanes;
+        }
+        const placed = outputs && place(outputs);
+        // If the outputs have become invalid, the record runs again, and its worker gets the error.
+        if (placed === undefined || placed instanceof ProglogError) break;
+        if (
+          steps >= consumerLimits.groupStepsPerTurn ||
+          !changes.hasCapacity ||
+          !entry.fit(placed)
+        ) {
+          group.wake();
+          return steps;
+        }
+        steps += consumerLimits.stepsPerLease * (1 + placed.length);
+        entry.add(placed);
+        finish(lane, offset + 1, "done");
+        results.shift();
+        this.#count(group, waiting, -next.bytes);
+        if (!lane.hasHead) break;
+      }
+      this.#remove(lane);
+      if (lane.list === group.deferred) requeue(lane);
+    }
+    if (waiting.lanes.size > 0) group.wakeAt(nowMs + limits.roomCheckMs);
+    return steps + waiting.lanes.size;
+  }
+
+  /** Drops the results of a deleted group. */
+  forget(group: Group): void {
+    for (const lane of this.#groups.get(group)?.lanes.keys() ?? []) this.#remove(lane);
+  }
+
+  #remove(lane: Lane): void {
+    const { group } = lane.source;
+    const waiting = this.#groups.get(group);
+    if (waiting === undefined) return;
+    for (const { bytes } of waiting.lanes.get(lane) ?? []) this.#count(group, waiting, -bytes);
+    waiting.lanes.delete(lane);
+    if (waiting.lanes.size === 0) this.#groups.delete(group);
+  }
+
+  #count({ owner }: Group, waiting: WaitingGroup, bytes: number): void {
+    waiting.bytes += bytes;
+    this.#memory.add(owner, bytes);
+  }
+}
+
+/** The topics to which the outputs add records. A cancellation adds none. */
+export function targetsOf(outputs: readonly WorkOutput[]): string[] {
+  const topics = new Set<string>();
+  for (const { topic, delay } of outputs) if (delay?.cancel !== true) topics.add(topic);
+  return [...topics];
+}
+
+/** Tells a worker that its result is not committed yet, and that its lease has ended. */
+export function noRoom({ offset }: WorkResult, cause: ProglogError): ProglogError {
+  const message = `the result for offset ${offset} waits without using an attempt, because ${cause.message}`;
+  const details = { reason: NO_ROOM, offset: String(offset) };
+  return new ProglogError("RESOURCE_EXHAUSTED", message, { details });
+}
+
+/** Explains which of the group's leases, outputs or dead letters are waiting for room. */
+export function roomWaitOf(group: Group, results: WaitingResults, room: Room): GroupWait[] {
+  const causes = {
+    leases: room.diskRejection("progress"),
+    outputs: results.errorOf(group),
+    "dead letters": group.doomed.first && room.diskRejection("deadLetters"),
+  };
+  for (const [what, error] of Object.entries(causes)) {
+    if (error === undefined) continue;
+    const message = `the ${what} of the group "${group.name}" are waiting, because ${error.message}`;
+    return [{ reason: NO_ROOM, message }];
+  }
+  return [];
+}
+
+/** The bytes of an output are views of its request, which would otherwise stay in memory as a whole. */
+function copyOf(output: WorkOutput): WorkOutput {
+  const { key, value, headers, timestampMs } = output.record;
+  const copy = (bytes: Uint8Array | null = null): Uint8Array | null =>
+    bytes && new Uint8Array(bytes);
+  const copied = headers?.map((header) => ({ key: header.key, value: copy(header.value) }));
+  return {
+    ...output,
+    record: { key: copy(key), value: copy(value), headers: copied, timestampMs },
+  };
+}
