@@ -169,7 +169,7 @@ describe("topics", () => {
     assert.equal((await call("/v1/records?topic=web", '{"value":"x"}'))[0], 404);
     const [created, appended] = await call("/v1/records?topic=web&create=true", '{"value":"x"}');
     assert.equal(created, 200);
-    assert.match(appended, /^\{"offsets":\[0\],"topic_epoch":\d+\}\n$/);
+    assert.match(appended, /^\{"offsets":\[0\],"topic_epoch":\d+,"receipt":"[\w-]+"\}\n$/);
     const [status, records] = await call("/v1/records?topic=web&offset=0");
     assert.equal(status, 200);
     assert.equal((JSON.parse(records) as { value: string }).value, "x");

@@ -54,7 +54,7 @@ describe("records in a web page", () => {
   test("are in topics, each with its own offsets", () =>
     withServer(async (log) => {
       const orders = log.topic("orders", { create: true });
-      assert.deepEqual(await log.produce({ value: "in default" }), { offset: 0 });
+      assert.equal((await log.produce({ value: "in default" })).offset, 0);
       assert.deepEqual(await orders.produceAll([{ value: "a" }, { value: "b" }]), [0, 1]);
       const texts: string[] = [];
       for await (const record of log.topic("orders").records()) texts.push(record.text());
@@ -171,7 +171,7 @@ describe("records in a web page", () => {
           call < 3 ? failure("UNAVAILABLE", { "proglog-not-appended": "1" }) : real(),
         ),
       });
-      assert.deepEqual(await certain.produce({ value: "x" }), { offset: 0 });
+      assert.equal((await certain.produce({ value: "x" })).offset, 0);
       const lost = connect(server.httpUrl, {
         fetch: bent(async (_call, real) => {
           await real();

@@ -81,7 +81,7 @@ for (const role of ["leader", "follower"]) {
       const follower = {
         decides: false,
         consensus: replica.consensus,
-        levels: { isPlacementChecked: false, hasForwardedReceipts: false },
+        levels: { isPlacementChecked: false, hasForwardedReceipts: true },
         leader: { name: "one", replicaId: 7 },
         onChange: () => undefined,
         transactions: replica.transactions,
@@ -117,6 +117,7 @@ for (const role of ["leader", "follower"]) {
             term: replica.consensus.term,
             timestampMs,
             duplicate: false,
+            receipt: `c-1-${replica.log.lastIndex}`,
             ...(topic !== "default" && { topicEpoch: reader.topicId }),
           })),
         );

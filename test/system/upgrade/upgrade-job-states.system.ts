@@ -145,16 +145,16 @@ test("0.7.0 opens a log that this version has restored, and ignores receipts", a
   const { main } = installRelease(folder, "0.7.0");
   const backup = join(folder, "backup");
   const dataDir = join(folder, "restored");
+  const rolled = join(folder, "rolled");
   await using original = new AgentProcess({ dataDir: join(folder, "data") });
   await using producer = connect(await original.ready);
   const job = await producer.topic("jobs", { create: true }).produce({ value: "job" });
   assert.ok(job.receipt);
   await succeeds(["backup", backup, "--address", await original.ready]);
-  await succeeds(["restore", backup, "--data-dir", dataDir]);
+  for (const to of [dataDir, rolled]) await succeeds(["restore", backup, "--data-dir", to]);
   // The second run rolls a segment, so that the third reads a `.side` file with a lineage.
-  for (const release of [{ main }, {}, { main }]) {
+  for (const release of [{ dataDir, main }, { dataDir: rolled }, { dataDir: rolled, main }]) {
     await using server = new AgentProcess({
-      dataDir,
       flags: ["--segment-bytes", "65536"],
       ...release,
     });
