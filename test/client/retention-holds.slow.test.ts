@@ -169,10 +169,10 @@ async function afterRestart(t: TestContext, featureLevelMax: number) {
   return server;
 }
 
-test("its hold survives a snapshot and a restart without a Kafka port, until a reset ends it", async (t) => {
-  const { client, retain } = await afterRestart(t, ASSIGNED_TOPICS_LEVEL);
+test("its hold survives a snapshot and a restart without a Kafka port, until it is deleted", async (t) => {
+  const { cli, retain } = await afterRestart(t, ASSIGNED_TOPICS_LEVEL);
   assert.equal(await retain("jobs"), 0);
-  await client.resetGroup("billing", { topic: "jobs", to: "none" });
+  await cli("group", "delete", "billing", "--topic", "jobs");
   assert.equal(await retain("jobs"), 2);
 });
 
