@@ -81,11 +81,9 @@ export function isExempt(
   { room }: DecisionRound,
 ): boolean {
   if (isAdmitted) return true;
-  if (subject !== undefined || room.diskRejection("progress") !== undefined) return false;
   // The server creates topics for dead letters and delayed outputs, without which a group cannot finish their records.
-  return content.kind === "topic"
-    ? content.request.isOfServer === true
-    : to?.topic === GROUPS_TOPIC;
+  if (content.kind === "topic") return content.request.isOfServer === true;
+  return subject === undefined && to?.topic === GROUPS_TOPIC && !room.diskRejection("progress");
 }
 
 /**

@@ -41,15 +41,13 @@ export class BacklogBytes {
   /** `stepBytes` is the wanted distance between marks. */
   estimate(partition: Partition, offset: number, stepBytes: number): ByteEstimate {
     const { lowestOffset, ownLowestOffset, nextOffset, appendedBytes, ownBytes } = partition;
-    const markedBytes = this.#marks.get(partition)?.at(-1)?.appendedBytes ?? 0;
-    if (appendedBytes - markedBytes >= stepBytes) this.#mark(partition, partition, 0);
-    if (offset >= nextOffset) return { bytes: 0, errorBytes: 0 };
-    if (offset < ownLowestOffset && partition.copy !== undefined) {
+    this.#markEnd(partition, stepBytes);
+    if (Math.max(offset, lowestOffset) < ownLowestOffset && partition.copy !== undefined) {
       const fraction = Math.min(1, (ownLowestOffset - offset) / (ownLowestOffset - lowestOffset));
       return { bytes: ownBytes + fraction * partition.copy.ownBytes, errorBytes: 0 };
     }
     const from = Math.max(offset, ownLowestOffset);
-    if (from === nextOffset) return { bytes: 0, errorBytes: 0 };
+    if (from >= nextOffset) return { bytes: 0, errorBytes: 0 };
     const { lower, upper } = this.#around(partition, from);
     const gapBytes = upper.appendedBytes - lower.appendedBytes;
     const fraction = (upper.nextOffset - from) / (upper.nextOffset - lower.nextOffset);
@@ -124,6 +122,14 @@ export class BacklogBytes {
         ? mark
         : { nextOffset: ownLowestOffset, appendedBytes: removedBytes, measuredTo: 0, serial: 0 };
     return { lower, upper: marks[at] ?? { nextOffset, appendedBytes } };
+  }
+
+  /** Afterwards, two marks are more than `stepBytes` apart only if that much was appended between two estimates. */
+  #markEnd(partition: Partition, stepBytes: number): void {
+    const marks = this.#marks.get(partition) ?? [];
+    if ((marks.at(-1)?.nextOffset ?? 0) === partition.nextOffset) return;
+    if (partition.appendedBytes - (marks.at(-2)?.appendedBytes ?? 0) <= stepBytes) marks.pop();
+    this.#mark(partition, partition, 0);
   }
 
   #mark(partition: Partition, { nextOffset, appendedBytes }: TopicRow, measuredTo: number): void {
