@@ -117,7 +117,7 @@ for (const role of ["leader", "follower"]) {
             term: replica.consensus.term,
             timestampMs,
             duplicate: false,
-            receipt: `c-1-${replica.log.lastIndex}`,
+            receipt: `c-1-${replica.status.lastIndex}`,
             ...(topic !== "default" && { topicEpoch: reader.topicId }),
           })),
         );
