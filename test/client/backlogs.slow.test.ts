@@ -54,7 +54,9 @@ test("a pipeline runs each handler once through a limited topic, and drops an er
   await mails.consumer("mailer", { follow: false }).run(() => undefined);
   await mails.produce(LARGE);
   const values = ["0", "1", "2", "3", "4", "5"];
-  await client.produceAll([{ topic: "campaigns", records: values.map((value) => ({ value })) }]);
+  await client.produceAll([
+    { topic: "campaigns", records: values.map((value) => ({ key: value, value })) },
+  ]);
   const runs: string[] = [];
   const errors = new Set<string>();
   const onError = (error: unknown) => errors.add(`${(error as ProglogError).details["reason"]}`);
@@ -65,10 +67,19 @@ test("a pipeline runs each handler once through a limited topic, and drops an er
       runs.push(record.text());
       record.produce("mails", { value: record.text().padEnd(6_000) });
     });
-  const waiting = async () =>
-    (await client.groups()).groups.find(({ name }) => name === "expander")?.waitingLanes;
+  await until(() => errors.size > 0);
+  const waiting = async () => (await client.groups().next()).value?.waitingLanes;
   await until(async () => (await waiting()) === values.length);
-  await succeeds(["topic", "erase", "campaigns", "--offset", "2", "--address", agent.rpcAddress]);
+  await succeeds([
+    "cluster",
+    "erase",
+    "--topic",
+    "campaigns",
+    "--key",
+    "2",
+    "--address",
+    agent.rpcAddress,
+  ]);
   const sent: string[] = [];
   await using mailer = mails.consumer("mailer");
   void mailer.run((record) => void sent.push(record.text().charAt(0)));

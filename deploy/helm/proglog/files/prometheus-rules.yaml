@@ -264,7 +264,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} is rejecting appends: a disk is full, or too many appends are queued"
+          summary: "{{ $labels.instance }} is rejecting appends: a disk is full, a backlog is too large, or too many appends are queued"
       - alert: ProglogTableNearlyFull
         expr: max by (job, table) (proglog_table_used_ratio{table!~"producers|transactional_ids"}) >= 0.8
         for: 5m
