@@ -21,7 +21,10 @@ function kafkaOf(address = "") {
 }
 
 test("every server rejects the limited topic and accepts the others, also under the next leader", async (t) => {
-  const cluster = await startCluster(t, 3, { settings: { ...PATIENT, fsync: "relaxed" } });
+  const cluster = await startCluster(t, 3, {
+    settings: { fsync: "relaxed" },
+    optionsFor: () => ({ timing: PATIENT }),
+  });
   const first = await cluster.untilLed();
   await using client = connect(first.rpcAddress);
   await client.createTopic("mails", LIMITED);

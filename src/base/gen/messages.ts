@@ -766,7 +766,7 @@ export interface GroupLane {
 
 /** Why records of a group are not delivered. */
 export interface GroupWait {
-  /** `paused`, `keys-full`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions may add reasons. */
+  /** `paused`, `keys-full`, `no-room`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions may add reasons. */
   readonly reason: string;
   /** A sentence with the details and the remedy. */
   readonly message: string;
@@ -1274,7 +1274,7 @@ export interface HeldRange {
 
 /** Why records of the group are not delivered. Servers up to version 0.3.0 never send it. */
 export interface WorkWait {
-  /** "paused", "keys-full", "slow-handler", "open-transaction", "unreadable" or "records-deleted". Later versions may add reasons. */
+  /** "paused", "keys-full", "no-room", "slow-handler", "open-transaction", "unreadable" or "records-deleted". Later versions may add reasons. */
   readonly reason: string;
   /** A sentence with the details and the remedy. */
   readonly message: string;
@@ -1284,7 +1284,7 @@ export interface WorkWait {
 export interface WorkResponse {
   /** The leases that this call acquired. Empty if no record was available. */
   readonly leases: readonly Lease[];
-  /** Results that were not applied as they were sent: the error is LEASE_LOST, or says why an output cannot be appended. In the latter case, the record has failed. */
+  /** Results that were not applied as they were sent: the error is LEASE_LOST, or says why an output cannot be appended. In the latter case, the record has failed, unless the result only waits for room. */
   readonly refused: readonly WorkRefusal[];
   /** The number of records that the group has not finished. */
   readonly lagRecords: number;

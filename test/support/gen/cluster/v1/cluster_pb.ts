@@ -3001,7 +3001,7 @@ export const GroupCountersSchema: GenMessage<GroupCounters> = /*@__PURE__*/
  */
 export type GroupWait = Message<"cluster.v1.GroupWait"> & {
   /**
-   * `paused`, `keys-full`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions may add
+   * `paused`, `keys-full`, `no-room`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions may add
    * reasons.
    *
    * @generated from field: string reason = 1;

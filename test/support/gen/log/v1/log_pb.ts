@@ -1709,7 +1709,7 @@ export type WorkResponse = Message<"log.v1.WorkResponse"> & {
 
   /**
    * Results that were not applied as they were sent: the error is LEASE_LOST, or says why an output cannot be appended.
-   * In the latter case, the record has failed.
+   * In the latter case, the record has failed, unless the result only waits for room.
    *
    * @generated from field: repeated log.v1.WorkRefusal refused = 2;
    */
@@ -1758,8 +1758,8 @@ export const WorkResponseSchema: GenMessage<WorkResponse> = /*@__PURE__*/
  */
 export type WorkWait = Message<"log.v1.WorkWait"> & {
   /**
-   * "paused", "keys-full", "slow-handler", "open-transaction", "unreadable" or "records-deleted". Later versions may
-   * add reasons.
+   * "paused", "keys-full", "no-room", "slow-handler", "open-transaction", "unreadable" or "records-deleted". Later
+   * versions may add reasons.
    *
    * @generated from field: string reason = 1;
    */
@@ -1895,7 +1895,8 @@ export type WorkRefusal = Message<"log.v1.WorkRefusal"> & {
   lease: string;
 
   /**
-   * LEASE_LOST, or why an output cannot be appended. In the latter case, the record has failed.
+   * LEASE_LOST, or why an output cannot be appended. In the latter case, the record has failed. The exception has
+   * "no-room" as the "reason" in `details`: that result uses no attempt, and is applied later or redelivered.
    *
    * @generated from field: string code = 2;
    */
