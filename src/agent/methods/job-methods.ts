@@ -20,6 +20,9 @@ export function jobMethods(consumers: Pick<Consumers, "jobs">, hasGate: boolean)
       const key = { group: request.group, topic: partitionOf(request).topic };
       return (await consumers.jobs(signal)).stateOf(key, request, callerOf(key, access, signal));
     },
+    CancelJob: () => ({ changed: false }),
+    RetryJob: () => ({ changed: false }),
+    ListJobs: () => ({ jobs: [], next: "" }),
     WaitForJobs: async (request, access, signal) => {
       const { group, jobs: positions = [], waitMs = 0 } = request;
       const key = { group, topic: partitionOf(request).topic };

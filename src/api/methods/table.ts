@@ -1,7 +1,8 @@
 /** One row for each method of `cluster.v1.Cluster`, with the properties that the proto file cannot express. */
-import { checkConsumerName, checkPendingCall, checkTopicNames, invalid } from "#base";
+import { checkPendingCall, checkTopicNames, invalid } from "#base";
 import type { ControlMethods } from "#base";
-import { letterRangesMax, waitedJobsPerCallMax, workWaitMsMax } from "../../base/limits.ts";
+import { letterRangesMax } from "../../base/limits.ts";
+import { withValidJob, withValidJobQuery, withValidJobs } from "./job-requests.ts";
 
 export type ControlMethodName = keyof ControlMethods;
 
@@ -118,6 +119,14 @@ const READS_JOBS = {
   yieldsToTransfer: true,
   applicationCall: "small",
   errors: [404, 429],
+} as const;
+const CHANGES_JOB = {
+  scope: "records",
+  changes: true,
+  applicationCall: "small",
+  checked: withValidJob,
+  errors: [404, 409, 429],
+  anyOrigin: true,
 } as const;
 const SERVER_METHOD = { scope: "server", changes: false } as const;
 
@@ -240,10 +249,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
   },
   GetJobState: {
     ...READS_JOBS,
-    checked: (request) => {
-      checkConsumerName(request.group);
-      return request;
-    },
+    checked: withValidJob,
     http: "GET /v1/jobs/state",
   },
   WaitForJobs: {
@@ -252,6 +258,15 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     checked: withValidJobs,
     http: "POST /v1/jobs/wait",
     anyOrigin: true,
+  },
+  // This permission is only a first filter. The leader requires `produce` or `changeGroup`, depending on the job.
+  CancelJob: { ...CHANGES_JOB, permission: "describeTopic", http: "POST /v1/jobs/cancel" },
+  RetryJob: { ...CHANGES_JOB, permission: "changeGroup", http: "POST /v1/jobs/retry" },
+  ListJobs: {
+    ...READS_JOBS,
+    applicationCall: "large",
+    checked: withValidJobQuery,
+    http: "GET /v1/jobs",
   },
 
   ListTransactions: {
@@ -302,16 +317,6 @@ function withTopicNames(request: ControlRequest<"ListReaders">): ControlRequest<
 function withValidId(request: ControlRequest<"TryCancel">): ControlRequest<"TryCancel"> {
   checkPendingCall(request.log, request.id);
   return request;
-}
-
-function withValidJobs(request: ControlRequest<"WaitForJobs">): ControlRequest<"WaitForJobs"> {
-  const { group, jobs = [], waitMs = 0 } = request;
-  checkConsumerName(group);
-  if (waitMs > workWaitMsMax) {
-    throw invalid(`"wait_ms" must be at most ${workWaitMsMax}, not ${waitMs}`);
-  }
-  if (jobs.length > 0 && jobs.length <= waitedJobsPerCallMax) return request;
-  throw invalid(`"jobs" must contain 1 to ${waitedJobsPerCallMax} positions, not ${jobs.length}`);
 }
 
 function withPositionOrOrder(request: ControlRequest<"ResetGroup">): ControlRequest<"ResetGroup"> {

@@ -1,0 +1,47 @@
+/** Checks the requests about jobs. Each function throws `INVALID_ARGUMENT`. */
+import { checkConsumerName, invalid } from "#base";
+import type { GetJobStateRequest, JobPosition, ListJobsRequest, WaitForJobsRequest } from "#base";
+import { waitedJobsPerCallMax, workWaitMsMax } from "../../base/limits.ts";
+
+const LISTED_STATES: readonly string[] = ["waiting", "active", "retrying", "dead"];
+const LISTED_JOBS_MAX = 1_000;
+const SEARCH_CHARS_MAX = 1_024;
+
+export function withValidJob(request: GetJobStateRequest): GetJobStateRequest {
+  checkConsumerName(request.group);
+  checkReference(request);
+  return request;
+}
+
+export function withValidJobs(request: WaitForJobsRequest): WaitForJobsRequest {
+  const { group, jobs = [], waitMs = 0 } = request;
+  checkConsumerName(group);
+  if (waitMs > workWaitMsMax) {
+    throw invalid(`"wait_ms" must be at most ${workWaitMsMax}, not ${waitMs}`);
+  }
+  if (jobs.length === 0 || jobs.length > waitedJobsPerCallMax) {
+    throw invalid(`"jobs" must contain 1 to ${waitedJobsPerCallMax} positions, not ${jobs.length}`);
+  }
+  for (const job of jobs) checkReference(job);
+  return request;
+}
+
+export function withValidJobQuery(request: ListJobsRequest): ListJobsRequest {
+  const { group, state, limit = 0, search = "" } = request;
+  checkConsumerName(group);
+  if (!LISTED_STATES.includes(state)) {
+    throw invalid(`"state" must be one of ${LISTED_STATES.join(", ")}`);
+  }
+  if (limit > LISTED_JOBS_MAX) {
+    throw invalid(`"limit" must be at most ${LISTED_JOBS_MAX}, not ${limit}`);
+  }
+  if (search.length > SEARCH_CHARS_MAX) {
+    throw invalid(`"search" must have at most ${SEARCH_CHARS_MAX} characters`);
+  }
+  return request;
+}
+
+function checkReference({ offset, receipt = "", jobId = "" }: JobPosition): void {
+  if (offset !== undefined || receipt !== "" || jobId !== "") return;
+  throw invalid('"offset" is missing: specify the offset, the "receipt" or the "job_id" of a job');
+}
