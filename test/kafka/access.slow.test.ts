@@ -32,6 +32,7 @@ import { Security } from "../../src/agent/security.ts";
 import { scramIterations } from "../../src/server/auth/limits.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { freePort } from "../system/support/ports.ts";
+import { disableFetchDeadline } from "../support/fetch-deadline.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { watchReadAhead } from "../support/read-ahead.ts";
 import { makeFolder } from "../support/program.ts";
@@ -313,6 +314,7 @@ describe("a connection with SASL", () => {
   });
 
   test("does not get records that were read ahead before its permission was revoked", async (t) => {
+    disableFetchDeadline(t);
     const prefetched = watchReadAhead(t);
     const server = await secured(t);
     // More than the log keeps in memory.

@@ -55,7 +55,9 @@ test("a consumer gets every batch, and none that was removed after it was read a
     assert.equal(batchEndOffset(records), offset + 1);
     assert.ok(records.includes(valueAt(offset)));
   }
+  // The read-ahead of the first cached batch is never used, and must expire.
   await until(() => memory.aheadBytes === 0);
+  disableFetchDeadline(t);
 
   {
     using leaving = await KafkaClient.open(agent.kafkaAddress ?? "");
