@@ -20,7 +20,7 @@ export type GroupLaneState = "running" | "postponed" | "failing";
 /** Which records are handled in order: those of one key, those of one partition, or none. */
 export type GroupOrder = "key" | "partition" | "none";
 
-export type JobState = "waiting" | "active" | "retrying" | "finished" | "dead" | "unknown";
+export type JobState = "waiting" | "active" | "retrying" | "finished" | "dead" | "unknown" | "cancelled";
 
 /** What happened to the record at `offset`. All earlier records of the lease count as done. */
 export type WorkOutcome = "done" | "fail" | "reject" | "release" | "extend";
@@ -981,10 +981,12 @@ export interface GetJobStateRequest {
   readonly group: string;
   /** The record's partition. Optional if the topic has only one partition. */
   readonly partition?: number | undefined;
-  /** Required. The record's offset. */
-  readonly offset: number;
+  /** The record's offset. Omit it with `job_id`, or if the append returned only a receipt. */
+  readonly offset?: number | undefined;
   /** The receipt that the append returned. With it, a record that was lost in a restore or with its topic is `unknown`, even if another record now has its offset. */
   readonly receipt?: string | undefined;
+  /** Instead of an offset and a receipt: the newest job with this id. */
+  readonly jobId?: string | undefined;
 }
 
 /** The state of a record in a worker group. */
@@ -999,20 +1001,34 @@ export interface JobReport {
   readonly attempts?: number;
   /** The last error. To see a dead letter's error, you need the permission `consume` for the dead-letter queue. */
   readonly error?: string;
-  /** For a retrying or postponed record: when its next attempt is due, in milliseconds since 1970. */
+  /** For a delayed, retrying or postponed job: when its next attempt is due, in milliseconds since 1970. */
   readonly nextAttemptAtMs?: number;
-  /** The receipt in the request, if any. */
+  /** The receipt in the request, if any. In a list, only delayed jobs have one. */
   readonly receipt?: string;
+  /** The job's id, if it has one. */
+  readonly jobId?: string;
+  /** For a dead job: the offset of its letter in the dead-letter queue. */
+  readonly letterOffset?: number;
+  /** For an active job: the JSON text that its handler last reported. */
+  readonly progress?: string;
+  /** True if the job has no partition and offset, for example because it is still delayed. */
+  readonly noPosition?: boolean;
+  /** True if the group does not exist. Its jobs wait until a worker creates it. */
+  readonly groupMissing?: boolean;
+  /** In the response to a wait: the index of this job in the request. Servers up to version 0.7.0 omit it. */
+  readonly index?: number;
 }
 
-/** Where a record was appended. */
+/** Refers to a job. Servers up to version 0.7.0 reject it unless it has an offset. */
 export interface JobPosition {
   /** The record's partition. Optional if the topic has only one partition. */
   readonly partition?: number | undefined;
-  /** Required. The record's offset. */
-  readonly offset: number;
+  /** The record's offset. Omit it with `job_id`, or if the append returned only a receipt. */
+  readonly offset?: number | undefined;
   /** The receipt that the append returned. With it, a record that was lost in a restore or with its topic is `unknown`, even if another record now has its offset. */
   readonly receipt?: string | undefined;
+  /** Instead of an offset and a receipt: the newest job with this id. */
+  readonly jobId?: string | undefined;
 }
 
 export interface WaitForJobsRequest {
@@ -1025,8 +1041,78 @@ export interface WaitForJobsRequest {
 }
 
 export interface EndedJobs {
-  /** The requested records that are finished, dead or unknown. Empty if the wait has timed out. */
+  /** The requested jobs that are finished, dead, cancelled or unknown. Empty if the wait has timed out. */
   readonly jobs: readonly JobReport[];
+  /** True if the group does not exist. Its jobs wait until a worker creates it. */
+  readonly groupMissing?: boolean;
+}
+
+export interface CancelJobRequest {
+  /** Required. The group name. */
+  readonly group: string;
+  /** The record's partition. Optional if the topic has only one partition. */
+  readonly partition?: number | undefined;
+  /** The record's offset. Omit it with `job_id`, or if the append returned only a receipt. */
+  readonly offset?: number | undefined;
+  /** The receipt that the append returned. With it, a record that was lost in a restore or with its topic is `unknown`, even if another record now has its offset. */
+  readonly receipt?: string | undefined;
+  /** Instead of an offset and a receipt: the newest job with this id. */
+  readonly jobId?: string | undefined;
+}
+
+export interface JobChange {
+  /** False if the job's state did not allow the change. */
+  readonly changed: boolean;
+}
+
+export interface RetryJobRequest {
+  /** Required. The group name. */
+  readonly group: string;
+  /** The record's partition. Optional if the topic has only one partition. */
+  readonly partition?: number | undefined;
+  /** The record's offset. Omit it with `job_id`, or if the append returned only a receipt. */
+  readonly offset?: number | undefined;
+  /** The receipt that the append returned. With it, a record that was lost in a restore or with its topic is `unknown`, even if another record now has its offset. */
+  readonly receipt?: string | undefined;
+  /** Instead of an offset and a receipt: the newest job with this id. */
+  readonly jobId?: string | undefined;
+}
+
+export interface ListJobsRequest {
+  /** Required. The group name. */
+  readonly group: string;
+  /** Required. One of `waiting`, `active`, `retrying` and `dead`. */
+  readonly state: JobState;
+  /** The `next` of the previous page. */
+  readonly after?: string | undefined;
+  /** The maximum number of jobs, up to 1,000. Default: 100. */
+  readonly limit?: number | undefined;
+  /** Lists only the jobs whose id, key or value contains this text, ignoring case. */
+  readonly search?: string | undefined;
+}
+
+export interface ListedJob {
+  /** The job's state. A dead or redriven job has the position of its original record. */
+  readonly status: JobReport;
+  /** The record key, if it has one. */
+  readonly key: Uint8Array | null;
+  /** The record value, if it has one. */
+  readonly value: Uint8Array | null;
+  /** The record headers, in order. A dead or redriven job has those of its dead letter. */
+  readonly headers: readonly PendingHeader[];
+  /** The record's timestamp, or 0 if it will be timestamped on release. */
+  readonly timestampMs: number;
+  /** True if the content is missing, because it is too large for a list. Read the record at its offset. */
+  readonly omitted?: boolean;
+}
+
+export interface JobPage {
+  /** Each call reads a limited amount, so a page can be empty even though more jobs follow. */
+  readonly jobs: readonly ListedJob[];
+  /** The `after` for the next page. Empty on the last page. */
+  readonly next: string;
+  /** True if the group does not exist. Its jobs wait until a worker creates it. */
+  readonly groupMissing?: boolean;
 }
 
 export interface ListTransactionsRequest {
@@ -1380,8 +1466,14 @@ export interface ControlMethods {
   ChangeGroup: { readonly request: ChangeGroupRequest; readonly response: ChangeGroupResponse };
   /** Returns the state of a record in a worker group. It needs the permission `consume`. */
   GetJobState: { readonly request: GetJobStateRequest; readonly response: JobReport };
-  /** Waits until at least one of the given records is finished, dead or unknown. It needs the permission `consume`. */
+  /** Waits until at least one of the given jobs is finished, dead, cancelled or unknown. It needs the permission `consume`. */
   WaitForJobs: { readonly request: WaitForJobsRequest; readonly response: EndedJobs };
+  /** Stops a delayed, waiting or retrying job. A delayed job is cancelled for all groups, which needs the permission `produce`. Other jobs need the same permission as SkipRecord, and raise the log to feature level 8. */
+  CancelJob: { readonly request: CancelJobRequest; readonly response: JobChange };
+  /** Redrives a dead job, or runs a retrying job now. It needs the same permissions as RedriveGroup. */
+  RetryJob: { readonly request: RetryJobRequest; readonly response: JobChange };
+  /** Returns one page of a group's jobs in one state. It needs the permission `consume`, for dead jobs also on the dead-letter queue. */
+  ListJobs: { readonly request: ListJobsRequest; readonly response: JobPage };
   /** Lists open Kafka transactions, oldest first. */
   ListTransactions: { readonly request: ListTransactionsRequest; readonly response: OpenTransactions };
   /** Aborts an open transaction and fences its producer, as the timeout would. */
