@@ -194,6 +194,7 @@ const WORK_EXCEPTIONS: Exceptions = {
   "WorkResult.offset": { isRequired: true },
   "WorkResult.outcome": { isRequired: true, convertedTo: "WorkOutcome" },
   "WorkResult.outputs": { absent: "omitted", convertedTo: "WorkOutput" },
+  "WorkResult.progress": { absent: "omitted" },
   "WorkOutput.partition": { mayBeLeftOut: true },
   "WorkOutput.log": { ...TOPIC, isRequired: true },
 
@@ -210,16 +211,25 @@ const SCHEDULE_EXCEPTIONS: Exceptions = {
   "ScheduleRequest.log": { ...TOPIC, isNotInJson: true },
 
   "ScheduleChange.at_ms": { max: "dateMsMax" },
+  "ScheduleChange.call_token": { absent: "omitted" },
   "ScheduleChange.cancel": { absent: "omitted" },
   "ScheduleChange.cron": { absent: "omitted" },
   "ScheduleChange.dedupe_id": { absent: "omitted" },
   "ScheduleChange.dedupe_ms": { max: "dedupeMsMax" },
   "ScheduleChange.delay_ms": { max: "recordDelayMsMax" },
   "ScheduleChange.id": { absent: "omitted" },
+  "ScheduleChange.job_id": { absent: "omitted" },
   "ScheduleChange.overlap": { absent: "omitted" },
   // Read with 64 bits, so that a higher number is rejected instead of truncated.
   "ScheduleChange.partition": { type: "uint64", max: 2 ** 32 - 1 },
   "ScheduleChange.time_zone": { absent: "omitted" },
+
+  "ScheduleResult.offset": { absent: "omitted" },
+  "ScheduleResult.partition": { absent: "omitted" },
+  "ScheduleResult.receipt": { absent: "omitted" },
+  "ScheduleResult.term": { absent: "omitted" },
+  "ScheduleResult.timestamp_ms": { absent: "omitted" },
+  "ScheduleResult.topic_epoch": { absent: "omitted" },
 };
 
 const SEARCH_EXCEPTIONS: Exceptions = {

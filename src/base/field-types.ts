@@ -33,6 +33,8 @@ export interface Delay {
   readonly delayMs?: number | undefined;
   /** When the record is due, in milliseconds since 1970. */
   readonly atMs?: number | undefined;
+  /** Drops the output while the newest job with this id is unfinished. It needs no delay. */
+  readonly jobId?: string | undefined;
   /** Removes the pending record with `id`. */
   readonly cancel?: boolean | undefined;
 }

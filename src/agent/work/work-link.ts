@@ -20,6 +20,7 @@ import {
   encodeScheduleResponse,
   encodeWorkRequest,
   encodeWorkResponse,
+  explainJobId,
   explainOverlap,
 } from "#api/codecs";
 import { limitError, ProglogError, reported, Semaphore } from "#base";
@@ -100,7 +101,7 @@ export class WorkSender {
       const reply = await this.#calls
         .call(leaderNow().member, "schedule", payload, options)
         .catch((caught: unknown) => {
-          throw caught instanceof ProglogError ? explainOverlap(caught) : caught;
+          throw caught instanceof ProglogError ? explainJobId(explainOverlap(caught)) : caught;
         });
       return decodeScheduleResponse(asBuffer(reply));
     });

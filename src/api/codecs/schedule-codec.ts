@@ -1,5 +1,5 @@
 /** The codecs of `log.v1.Schedule`. */
-import { ProglogError, rejected } from "#base";
+import { ProglogError, rejected, withFields } from "#base";
 import type { ScheduleChange, ScheduleRequest, ScheduleResult } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import { codecOf } from "./messages/codec.ts";
@@ -28,12 +28,39 @@ const CHANGE = codecOf("ScheduleChange");
 const SKIP_SUFFIX = ";skip";
 
 /**
+ * An invalid cron expression that accompanies `jobId`. Servers up to 0.7.0 silently drop `jobId`, but they reject this,
+ * both as followers and as leaders.
+ */
+const JOB_GUARD = ";job";
+/** What those servers say about `JOB_GUARD`. A change that has passed `checkChange` has no other cause for it. */
+const GUARD_REJECTION = /cron requires an id|cron are mutually exclusive|";job" is invalid/;
+
+export function withJobGuard(change: ScheduleChange): ScheduleChange {
+  if (change.jobId === undefined) return change;
+  // An old leader evaluates `cron` only for a new `dedupeId`. For a known one, it rightly reports a duplicate.
+  return withFields(change, { cron: JOB_GUARD });
+}
+
+export function withoutJobGuard(change: ScheduleChange): ScheduleChange {
+  const isGuarded = change.cron === JOB_GUARD && change.jobId !== undefined;
+  return isGuarded ? withFields(change, { cron: undefined }) : change;
+}
+
+/** Replaces an older server's rejection of `JOB_GUARD` with an error that tells the user to upgrade. */
+export function explainJobId(error: ProglogError): ProglogError {
+  if (error.code !== "INVALID_ARGUMENT" || !GUARD_REJECTION.test(error.message)) return error;
+  const message =
+    "the jobId option requires a proglog version newer than 0.7.0: upgrade all servers first";
+  return new ProglogError(error.code, message, { cause: error, notAppended: true });
+}
+
+/**
  * Encodes one change of a `Schedule` request. Changes are encoded individually, because the client needs the size of
  * each change when queueing it.
  */
 export function encodeChange(change: ScheduleChange): Buffer {
   const { cron, overlap } = change;
-  if (cron === undefined || overlap !== "skip") return CHANGE.encode(change);
+  if (cron === undefined || overlap !== "skip") return CHANGE.encode(withJobGuard(change));
   return CHANGE.encode({ ...change, cron: cron + SKIP_SUFFIX });
 }
 
@@ -52,11 +79,16 @@ export function explainOverlap(error: ProglogError): ProglogError {
 
 /** Encodes a `Schedule` request from changes that `encodeChange` has already encoded. */
 export function encodeScheduleRequest(
-  { topic, create }: Omit<ScheduleRequest, "changes">,
+  { topic, create, retryAgeMs }: Omit<ScheduleRequest, "changes">,
   changes: readonly Uint8Array[],
 ): Buffer {
   // The encoder also accepts embedded messages that are already encoded, so the cast is safe.
-  return REQUEST.encode({ topic, create, changes: changes as readonly ScheduleChange[] });
+  return REQUEST.encode({
+    topic,
+    create,
+    retryAgeMs,
+    changes: changes as readonly ScheduleChange[],
+  });
 }
 
 export function decodeScheduleRequest(bytes: Uint8Array): ScheduleRequest {
@@ -64,7 +96,7 @@ export function decodeScheduleRequest(bytes: Uint8Array): ScheduleRequest {
   const changes = request.changes.map((change) =>
     change.cron?.endsWith(SKIP_SUFFIX) === true
       ? { ...change, cron: change.cron.slice(0, -SKIP_SUFFIX.length), overlap: "skip" }
-      : change,
+      : withoutJobGuard(change),
   );
   return { ...request, changes };
 }

@@ -7,6 +7,7 @@ import { codecOf } from "./messages/codec.ts";
 import type { Decoder, Encoder } from "./messages/codec.ts";
 import { numberOfWord, wordAt } from "./messages/plan.ts";
 import type { ConversionOf, ListLimit, ListLimits } from "./messages/plan-types.ts";
+import { withJobGuard, withoutJobGuard } from "./schedule-codec.ts";
 import { isErrorCode } from "./status.ts";
 
 /**
@@ -96,13 +97,15 @@ const OUTPUT: ConversionOf<"WorkResult.outputs"> = {
       if (record === undefined) throw invalid("an output has no record");
       return { topic, partition, record };
     }
-    if (record === undefined && partition === undefined) return delayedOutput(topic, delayed);
+    if (record === undefined && partition === undefined) {
+      return delayedOutput(topic, withoutJobGuard(delayed));
+    }
     throw invalid('a delayed output must specify its record and partition inside "delayed"');
   },
   toWire: (output) =>
     output.delay === undefined
       ? output
-      : { topic: output.topic, delayed: changeOfOutput(output, output.delay) },
+      : { topic: output.topic, delayed: withJobGuard(changeOfOutput(output, output.delay)) },
 };
 
 /** Throws `INVALID_ARGUMENT` for a change that is not a valid output. */

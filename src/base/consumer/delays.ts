@@ -11,15 +11,17 @@ import { checkRecord, recordBytes } from "../records/batch-write.ts";
 import { checkNotInternal, checkTopicName, DEFAULT_TOPIC } from "../topic.ts";
 import { utf8Length } from "../utf8.ts";
 
+/** The header in which the server stores a job's id. A client that sets it does not claim the id. */
+export const JOB_ID_HEADER = "proglog-job-id";
+
 /**
  * Validates a `Schedule` request, as far as is possible without the current time or the topic's state. Throws
  * `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`.
  */
 export function checkSchedule({ topic, changes }: ScheduleRequest): void {
   if (topic === DEFAULT_TOPIC) {
-    throw rejected(
-      `the topic "${DEFAULT_TOPIC}" does not support delays or dedupeId: use another topic`,
-    );
+    const what = changes.some(({ jobId }) => jobId !== undefined) ? "jobId" : "delays or dedupeId";
+    throw rejected(`the topic "${DEFAULT_TOPIC}" does not support ${what}: use another topic`);
   }
   checkTopicName(topic);
   checkNotInternal(topic);
@@ -50,17 +52,20 @@ export function checkPendingCall(
 /** Converts a handler's delayed output to a `ScheduleChange`. */
 export function changeOfOutput(
   { record, partition }: Pick<ScheduleChange, "record" | "partition">,
-  { id, delayMs, atMs, cancel }: Delay,
+  { id, delayMs, atMs, cancel, jobId }: Delay,
 ): ScheduleChange {
-  return { record: cancel === true ? undefined : record, partition, id, delayMs, atMs, cancel };
+  const content = cancel === true ? undefined : record;
+  return { record: content, partition, id, delayMs, atMs, cancel, jobId };
 }
 
 export function checkChange(change: ScheduleChange): void {
-  const { record, id, delayMs, atMs, cron, timeZone, dedupeId, dedupeMs } = change;
+  const { record, id, delayMs, atMs, cron, timeZone, dedupeId, dedupeMs, jobId } = change;
   checkText("id", id);
   checkText("cron", cron);
   checkText("timeZone", timeZone);
   checkText("dedupeId", dedupeId);
+  checkText("jobId", jobId);
+  checkText("callToken", change.callToken);
   checkWhole("partition", change.partition, 0, limits.topicPartitionsMax - 1);
   checkWhole("delayMs", delayMs, 0, limits.recordDelayMsMax);
   checkWhole("at, in milliseconds since 1970,", atMs, 1, limits.dateMsMax);
@@ -71,6 +76,12 @@ export function checkChange(change: ScheduleChange): void {
   }
   if (dedupeMs !== undefined && dedupeId === undefined) {
     throw rejected("dedupeMs requires dedupeId");
+  }
+  if (jobId !== undefined && (id ?? cron) !== undefined) {
+    throw rejected("jobId cannot be combined with id or cron");
+  }
+  if (change.callToken !== undefined && jobId === undefined) {
+    throw rejected("callToken requires jobId");
   }
   const times = [delayMs, atMs, cron].filter((each) => each !== undefined).length;
   if (change.cancel === true) {
@@ -86,14 +97,18 @@ export function checkChange(change: ScheduleChange): void {
   if (times === 0 && id !== undefined) {
     throw rejected("id requires delayMs, at or cron: to drop duplicates, use dedupeId");
   }
-  if (times === 0 && dedupeId === undefined) throw rejected("set delayMs, at, cron or dedupeId");
+  if (times === 0 && (dedupeId ?? jobId) === undefined) {
+    throw rejected("set delayMs, at, cron or dedupeId, or a jobId");
+  }
   if (cron !== undefined && id === undefined) {
     throw rejected("cron requires an id, so that the schedule can be replaced or cancelled");
   }
   const bytes = recordBytes(record);
   const headers = record.headers?.length ?? 0;
-  if (bytes > limits.delayedRecordBytesMax || headers > limits.delayedHeadersMax) {
-    const message = `a record with a delay or a dedupeId is limited to ${limits.delayedRecordBytesMax} bytes and ${limits.delayedHeadersMax} headers, but this record's size is ${bytes} bytes and its header count is ${headers}`;
+  const headersMax = limits.delayedHeadersMax - (jobId === undefined ? 0 : 1);
+  if (bytes > limits.delayedRecordBytesMax || headers > headersMax) {
+    const option = jobId === undefined ? "a delay or a dedupeId" : "a jobId";
+    const message = `a record with ${option} is limited to ${limits.delayedRecordBytesMax} bytes and ${headersMax} headers, but this record's size is ${bytes} bytes and its header count is ${headers}`;
     throw new ProglogError("RECORD_TOO_LARGE", message, { notAppended: true });
   }
   checkRecord(record);

@@ -30,7 +30,9 @@ import { readTopic } from "./topics.ts";
  */
 export const OUTPUT_FIELDS: readonly Field[] = [
   ...fieldsOf("WorkOutput").filter(({ name }) => name === "topic"),
-  ...fieldsOf("ScheduleChange").filter(({ name }) => !/^(cron|timeZone|dedupe)/.test(name)),
+  ...fieldsOf("ScheduleChange").filter(
+    ({ name }) => !/^(cron|timeZone|dedupe|callToken)/.test(name),
+  ),
 ];
 
 const RULES: BodyRules = {
@@ -94,7 +96,8 @@ function readStart(from: unknown): ConsumerStart {
 function readOutput(json: unknown, path: string, reader: BodyReader): WorkOutput {
   const change = readChange(OUTPUT_FIELDS, json, path, reader);
   const { topic } = change as WorkOutput;
-  const { record, partition, id, delayMs, atMs, cancel } = change;
-  const isPlain = record !== undefined && cancel !== true && (id ?? delayMs ?? atMs) === undefined;
+  const { record, partition, id, delayMs, atMs, cancel, jobId } = change;
+  const isPlain =
+    record !== undefined && cancel !== true && (id ?? delayMs ?? atMs ?? jobId) === undefined;
   return isPlain ? { topic, partition, record } : delayedOutput(topic, change);
 }

@@ -10,6 +10,7 @@ const SHORT_TEXT = { minLength: 1, maxLength: baseLimits.scheduleTextBytesMax };
 export const DELAY_REFINEMENTS: Readonly<Record<string, Json>> = {
   partition: WHOLE,
   id: SHORT_TEXT,
+  job_id: SHORT_TEXT,
 };
 
 const change = bodyOf("ScheduleChange", {
@@ -17,6 +18,7 @@ const change = bodyOf("ScheduleChange", {
   cron: SHORT_TEXT,
   time_zone: SHORT_TEXT,
   overlap: { enum: ["skip"] },
+  call_token: SHORT_TEXT,
   dedupe_id: SHORT_TEXT,
   dedupe_ms: { minimum: 1, default: baseLimits.dedupeMsDefault },
 });
@@ -30,7 +32,7 @@ export const SCHEDULE_SCHEMAS: Json = {
 
 const post = operation("schedule", {
   tag: "Records",
-  summary: "Append delayed, cron or deduplicated records, or cancel pending ones",
+  summary: "Append records with a delay, a schedule or an id, or cancel pending ones",
   description: "The changes are applied atomically and in order.",
   parameters: [
     { ...inQuery("topic", "The topic, other than `default`.", { type: "string" }), required: true },
@@ -41,8 +43,8 @@ const post = operation("schedule", {
   errors: {
     404: "There is no such topic or partition.",
     413: "A record or the body is too large.",
-    429: "There are too many deduplication ids or calls, or the disk is full.",
-    504: "The request timed out. Changes with `dedupe_id` are safe to retry.",
+    429: "There are too many job ids, deduplication ids or calls, or the disk is full.",
+    504: "The request timed out. Changes with `dedupe_id` or `call_token` are safe to retry.",
   },
   errorHeaders: NOT_APPENDED,
 });
