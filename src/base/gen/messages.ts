@@ -1251,7 +1251,7 @@ export interface TopicInfo {
   readonly partitions: readonly PartitionInfo[];
 }
 
-/** A record needs `dedupe_id`, or one of `delay_ms`, `at_ms` and `cron`, or both. */
+/** A record needs `job_id`, `dedupe_id`, or one of `delay_ms`, `at_ms` and `cron`. */
 export interface ScheduleChange {
   /** The record to append. */
   readonly record?: RecordInput | undefined;
@@ -1273,6 +1273,10 @@ export interface ScheduleChange {
   readonly dedupeMs?: number | undefined;
   /** With "skip", an occurrence of `cron` is skipped while a consumer group has not finished the previous one. Over gRPC, servers up to version 0.4.0 ignore it. They reject the change if you also append ";skip" to `cron`. */
   readonly overlap?: string | undefined;
+  /** The change is dropped while the newest job with this id is delayed, or some group has not ended it. It excludes `id` and `cron`. Over gRPC, servers up to version 0.7.0 ignore it. They reject the change if you also set `cron` to ";job". */
+  readonly jobId?: string | undefined;
+  /** A random string that makes a change with `job_id` safe to retry. A change with the same `job_id` and token returns the job that the first one added, even if that job has ended. */
+  readonly callToken?: string | undefined;
   /** Default: the partition of the key when the record is due, or any partition if the record has no key. */
   readonly partition?: number | undefined;
 }
@@ -1290,6 +1294,8 @@ export interface WorkResult {
   readonly error?: string | undefined;
   /** Records to append, allowed only with `done`. At most 10,000 records and 1 MiB per call. */
   readonly outputs?: readonly WorkOutput[] | undefined;
+  /** With `extend`: the job's progress, as JSON text of at most 1 KiB. It is not stored, so repeat it with each renewal. */
+  readonly progress?: string | undefined;
 }
 
 /** `from` and `order` are stored with a new group. The other settings apply to the leases and results of this call. If a call reports a result but omits the attempts or delays, the values of the result's lease apply. */
@@ -1385,6 +1391,8 @@ export interface WorkResponse {
 export interface ScheduleRequest {
   /** The changes are applied atomically, in this order. */
   readonly changes: readonly ScheduleChange[];
+  /** Set this in a retry of changes with `call_token`: the time since the first attempt whose outcome is unknown. If the server has had to forget ended jobs that are this recent, it fails the call instead of risking a second job. */
+  readonly retryAgeMs?: number | undefined;
   /** The name of the topic. It cannot be "default". */
   readonly topic: string;
   /** Create the topic, with one partition, if it does not exist. */
@@ -1396,8 +1404,20 @@ export interface ScheduleResult {
   readonly id: string;
   /** When the record is due. For a duplicate, the due time of the original record. */
   readonly atMs: number;
-  /** The change was dropped, because its `dedupe_id` was already used within the deduplication window. */
+  /** The change was dropped, because its `dedupe_id` was already used within the deduplication window, or its `job_id` belongs to an unfinished job. The other fields then describe the original record. */
   readonly duplicate: boolean;
+  /** Identifies the job in calls such as GetJobState, together with `partition` and `offset` if those are set. Empty for a schedule, and below feature level 8. */
+  readonly receipt?: string;
+  /** The record's offset. Not set for a delayed record, or below feature level 8. */
+  readonly offset?: number;
+  /** The term of the leader that appended the record. Set with `offset`. */
+  readonly term?: number;
+  /** The record's timestamp. Set with `offset`. */
+  readonly timestampMs?: number;
+  /** The record's partition. Set with `offset`. */
+  readonly partition?: number;
+  /** Distinguishes the topic from earlier ones with the same name. Set with `offset`. */
+  readonly topicEpoch?: number;
 }
 
 /** The request and the response of each method. */

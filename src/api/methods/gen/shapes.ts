@@ -811,6 +811,8 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [8, "dedupe_id", "string", { absent: "omitted" }],
     [9, "dedupe_ms", "uint64", { isOptional: true, absent: "omitted", max: limits.dedupeMsMax }],
     [10, "overlap", "string", { absent: "omitted" }],
+    [11, "job_id", "string", { absent: "omitted" }],
+    [12, "call_token", "string", { absent: "omitted" }],
     [20, "partition", "uint64", { isOptional: true, absent: "omitted", max: 4294967295 }],
   ],
   "WorkOutput": [
@@ -826,6 +828,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [4, "delay_ms", "uint32", { isOptional: true, absent: "omitted", max: limits.laneDelayMsMax }],
     [5, "error", "string", { absent: "omitted" }],
     [6, "outputs", "message", { message: "WorkOutput", isList: true, isConverted: true, absent: "omitted" }],
+    [7, "progress", "string", { absent: "omitted" }],
   ],
   "Offsets": [
     [1, "offsets", "uint64", { isList: true }],
@@ -941,6 +944,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
   ],
   "ScheduleRequest": [
     [1, "changes", "message", { message: "ScheduleChange", isList: true, isRequired: true }],
+    [2, "retry_age_ms", "uint32", { isOptional: true, absent: "omitted" }],
     [10, "log", "string", { name: "topic", json: "topic", fallback: "default", isNotInJson: true }],
     [21, "create", "bool", { isNotInJson: true }],
   ],
@@ -948,6 +952,12 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [1, "id", "string"],
     [2, "at_ms", "uint64", { isMeasured: true }],
     [3, "duplicate", "bool"],
+    [4, "receipt", "string", { absent: "omitted" }],
+    [5, "offset", "uint64", { isOptional: true, absent: "omitted" }],
+    [6, "term", "uint64", { isOptional: true, absent: "omitted" }],
+    [7, "timestamp_ms", "int64", { isOptional: true, absent: "omitted" }],
+    [20, "partition", "uint32", { isOptional: true, absent: "omitted" }],
+    [21, "topic_epoch", "uint64", { isOptional: true, absent: "omitted" }],
   ],
   "ScheduleResponse": [
     [1, "results", "message", { message: "ScheduleResult", isList: true }],

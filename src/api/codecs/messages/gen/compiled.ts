@@ -22,7 +22,7 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
     };
   },
   WorkResult(reader, decoder, fields) {
-    let v0 = "", v1 = 0, v2: unknown, v3, v4: unknown, v5: unknown;
+    let v0 = "", v1 = 0, v2: unknown, v3, v4: unknown, v5: unknown, v6: unknown;
     while (reader.next()) {
       switch (reader.field) {
         case 1: v0 = reader.text(); break;
@@ -31,6 +31,7 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
         case 4: v3 = reader.uint32(); break;
         case 5: v4 = decoder.readField(fields[4]!, reader, v4); break;
         case 6: v5 = decoder.readField(fields[5]!, reader, v5); break;
+        case 7: v6 = decoder.readField(fields[6]!, reader, v6); break;
         default: reader.skip();
       }
     }
@@ -41,6 +42,7 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
       delayMs: v3,
       error: v4 === undefined ? undefined : decoder.finish(fields[4]!, v4),
       outputs: v5 === undefined ? undefined : decoder.finish(fields[5]!, v5),
+      progress: v6 === undefined ? undefined : decoder.finish(fields[6]!, v6),
     };
   },
   WorkRequest(reader, decoder, fields) {
@@ -131,7 +133,8 @@ export const ENCODERS: Readonly<Record<string, CompiledEncoder>> = {
     encoder.field(fields[2]!, message["outcome"]) +
     (message["delayMs"] === undefined ? 0 : encoder.field(fields[3]!, message["delayMs"])) +
     (message["error"] === undefined ? 0 : encoder.field(fields[4]!, message["error"])) +
-    (message["outputs"] === undefined ? 0 : encoder.field(fields[5]!, message["outputs"])),
+    (message["outputs"] === undefined ? 0 : encoder.field(fields[5]!, message["outputs"])) +
+    (message["progress"] === undefined ? 0 : encoder.field(fields[6]!, message["progress"])),
   WorkRequest: (message, encoder, fields) =>
     encoder.field(fields[0]!, message["group"]) +
     encoder.field(fields[1]!, message["worker"]) +
