@@ -1,6 +1,7 @@
 /** Backlog limits, and the topics that low disk space stops first. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { appendTombstones } from "../../src/agent/erasure/tombstones.ts";
 import { below, encodeBatch, seededRandom } from "../../src/base/index.ts";
 import { later, send } from "../../src/groups/consumers/driver/testing/delays.ts";
 import { KEY, resultOf } from "../../src/groups/consumers/driver/testing/rig.ts";
@@ -59,6 +60,23 @@ test("every kind of append is limited, except for duplicates, cancellations and 
   assert.deepEqual([endOf("orders"), endOf("clicks")], [2, 0]);
 });
 
+test("validated records are limited too, but the tombstones of an erasure are not", async (t) => {
+  const { rig, log, clock, put, endOf } = await startRoom(t, {
+    orders: { ...LIMITED, "schema.validation": "value" },
+  });
+  const { replica } = rig;
+  replica.appends.validator = {
+    checkBatch: () => Promise.resolve(),
+    checkRecords: () => Promise.resolve(new Map()),
+  };
+  assert.equal((await put("orders", 11_000, 1))?.details["limit"], "backlog_bytes");
+  const partition = log.topics.named("orders")?.partitions[0] ?? assert.fail();
+  await appendTombstones({ replica, clock, signal: t.signal }, partition, [
+    { key: Uint8Array.of(1) },
+  ]);
+  assert.equal(endOf("orders"), 2);
+});
+
 test("simultaneous appends exceed the limit by at most one", async (t) => {
   const { rig, put, endOf } = await startRoom(t, { orders: LIMITED, mails: LIMITED });
   await Promise.allSettled(
@@ -103,6 +121,27 @@ for (const [title, sizes, isOver] of [
     assert.equal(rejects(), !isOver, "the first estimate is wrong");
     await admission.backlogs.measured;
     assert.equal(rejects(), isOver);
+  });
+}
+
+for (const fault of ["EIO", "EMFILE", "close"] as const) {
+  test(`a measurement that is interrupted by ${fault} ends quietly`, async (t) => {
+    const { rig, log, disk, put, finish, admission } = await startRoom(t, { orders: {} });
+    await put("orders", ...times(20, 9_000));
+    await finish("orders", 1);
+    await rig.replica.appends.changeTopic({ kind: "set", name: "orders", settings: LIMITED });
+    disk.holds = "read";
+    admission.room().backlogRejection("orders");
+    await disk.held();
+    if (fault === "close") {
+      const closed = log.close();
+      disk.resume();
+      await closed;
+    } else {
+      disk.inject({ kind: "read", always: true }, { error: fault });
+      disk.resume();
+    }
+    await admission.backlogs.measured;
   });
 }
 

@@ -37,6 +37,8 @@ export async function startRoom(t: TestContext, topics: Record<string, TopicSett
   return {
     rig,
     log,
+    disk,
+    clock,
     admission: replica.appends.admission,
     /** Sets the free space, as a multiple of the reserve. */
     setFree: async (reserves: number) => {

@@ -50,6 +50,7 @@ export async function appendTombstones(
   await replica.appends.appendBatch(batch, {
     to: { topic: topic.name, partition },
     isChecked: true,
+    isOfServer: true,
     ...options,
   });
 }

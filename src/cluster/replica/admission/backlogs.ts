@@ -4,7 +4,7 @@
  * - *Unfinished* bytes are the records that the group still has to handle.
  * - *Kept* bytes reach from its oldest unfinished record to the end, because retention deletes only from the start.
  */
-import { ProglogError } from "#base";
+import { problemOf } from "#base";
 import type { Clock, GroupProgress, RetentionGuard } from "#base";
 import type { Log, Partition } from "#storage/log";
 import * as limits from "../limits.ts";
@@ -146,12 +146,10 @@ export class Backlogs {
     for (const [topic, doubts] of this.#doubts) {
       for (const { partition, offset, stepBytes } of doubts) {
         if (!isLeading()) break;
+        // If the records were just deleted or cannot be read, the estimate remains. Damage is reported elsewhere.
         await log.retention.backlogs
           .measure(partition, offset, stepBytes, isLeading)
-          .catch((error: unknown) => {
-            // The records were just deleted, or are damaged. Damage is reported elsewhere, and the estimate remains.
-            if (!(error instanceof ProglogError)) throw error;
-          });
+          .catch(problemOf);
       }
       this.#measureAtMs.set(topic, clock.monotonic() + limits.backlogMeasurePauseMs);
       this.#doubts.delete(topic);

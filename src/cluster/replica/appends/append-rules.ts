@@ -87,14 +87,14 @@ export function isExempt(
 }
 
 /**
- * Returns an error if a topic's backlog is too large for the proposal's records. Records that the server has checked or
+ * Returns an error if a topic's backlog is too large for the proposal's records. Records that the server has admitted or
  * created itself, such as the tombstones of an erasure, always pass.
  */
 export function backlogRejection(
-  { content, to, isAdmitted, isChecked }: Proposal,
+  { content, to, isAdmitted, isOfServer }: Proposal,
   { room }: DecisionRound,
 ): ProglogError | undefined {
-  if (isAdmitted || isChecked) return undefined;
+  if (isAdmitted || isOfServer) return undefined;
   if (content.kind !== "batches") return to && room.backlogRejection(to.topic);
   let error: ProglogError | undefined;
   for (const each of content.batches) error ??= room.backlogRejection(each.to.topic);

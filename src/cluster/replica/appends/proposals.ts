@@ -165,6 +165,8 @@ export class Proposal {
   readonly isChecked: boolean;
   /** See `AppendOptions.isAdmitted`. */
   readonly isAdmitted: boolean;
+  /** See `AppendOptions.isOfServer`. */
+  readonly isOfServer: boolean;
   /** The caller's authenticated identity. Its producers and new topics count toward this subject's limits. */
   readonly subject: string | undefined;
   /** The proposal's size, as counted toward the byte limits on pending appends and on a decision round. */
@@ -207,6 +209,7 @@ export class Proposal {
     this.stream = options.stream;
     this.adoptsProducer = options.adoptsProducer === true;
     this.isChecked = options.isChecked === true;
+    this.isOfServer = options.isOfServer === true;
     this.isAdmitted = options.isAdmitted === true;
     this.subject = options.origin?.subject;
     this.signal = options.signal;
