@@ -47,6 +47,25 @@ test("a result without room waits, delays no other, and is applied without anoth
   assert.deepEqual([endOf("mails"), rig.summary.waits], [2, undefined]);
 });
 
+test("a waiting output overtakes one for another topic, and keeps all its fields", async (t) => {
+  const { rig, put, open, endOf } = await startBlocked(t, ["a", "b"]);
+  await rig.replica.appends.changeTopic({ kind: "set", name: "clicks", settings: LIMITED });
+  await put("clicks", 11_000);
+  const [a, b] = (await rig.lease()) as Leases;
+  const headers = [{ key: "h", value: Uint8Array.of(3) }];
+  const record = { key: Uint8Array.of(1), value: Uint8Array.of(2), headers, timestampMs: 4 };
+  const outputs = [{ topic: "mails", record }];
+  await rig.report(withOutput(a, "clicks"), resultOf(b, "done", { outputs }));
+  assert.equal(endOf("mails"), 1);
+  await open();
+  const stored = (await rig.read("mails"))[1] ?? assert.fail("the output is still waiting");
+  assert.deepEqual(
+    [stored.key?.[0], stored.value?.[0], stored.headers[0]?.value?.[0], stored.timestampMs],
+    [1, 2, 3, 4],
+  );
+  assert.equal(endOf("clicks"), 1);
+});
+
 test("later results of a lease wait behind the first, up to a failure", async (t) => {
   const { rig, open, endOf } = await startBlocked(t, ["a", "b", "c", "d", "e"]);
   await rig.consumers.table?.reset({ ...KEY, offsets: [], order: "partition" });
@@ -92,13 +111,17 @@ for (const command of ["skip", "reset", "delete", "truncate"] as const) {
 test("waiting outputs stop their group's leases, and those beyond the memory limit run again", async (t) => {
   const size = 1_000_000;
   const count = Math.ceil(memoryPlan().waitingOutputBytes / size) + 1;
-  const { rig } = await startBlocked(
+  const { rig, put } = await startBlocked(
     t,
     Array.from({ length: count + 1 }, (_, at) => `${at}`),
   );
   const [last, ...leases] = (await rig.lease({ maxLeases: count })) as Leases;
-  for (const lease of leases)
+  for (const [at, lease] of leases.entries()) {
     assert.deepEqual(await rig.report(withOutput(lease, "mails", size)), WAITS);
+    if (at === Math.ceil(count * limits.waitingOutputsGroupFraction)) {
+      assert.deepEqual(await rig.lease(), [], "leases stop before any outputs are dropped");
+    }
+  }
   assert.deepEqual(await rig.lease(), []);
   assert.deepEqual(await rig.report(resultOf(last)), []);
   await rig.deleteTopic("mails");
@@ -108,6 +131,13 @@ test("waiting outputs stop their group's leases, and those beyond the memory lim
     again.map(({ attempt }) => attempt),
     Array(count).fill(1),
   );
+  // The memory is free again, so the next result is held.
+  await rig.replica.appends.changeTopic({ kind: "set", name: "clicks", settings: LIMITED });
+  await put("clicks", 11_000);
+  assert.deepEqual(await rig.report(withOutput(again[0] as Lease, "clicks", size)), WAITS);
+  await rig.consumers.table?.delete({ ...KEY, topic: "clicks" });
+  await rig.pass(limits.roomCheckMs);
+  assert.equal(rig.summary.lagRecords, count - 1);
 });
 
 test("a backlog blocks neither outputs to the worker's own topic, nor dead letters, nor cancellations", async (t) => {
@@ -184,4 +214,30 @@ test("outputs, dead letters, leases and commands each have their own part of the
   await rig.until(() => endOf(DEAD_TOPIC) === 3, 10);
   assert.deepEqual(offsetsOf(await rig.lease()), [5]);
   assert.equal(rig.events.includes("consumer.state-reloaded"), false);
+});
+
+test("low disk space does not deadlock two kept topics whose workers feed each other", async (t) => {
+  const { rig, put, setFree, endOf } = await startRoom(t, {
+    orders: KEEP,
+    retries: KEEP,
+    mails: KEEP,
+  });
+  for (const topic of ["orders", "retries", "mails"]) await put(topic, 100_000);
+  await setFree(1.9);
+  const waits = async (topic: string, target: string) => {
+    const results = [withOutput(await rig.leaseOne({ topic }), target)];
+    return (await rig.work({ topic, results })).refused.length > 0;
+  };
+  assert.equal(await waits("orders", "retries"), true);
+  assert.equal(await waits("mails", "orders"), true, "a group outside the cycle waits");
+  assert.equal(await waits("retries", "orders"), false);
+  await rig.until(() => endOf("retries") === 2 && endOf("orders") === 3, 10);
+});
+
+test("a cycle does not lift backlog.bytes.max", async (t) => {
+  const { rig, put } = await startRoom(t, { orders: LIMITED, retries: LIMITED });
+  for (const topic of ["orders", "retries"]) await put(topic, 11_000);
+  assert.deepEqual(await rig.report(withOutput(await rig.leaseOne(), "retries")), WAITS);
+  const results = [withOutput(await rig.leaseOne({ topic: "retries" }), "orders")];
+  assert.equal((await rig.work({ topic: "retries", results })).refused.length, 1);
 });

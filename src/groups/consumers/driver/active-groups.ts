@@ -55,7 +55,7 @@ export class ActiveGroups {
     this.core = core;
     this.deps = deps;
     this.onChange = onChange;
-    this.waitingResults = new WaitingResults(deps.topics);
+    this.waitingResults = new WaitingResults(core, deps.topics);
     this.cache = new RecordCache(deps);
     this.counters = new Counters(deps.clock);
     this.deadTopics = new DeadTopics(core, deps);

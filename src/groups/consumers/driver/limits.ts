@@ -235,3 +235,5 @@ export const waitingOutputsGroupFraction: number = 1 / 4;
 export const waitingObjectBytes = 384;
 /** If a result's outputs do not fit into memory, its record waits for room in at most this many of their topics. */
 export const waitingTargetsMax = 16;
+/** The longest cycle of groups that is detected when low disk space makes each one's outputs wait for the next. */
+export const waitingCycleGroupsMax = 16;

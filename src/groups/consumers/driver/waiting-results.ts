@@ -8,7 +8,7 @@
 import { keepsUnfinished, NO_ROOM, ProglogError, Quota, recordSize } from "#base";
 import type { GroupWait, Room, WorkOutput, WorkResult } from "#base";
 import { finish, requeue } from "#groups/consumers/core";
-import type { Group, Lane } from "#groups/consumers/core";
+import type { Dispatcher, Group, Lane } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import type { Topics } from "#server/service";
 import type { Attachment, Attachments } from "./attachments.ts";
@@ -37,11 +37,13 @@ interface WaitingGroup {
 export type PlaceOutputs = (outputs: readonly WorkOutput[]) => Attachment[] | ProglogError;
 
 export class WaitingResults {
+  readonly #core: Dispatcher;
   readonly #topics: Topics;
   readonly #groups = new Map<Group, WaitingGroup>();
   readonly #memory = new Quota(memoryPlan().waitingOutputBytes);
 
-  constructor(topics: Topics) {
+  constructor(core: Dispatcher, topics: Topics) {
+    this.#core = core;
     this.#topics = topics;
   }
 
@@ -70,10 +72,28 @@ export class WaitingResults {
     if (targets.length === 0) return undefined;
     // Outputs may use the disk reserve only if finishing their record lets retention free space.
     const freesSpace = keepsUnfinished(this.#topics.withId(group.topicId)?.settings);
-    let error = room.diskRejection(freesSpace ? "outputs" : "records");
-    // A group that waited for the backlog of its own topic would wait forever.
-    for (const topic of targets) if (topic !== group.topic) error ??= room.backlogRejection(topic);
-    return error;
+    const full = room.diskRejection(freesSpace ? "outputs" : "records");
+    if (full !== undefined) return full;
+    for (const topic of targets) {
+      // A group that waited for the backlog of its own topic would wait forever.
+      if (topic === group.topic) continue;
+      const error = room.backlogRejection(topic);
+      if (error === undefined) continue;
+      // So would a cycle of groups. Only a limit that a user has set may cause that.
+      if (error.details["limit"] !== "kept_bytes" || !this.#leadsTo(group, error)) return error;
+    }
+    return undefined;
+  }
+
+  /** Whether the group that a backlog error names is waiting for `group`, directly or through other groups. */
+  #leadsTo(group: Group, first: ProglogError): boolean {
+    let error: ProglogError | undefined = first;
+    for (let left = limits.waitingCycleGroupsMax; error !== undefined && left > 0; left--) {
+      const slowest = this.#core.get(error.details["group"] ?? "", error.details["topic"] ?? "");
+      if (slowest === group) return true;
+      error = slowest && this.errorOf(slowest);
+    }
+    return false;
   }
 
   /** Holds the result for the first record of a lane that was just deferred. */
