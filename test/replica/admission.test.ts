@@ -3,9 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { appendTombstones } from "../../src/agent/erasure/tombstones.ts";
 import { below, encodeBatch, seededRandom } from "../../src/base/index.ts";
+import { Admission } from "../../src/cluster/replica/admission/admission.ts";
+import * as limits from "../../src/cluster/replica/limits.ts";
 import { later, send } from "../../src/groups/consumers/driver/testing/delays.ts";
 import { KEY, resultOf } from "../../src/groups/consumers/driver/testing/rig.ts";
-import { KEEP, startRoom } from "../support/room.ts";
+import { KEEP, RESERVE_BYTES, startRoom } from "../support/room.ts";
 
 const LIMITED = { "backlog.bytes.max": "10000" };
 const TO = { topic: "orders", partition: 0 };
@@ -189,6 +191,9 @@ test("low disk space stops the largest kept backlog, and a smaller one before it
   assert.deepEqual(await rejecting(1.9), ["orders"]);
   assert.match((await put("orders", 1))?.message ?? "", /disk space is low.*the group "billing"/);
   assert.deepEqual(await rejecting(1.1), ["orders", "mails"]);
+  await put("idle", 5_000);
+  await put("clicks", 50_000);
+  assert.deepEqual(await rejecting(1.01), ["orders", "mails"]);
 });
 
 for (const other of ["clicks", "default"]) {
@@ -208,4 +213,60 @@ test("kept records in cold segments do not count as a use of the disk", async (t
   t.mock.getter(log.tiering, "status", () => status);
   await setFree(1.5);
   assert.equal(await put("orders", 1), undefined);
+});
+
+test("low disk space stops a kept topic that has no group", async (t) => {
+  const { rig, put, setFree } = await startRoom(t, { orders: KEEP });
+  await rig.consumers.table?.delete(KEY);
+  await put("orders", 100_000);
+  await setFree(1.5);
+  assert.match((await put("orders", 1))?.message ?? "", /it has no consumer group/);
+});
+
+test("the fullest voter decides which part of the reserve is left", async (t) => {
+  const { log, clock } = await startRoom(t, {});
+  const fullestVoter = () => ({ name: "two", freeBytes: 0.6 * RESERVE_BYTES });
+  const consensus = { isAlone: false, fullestVoter };
+  const room = new Admission({ log, clock, consensus, isLeading: () => true }).room();
+  assert.match(room.diskRejection("outputs")?.message ?? "", /server "two" is nearly full/);
+  assert.equal(room.diskRejection("deadLetters"), undefined);
+});
+
+test("appends count before they are committed", async (t) => {
+  const { disk, put, admission } = await startRoom(t, { orders: LIMITED });
+  disk.holds = "sync";
+  const appended = put("orders", 11_000);
+  await disk.held();
+  assert.equal(admission.room().backlogRejection("orders")?.code, "RESOURCE_EXHAUSTED");
+  disk.resume();
+  await appended;
+});
+
+test("records of mixed sizes that were appended under the limit need no measurement", async (t) => {
+  const { put, finish, admission } = await startRoom(t, { orders: LIMITED });
+  await put("orders", ...times(5, 1), 11_000);
+  await finish("orders", 5);
+  assert.equal(admission.room().backlogRejection("orders")?.code, "RESOURCE_EXHAUSTED");
+});
+
+test("a group that has committed beyond the end has all records as its backlog", async (t) => {
+  const { put, admission } = await startRoom(t, { orders: LIMITED });
+  const guard = admission.backlogs.guard ?? assert.fail();
+  t.mock.getter(guard, "loadedProgress", () => () => [{ group: "ahead", offset: 99 }]);
+  assert.equal((await put("orders", 11_000, 1))?.details["group"], "ahead");
+});
+
+test("the cached backlog of a topic with many partitions expires", async (t) => {
+  const { rig, clock, put } = await startRoom(t, {});
+  const partitions = limits.backlogLooksPerMs;
+  await rig.replica.appends.changeTopic({
+    kind: "create",
+    name: "orders",
+    partitions,
+    settings: LIMITED,
+  });
+  await rig.work();
+  assert.equal(await put("orders", 11_000, 1), undefined, "the estimate is cached");
+  clock.advance(1);
+  assert.equal((await put("orders", 1))?.details["limit"], "backlog_bytes");
 });
