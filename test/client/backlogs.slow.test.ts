@@ -91,6 +91,26 @@ test("a pipeline runs each handler once through a limited topic, and drops an er
   assert.deepEqual([runs, sent.join(""), [...errors]], [values, "x01345", ["no-room"]]);
 });
 
+test("cancellations, duplicates and schedules succeed beside rejected records of the same client", async (t) => {
+  const agent = await startServer(t, { fsync: "relaxed" });
+  await using client = connect(agent.rpcAddress, { retry: { attemptsMax: 2 } });
+  await client.createTopic("mails", LIMITED);
+  await client.createGroup("mailer", { topic: "mails" });
+  const mails = client.topic("mails");
+  const delayMs = 3_600_000;
+  await mails.produce({ value: "a" }, { id: "reminder", delayMs });
+  await mails.produce(LARGE, { dedupeId: "old" });
+  const [{ duplicate }] = await Promise.all([
+    mails.produce(LARGE, { dedupeId: "old" }),
+    assert.rejects(mails.produce({ value: "b" }, { dedupeId: "new" }), OVER),
+    assert.rejects(mails.produce({ value: "c" }, { id: "reminder", delayMs }), OVER),
+    mails.cancel("reminder"),
+    assert.rejects(mails.produce({ value: "d" }, { delayMs }), OVER),
+    mails.produce({ value: "e" }, { id: "digest", cron: "0 9 * * *" }),
+  ]);
+  assert.deepEqual([duplicate, await mails.pending("reminder")], [true, undefined]);
+});
+
 test("a Kafka producer retries until a Kafka group has caught up", async (t) => {
   const heard = hearing();
   const agent = await startServer(t, KAFKA, { observer: heard.observer });

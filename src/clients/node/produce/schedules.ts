@@ -137,7 +137,8 @@ export class Schedules {
     this.#queues.delete(key);
   }
 
-  async #send(target: Target, group: readonly Waiting[]): Promise<void> {
+  /** `full` is set if the changes were part of a larger RPC, which has used up its retries waiting for room. */
+  async #send(target: Target, group: readonly Waiting[], full?: ProglogError): Promise<void> {
     const calls = this.#calls;
     let open = group;
     const drop = (error: ProglogError, isOver: (each: Waiting) => boolean): void => {
@@ -156,6 +157,7 @@ export class Schedules {
         );
         drop(error, ({ change }) => change.dedupeId === undefined && ids.has(change.id));
       }
+      if (full !== undefined && lacksRoom(error)) return false;
       return error.retryable && open.length > 0 && !mayBeCausedByOneChange(error);
     };
     const attempt = async (timeoutMs: number): Promise<ScheduleResult[]> => {
@@ -167,7 +169,7 @@ export class Schedules {
     };
     const nowMs = performance.now();
     const isLate = ({ deadlineMs }: Waiting): boolean => deadlineMs <= nowMs;
-    if (open.some(isLate)) drop(timedOutInQueue(), isLate);
+    if (open.some(isLate)) drop(full ?? timedOutInQueue(), isLate);
     if (open[0] === undefined) return;
     try {
       const options = { isRepeatable, slots: calls.appends, timeoutMs: open[0].deadlineMs - nowMs };
@@ -175,9 +177,11 @@ export class Schedules {
       open.forEach(({ result }, at) => result.resolve(results[at] as ScheduleResult));
     } catch (caught) {
       const error = explainOverlap(ProglogError.from(caught));
-      if (open.length > 1 && mayBeCausedByOneChange(error)) {
-        await this.#send(target, open.slice(0, open.length >> 1));
-        await this.#send(target, open.slice(open.length >> 1));
+      const mayPartlyFit = lacksRoom(error) && open.some(mayNeedNoRoom);
+      if (open.length > 1 && (mayPartlyFit || mayBeCausedByOneChange(error))) {
+        const cause = mayPartlyFit ? error : full;
+        await this.#send(target, open.slice(0, open.length >> 1), cause);
+        await this.#send(target, open.slice(open.length >> 1), cause);
       } else {
         for (const each of open) fail(each, error);
       }
@@ -207,6 +211,19 @@ function takeGroup(queue: Deque<Waiting>): Waiting[] {
 function mayBeCausedByOneChange({ code, details, notAppended }: ProglogError): boolean {
   const isInvalid = code === "INVALID_ARGUMENT" || code.endsWith("_TOO_LARGE");
   return notAppended && (isInvalid || "partition" in details || details["limit"] === "dedupe_ids");
+}
+
+/** Whether a topic's backlog or a nearly full disk has rejected the RPC. */
+function lacksRoom({ details, notAppended }: ProglogError): boolean {
+  const { limit } = details;
+  return (
+    notAppended && (limit === "backlog_bytes" || limit === "kept_bytes" || "free_bytes" in details)
+  );
+}
+
+/** Cancellations, duplicates and schedules add nothing to a backlog, so the server may accept them on their own. */
+function mayNeedNoRoom({ change }: Waiting): boolean {
+  return change.cancel === true || (change.dedupeId ?? change.cron) !== undefined;
 }
 
 function fail({ result, mayBeApplied }: Waiting, error: ProglogError): void {
