@@ -73,6 +73,14 @@ test("a pipeline runs each handler once through a limited topic, and drops an er
   await until(() => errors.size > 0);
   const waiting = async () => (await client.groups().next()).value?.waitingLanes;
   await until(async () => (await waiting()) === values.length);
+  const described = await succeeds([
+    "group",
+    "describe",
+    "expander",
+    "--address",
+    agent.rpcAddress,
+  ]);
+  assert.match(described, /0 +5 +waiting +0/);
   await succeeds([
     "cluster",
     "erase",

@@ -26,7 +26,7 @@ export function keptAdvice(survey: KeptSurvey | undefined): string | undefined {
   if (largest === undefined || survey?.isMainUse !== true) return undefined;
   const { topic, group } = largest;
   if (isDerivedName(topic)) {
-    return `Redrive the dead letters that you need, then delete the others with proglog topic truncate ${topic}. Otherwise, enlarge the disk.`;
+    return `Redrive the dead letters that you need, and wait until the group has finished them. Then delete all letters with proglog topic truncate ${topic}. Otherwise, enlarge the disk.`;
   }
   const remedy = group
     ? `Run the consumers of the group ${group.slice(0, topicNameCharsMax)}, and look for stuck records with proglog group describe. If you do not need its jobs, reset the group to the end.`

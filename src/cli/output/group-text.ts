@@ -113,8 +113,11 @@ function lanesOf({ lanes }: GroupTopic): string[] {
 }
 
 function stateOf(lane: GroupLane): string {
-  const { worker, waitMs, redriven } = lane;
-  const state = `${redriven ? "redriven, " : ""}${laneStateOf(lane)}`;
+  const { worker, waitMs, redriven, failures, expiries } = lane;
+  const prefix = redriven ? "redriven, " : "";
+  // The server also reports a result that waits for room as "failing", although its handler has succeeded.
+  if (lane.state === "failing" && failures + expiries + waitMs === 0) return `${prefix}waiting`;
+  const state = prefix + laneStateOf(lane);
   if (worker !== null) return `${state} for ${duration(runningMsOf(lane))} on ${worker}`;
   return `${state}, ${waitMs > 0 ? `next attempt in ${duration(waitMs)}` : "due"}`;
 }

@@ -142,7 +142,10 @@ function backlogError({ limit, backlog, takenBytes, bytesMax }: Allowance): Prog
   const group = backlog.group.slice(0, baseLimits.topicNameCharsMax);
   const name = JSON.stringify(group);
   const bytes = backlog.bytes + takenBytes;
-  const remedy = "run or repair its consumers, or reset or delete the group";
+  // Deleting a topic's last group ends its backlog, but makes it keep all records.
+  const command =
+    limit === "backlog_bytes" ? "reset or delete the group" : "reset the group to the end";
+  const remedy = `run or repair its consumers, or ${command}`;
   const cause =
     group === ""
       ? "because it has no consumer group: start a consumer, or set retention.unfinished=delete"
