@@ -131,7 +131,7 @@ test("a Kafka producer retries until a Kafka group has caught up", async (t) => 
   await producer.connect();
   await producer.send({ topic: "mails", messages: [LARGE] });
   const sending = producer.send({ topic: "mails", messages: [{ value: "a" }] });
-  assert.equal((await heard.told("limit.reached")).fields?.["limit"], "backlog_bytes");
+  assert.equal((await heard.told("limit.reached")).fields["limit"], "backlog_bytes");
   await commit(1);
   assert.equal((await sending)[0]?.baseOffset, "1");
   await producer.disconnect();
@@ -170,8 +170,9 @@ test("the disk warning names the largest hold first, and its advice works withou
   ] as const) {
     await client.createTopic(topic, { retention: { ms: 1, keepUnfinished: true } });
     await commitOffsets(agent.kafkaAddress ?? "", group, { topic, committed: [0] });
-    for (let at = 0; at < count; at++)
+    for (let at = 0; at < count; at++) {
       await client.topic(topic).produce({ value: "x".repeat(900_000) });
+    }
   }
   freeBytes = (await client.status()).disk.reserveBytes / 8;
   const warning = async () =>
