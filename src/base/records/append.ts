@@ -85,7 +85,7 @@ export interface AppendOptions {
    * A follower does not forward an append that has this option, and rejects it with `NOT_LEADER`.
    */
   readonly adoptsProducer?: boolean | undefined;
-  /** Marks a multi-topic append whose batches the leader built and size-checked itself. It is never forwarded. */
+  /** Marks batches that the leader built and size-checked itself. They are never forwarded, and ignore backlogs. */
   readonly isOfServer?: boolean | undefined;
   /**
    * If true, neither a nearly full disk nor a backlog rejects the append. The server sets this if it has checked each
