@@ -73,6 +73,14 @@ test("a pipeline runs each handler once through a limited topic, and drops an er
   await until(() => errors.size > 0);
   const waiting = async () => (await client.groups().next()).value?.waitingLanes;
   await until(async () => (await waiting()) === values.length);
+  const described = await succeeds([
+    "group",
+    "describe",
+    "expander",
+    "--address",
+    agent.rpcAddress,
+  ]);
+  assert.match(described, /0 +5 +waiting +0/);
   await succeeds([
     "cluster",
     "erase",
@@ -91,6 +99,26 @@ test("a pipeline runs each handler once through a limited topic, and drops an er
   assert.deepEqual([runs, sent.join(""), [...errors]], [values, "x01345", ["no-room"]]);
 });
 
+test("cancellations, duplicates and schedules succeed beside rejected records of the same client", async (t) => {
+  const agent = await startServer(t, { fsync: "relaxed" });
+  await using client = connect(agent.rpcAddress, { retry: { attemptsMax: 2 } });
+  await client.createTopic("mails", LIMITED);
+  await client.createGroup("mailer", { topic: "mails" });
+  const mails = client.topic("mails");
+  const delayMs = 3_600_000;
+  await mails.produce({ value: "a" }, { id: "reminder", delayMs });
+  await mails.produce(LARGE, { dedupeId: "old" });
+  const [{ duplicate }] = await Promise.all([
+    mails.produce(LARGE, { dedupeId: "old" }),
+    assert.rejects(mails.produce({ value: "b" }, { dedupeId: "new" }), OVER),
+    assert.rejects(mails.produce({ value: "c" }, { id: "reminder", delayMs }), OVER),
+    mails.cancel("reminder"),
+    assert.rejects(mails.produce({ value: "d" }, { delayMs }), OVER),
+    mails.produce({ value: "e" }, { id: "digest", cron: "0 9 * * *" }),
+  ]);
+  assert.deepEqual([duplicate, await mails.pending("reminder")], [true, undefined]);
+});
+
 test("a Kafka producer retries until a Kafka group has caught up", async (t) => {
   const heard = hearing();
   const agent = await startServer(t, KAFKA, { observer: heard.observer });
@@ -103,7 +131,7 @@ test("a Kafka producer retries until a Kafka group has caught up", async (t) => 
   await producer.connect();
   await producer.send({ topic: "mails", messages: [LARGE] });
   const sending = producer.send({ topic: "mails", messages: [{ value: "a" }] });
-  assert.equal((await heard.told("limit.reached")).fields?.["limit"], "backlog_bytes");
+  assert.equal((await heard.told("limit.reached")).fields["limit"], "backlog_bytes");
   await commit(1);
   assert.equal((await sending)[0]?.baseOffset, "1");
   await producer.disconnect();
@@ -142,8 +170,9 @@ test("the disk warning names the largest hold first, and its advice works withou
   ] as const) {
     await client.createTopic(topic, { retention: { ms: 1, keepUnfinished: true } });
     await commitOffsets(agent.kafkaAddress ?? "", group, { topic, committed: [0] });
-    for (let at = 0; at < count; at++)
+    for (let at = 0; at < count; at++) {
       await client.topic(topic).produce({ value: "x".repeat(900_000) });
+    }
   }
   freeBytes = (await client.status()).disk.reserveBytes / 8;
   const warning = async () =>

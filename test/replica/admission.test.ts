@@ -1,10 +1,13 @@
 /** Backlog limits, and the topics that low disk space stops first. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { appendTombstones } from "../../src/agent/erasure/tombstones.ts";
 import { below, encodeBatch, seededRandom } from "../../src/base/index.ts";
+import { Admission } from "../../src/cluster/replica/admission/admission.ts";
+import * as limits from "../../src/cluster/replica/limits.ts";
 import { later, send } from "../../src/groups/consumers/driver/testing/delays.ts";
 import { KEY, resultOf } from "../../src/groups/consumers/driver/testing/rig.ts";
-import { KEEP, startRoom } from "../support/room.ts";
+import { KEEP, RESERVE_BYTES, startRoom } from "../support/room.ts";
 
 const LIMITED = { "backlog.bytes.max": "10000" };
 const TO = { topic: "orders", partition: 0 };
@@ -59,6 +62,23 @@ test("every kind of append is limited, except for duplicates, cancellations and 
   assert.deepEqual([endOf("orders"), endOf("clicks")], [2, 0]);
 });
 
+test("validated records are limited too, but the tombstones of an erasure are not", async (t) => {
+  const { rig, log, clock, put, endOf } = await startRoom(t, {
+    orders: { ...LIMITED, "schema.validation": "value" },
+  });
+  const { replica } = rig;
+  replica.appends.validator = {
+    checkBatch: () => Promise.resolve(),
+    checkRecords: () => Promise.resolve(new Map()),
+  };
+  assert.equal((await put("orders", 11_000, 1))?.details["limit"], "backlog_bytes");
+  const partition = log.topics.named("orders")?.partitions[0] ?? assert.fail();
+  await appendTombstones({ replica, clock, signal: t.signal }, partition, [
+    { key: Uint8Array.of(1) },
+  ]);
+  assert.equal(endOf("orders"), 2);
+});
+
 test("simultaneous appends exceed the limit by at most one", async (t) => {
   const { rig, put, endOf } = await startRoom(t, { orders: LIMITED, mails: LIMITED });
   await Promise.allSettled(
@@ -106,6 +126,27 @@ for (const [title, sizes, isOver] of [
   });
 }
 
+for (const fault of ["EIO", "EMFILE", "close"] as const) {
+  test(`a measurement that is interrupted by ${fault} ends quietly`, async (t) => {
+    const { rig, log, disk, put, finish, admission } = await startRoom(t, { orders: {} });
+    await put("orders", ...times(20, 9_000));
+    await finish("orders", 1);
+    await rig.replica.appends.changeTopic({ kind: "set", name: "orders", settings: LIMITED });
+    disk.holds = "read";
+    admission.room().backlogRejection("orders");
+    await disk.held();
+    if (fault === "close") {
+      const closed = log.close();
+      disk.resume();
+      await closed;
+    } else {
+      disk.inject({ kind: "read", always: true }, { error: fault });
+      disk.resume();
+    }
+    await admission.backlogs.measured;
+  });
+}
+
 test("a measured size is right within two steps, also after a deletion inside a segment", async (t) => {
   const { rig, log, put } = await startRoom(t, { orders: {} });
   const random = seededRandom(3);
@@ -150,6 +191,9 @@ test("low disk space stops the largest kept backlog, and a smaller one before it
   assert.deepEqual(await rejecting(1.9), ["orders"]);
   assert.match((await put("orders", 1))?.message ?? "", /disk space is low.*the group "billing"/);
   assert.deepEqual(await rejecting(1.1), ["orders", "mails"]);
+  await put("idle", 5_000);
+  await put("clicks", 50_000);
+  assert.deepEqual(await rejecting(1.01), ["orders", "mails"]);
 });
 
 for (const other of ["clicks", "default"]) {
@@ -169,4 +213,60 @@ test("kept records in cold segments do not count as a use of the disk", async (t
   t.mock.getter(log.tiering, "status", () => status);
   await setFree(1.5);
   assert.equal(await put("orders", 1), undefined);
+});
+
+test("low disk space stops a kept topic that has no group", async (t) => {
+  const { rig, put, setFree } = await startRoom(t, { orders: KEEP });
+  await rig.consumers.table?.delete(KEY);
+  await put("orders", 100_000);
+  await setFree(1.5);
+  assert.match((await put("orders", 1))?.message ?? "", /it has no consumer group/);
+});
+
+test("the fullest voter decides which part of the reserve is left", async (t) => {
+  const { log, clock } = await startRoom(t, {});
+  const fullestVoter = () => ({ name: "two", freeBytes: 0.6 * RESERVE_BYTES });
+  const consensus = { isAlone: false, fullestVoter };
+  const room = new Admission({ log, clock, consensus, isLeading: () => true }).room();
+  assert.match(room.diskRejection("outputs")?.message ?? "", /server "two" is nearly full/);
+  assert.equal(room.diskRejection("deadLetters"), undefined);
+});
+
+test("appends count before they are committed", async (t) => {
+  const { disk, put, admission } = await startRoom(t, { orders: LIMITED });
+  disk.holds = "sync";
+  const appended = put("orders", 11_000);
+  await disk.held();
+  assert.equal(admission.room().backlogRejection("orders")?.code, "RESOURCE_EXHAUSTED");
+  disk.resume();
+  await appended;
+});
+
+test("records of mixed sizes that were appended under the limit need no measurement", async (t) => {
+  const { put, finish, admission } = await startRoom(t, { orders: LIMITED });
+  await put("orders", ...times(5, 1), 11_000);
+  await finish("orders", 5);
+  assert.equal(admission.room().backlogRejection("orders")?.code, "RESOURCE_EXHAUSTED");
+});
+
+test("a group that has committed beyond the end has all records as its backlog", async (t) => {
+  const { put, admission } = await startRoom(t, { orders: LIMITED });
+  const guard = admission.backlogs.guard ?? assert.fail();
+  t.mock.getter(guard, "loadedProgress", () => () => [{ group: "ahead", offset: 99 }]);
+  assert.equal((await put("orders", 11_000, 1))?.details["group"], "ahead");
+});
+
+test("the cached backlog of a topic with many partitions expires", async (t) => {
+  const { rig, clock, put } = await startRoom(t, {});
+  const partitions = limits.backlogLooksPerMs;
+  await rig.replica.appends.changeTopic({
+    kind: "create",
+    name: "orders",
+    partitions,
+    settings: LIMITED,
+  });
+  await rig.work();
+  assert.equal(await put("orders", 11_000, 1), undefined, "the estimate is cached");
+  clock.advance(1);
+  assert.equal((await put("orders", 1))?.details["limit"], "backlog_bytes");
 });
