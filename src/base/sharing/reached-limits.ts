@@ -45,6 +45,8 @@ const REMEDIES = {
   group_size: "Split the group, or reduce its member count, topic count or metadata size.",
   consumer_groups: DELETE_GROUPS as string,
   consumer_partitions: DELETE_GROUPS as string,
+  consumer_cancellations:
+    "Let the group's workers finish the jobs before the cancelled ones, or cancel those too.",
   consumer_letters:
     "Redrive or discard the remaining dead letters to close the gaps between the offset ranges you have already handled.",
   consumer_polls: "Stop workers that are not needed.",

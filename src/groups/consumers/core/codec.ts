@@ -10,6 +10,7 @@
  * 4 lane     key · flags u8 · from · count · leased to − from · since · [trouble] · [lease] · [run]
  * 5 closed   key
  * 6 controls paused u8 · has choice u8 · [settled ranges · redriven ranges]
+ * 7 cancelled replaces u8 · ranges
  * ranges   count · (from · length)…
  * run      count · (offset − the offset before it)…, for the leased records after `from`
  * trouble  suspect to · ended serial · failures · expiries · expired probes · not before · error
@@ -20,6 +21,9 @@
  *
  * A controls item belongs to the preceding group item. It is omitted if the group is not paused and has no `Choice` of
  * dead letters. A log below the feature level `CONTROLS_LEVEL` never contains a controls item or a `run` field.
+ *
+ * A cancelled item adds to, or replaces, the cancelled offsets of the preceding source item. They last until the source
+ * is cleared. The item needs the feature level `CANCEL_LEVEL`.
  *
  * Retry policies are stored in a record header, which release 0.3.0 ignores. For each lease that names a worker, the
  * header holds attempts · minimum delay · maximum delay. −1 means unspecified, and −2 means unlimited.
@@ -35,6 +39,7 @@
 import { FieldReader, FieldWriter, ProglogError } from "#base";
 import type { ConsumerOrder } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
+import { OffsetSet } from "./offset-set.ts";
 import { rangesIn } from "./ranges.ts";
 import { shifted } from "./values.ts";
 import type {
@@ -57,7 +62,15 @@ const VERSION = 1;
  * shows the placeholder to users.
  */
 export const ERROR_APART = "the text of the error is not available";
-const ITEM = { group: 1, deleted: 2, source: 3, lane: 4, closed: 5, controls: 6 } as const;
+const ITEM = {
+  group: 1,
+  deleted: 2,
+  source: 3,
+  lane: 4,
+  closed: 5,
+  controls: 6,
+  cancelled: 7,
+} as const;
 const FLAG = { front: 1, doomed: 2, trouble: 4, lease: 8, probe: 16, grant: 32, run: 64 } as const;
 const FLAGS_KNOWN = 127;
 const POLICY_FIELDS = ["attempts", "delayMsMin", "delayMsMax"] as const;
@@ -151,6 +164,12 @@ export class StateWriter {
     fields.varint(deadBelow);
     fields.varint(generation);
     writeRanges(fields, discarded);
+  }
+
+  cancelled(ranges: Ranges, replaces: boolean): void {
+    this.#fields.u8(ITEM.cancelled);
+    this.#fields.u8(replaces ? 1 : 0);
+    writeRanges(this.#fields, ranges);
   }
 
   lane(lane: LaneValue, error: string = lane.error): void {
@@ -289,6 +308,9 @@ export function replay(
       source.lanes.set(lane.key, isSame ? { ...lane, error: previous.error } : lane);
     } else if (item === ITEM.closed && source !== undefined) {
       source.lanes.delete(fields.varint());
+    } else if (item === ITEM.cancelled && source !== undefined) {
+      if (fields.u8() !== 0 || source.cancelled === undefined) source.cancelled = new OffsetSet();
+      for (const range of readRanges(fields)) source.cancelled.add(range);
     } else {
       throw fields.malformed(`has an unexpected item of kind ${item}`);
     }
@@ -357,7 +379,8 @@ function replaySource(
   const known = fields.u8() === 0 ? sources?.get(value.partition) : undefined;
   const outcomes = isError ? known?.outcomes : written;
   const lanes = known?.lanes ?? new Map<number, LaneValue>();
-  const source = { value, lanes, ...(outcomes && { outcomes }) };
+  const source: StoredSource = { value, lanes, ...(outcomes && { outcomes }) };
+  if (known?.cancelled !== undefined) source.cancelled = known.cancelled;
   sources?.set(value.partition, source);
   return source;
 }

@@ -1,11 +1,13 @@
 import { assert, limitError, type ProglogError, Quota } from "#base";
 import type { ConsumerOrder } from "#base";
+import { setCancelled } from "./cancel.ts";
 import { DELETED_BYTES_MAX, ERROR_APART, StateWriter } from "./codec.ts";
 import {
   countSkipped,
   dropLane,
   isOpen,
   keepOffset,
+  lowestOf,
   openLane,
   requeue,
   waitsForAttempt,
@@ -21,7 +23,7 @@ import { expire } from "./results.ts";
 import { Changes, Context, Group, Source } from "./state.ts";
 import type { Lane, LaneLimits, Report } from "./state.ts";
 import { DEAD_LETTERS, shifted } from "./values.ts";
-import type { GroupValue, LaneValue, StoredGroup, StoredGroups } from "./values.ts";
+import type { GroupValue, LaneValue, Ranges, StoredGroup, StoredGroups } from "./values.ts";
 
 /** The current monotonic time, wall-clock time, and offset of the next state record. */
 export interface Moment {
@@ -159,10 +161,11 @@ export class Dispatcher {
       group.rateUsedUntilMs = this.context.nowMs;
       const partitions = sources.size - (sources.has(DEAD_LETTERS) ? 1 : 0);
       this.#addSources(group, new Array<number>(partitions).fill(0));
-      for (const [partition, { value: values, lanes }] of sources) {
+      for (const [partition, { value: values, lanes, cancelled }] of sources) {
         const source = group.sourceAt(partition);
         assert(source !== undefined, "the partitions of a group are stored together");
         Object.assign(source, values);
+        setCancelled(source, cancelled?.ranges);
         if (++count % limits.restoredLanesPerTurn === 0) yield;
         for (const lane of lanes.values()) {
           restoreLane(source, lane, shiftMs);
@@ -198,7 +201,10 @@ export class Dispatcher {
 
   delete(group: Group): void {
     const { context } = this;
-    for (const source of group.sources) dropLanes(source);
+    for (const source of group.sources) {
+      dropLanes(source);
+      setCancelled(source);
+    }
     const byTopic = this.#groups.get(group.name);
     byTopic?.delete(group.topic);
     if (byTopic?.size === 0) this.#groups.delete(group.name);
@@ -231,7 +237,9 @@ export class Dispatcher {
       const cursor = cursors.get(source) ?? (order === group.order ? undefined : lowestOf(source));
       if (cursor === undefined) continue;
       const moves = movesLetters || cursor !== source.cursor || source.lanes.size > 0;
-      this.#clear(source, cursor);
+      // A new position brings back the cancelled records after it. A new ordering mode alone does not.
+      const keptBelow = !cursors.has(source) ? Infinity : moves ? 0 : cursor;
+      this.#clear(source, cursor, source.cancelled?.within(0, keptBelow));
       if (moves && source !== group.dead) source.outcomes = outcomesFrom(cursor, epoch);
     }
     group.order = order;
@@ -322,6 +330,9 @@ export class Dispatcher {
       if (isFull()) yield;
       if (group.isDeleted) continue;
       this.context.changes.group(group);
+      for (const source of group.sources) {
+        if (source.cancelled !== undefined) this.context.changes.cancelled(source);
+      }
       for (const lane of group.sources.flatMap(({ lanes }) => [...lanes.values()])) {
         if (isFull()) yield;
         this.#storedErrors.delete(lane);
@@ -338,10 +349,12 @@ export class Dispatcher {
     const errors: StoredError[] = [];
     for (const id of changes.deleted) writer.deleted(id);
     for (const group of changes.groups) if (!group.isDeleted) writer.group(group);
-    for (const [source, { isCleared, lanes }] of changes.sources) {
+    for (const [source, { isCleared, lanes, cancelled }] of changes.sources) {
       if (source.group.isDeleted) continue;
       writer.source(source.group.id, source, isCleared);
       writer.outcomesOfSource(source.outcomes);
+      if (cancelled === "all") writer.cancelled(source.cancelled?.ranges ?? [], true);
+      else if (cancelled !== undefined) writer.cancelled(cancelled, false);
       for (const lane of lanes) {
         lane.changedBytes = 0;
         if (isOpen(lane)) writer.lane(lane, lane.error && ERROR_APART);
@@ -383,20 +396,16 @@ export class Dispatcher {
     this.partitionQuota.add(group.owner, cursors.length);
   }
 
-  #clear(source: Source, cursor: number): void {
+  #clear(source: Source, cursor: number, cancelled?: Ranges): void {
     dropLanes(source);
     source.cursor = cursor;
     const change = this.context.changes.source(source);
     change.isCleared = true;
     change.lanes = [];
+    if (source.cancelled === undefined) return;
+    setCancelled(source, cancelled);
+    this.context.changes.cancelled(source);
   }
-}
-
-/** Returns an offset below which all of the source's records are finished. */
-export function lowestOf({ cursor, lanes }: Source): number {
-  let lowest = cursor;
-  for (const { count, from } of lanes.values()) if (count > 0) lowest = Math.min(lowest, from);
-  return lowest;
 }
 
 function storedErrorOf(lane: Lane): StoredError {

@@ -12,14 +12,16 @@
  * - A record below the cursor is finished, unless its key has a lane whose `from` is at or below the record's offset.
  *   Finished records and idle keys therefore need no state, and a lane's stored size does not grow with its backlog.
  * - A lane has at most one lease, which begins at its first unfinished record.
- * - A record is finished once: as done, as a dead letter, or as skipped if it no longer exists.
+ * - A record is finished once: as done, as a dead letter, as cancelled, or as skipped if it no longer exists.
  * - The entries of `takeEntry`, read by `replay`, give a new leader the same lanes and leases.
  *
  * Begin with `values.ts` and `state.ts`; then `offer.ts` gives leases, and `results.ts` ends them.
  */
+export { cancel, makeRoomToCancel, withoutCancelled } from "./cancel.ts";
 export { replay } from "./codec.ts";
-export { Dispatcher, lowestOf, type StateRecord, type StoredError } from "./dispatcher.ts";
+export { Dispatcher, type StateRecord, type StoredError } from "./dispatcher.ts";
 export {
+  cancelledIn,
   finish,
   forgetError,
   hasFinished,
@@ -28,6 +30,7 @@ export {
   isPostponed,
   isWaiting,
   laneKeyOf,
+  lowestOf,
   requeue,
   retryNow,
   skipHead,
@@ -45,9 +48,18 @@ export {
 } from "./records.ts";
 export { type Due, isBefore, KEY_BYTES, type Position } from "./delays/positions.ts";
 export { NEVER, Timetable } from "./delays/timetable.ts";
+export { OffsetSet } from "./offset-set.ts";
 export { markUnknown } from "./outcomes.ts";
-export { within, without } from "./ranges.ts";
-export { chooseLetters, isRedriveDue, onlyChosen, settledOf, wantedBelow } from "./redrive.ts";
+export { unionOf, within, without } from "./ranges.ts";
+export {
+  chooseLetters,
+  isRedriveDue,
+  isRedriving,
+  onlyChosen,
+  redriveBehind,
+  settledOf,
+  wantedBelow,
+} from "./redrive.ts";
 export { applyResult, deferResult, doom, restartLease, type Verdict } from "./results.ts";
 export {
   type Changes,

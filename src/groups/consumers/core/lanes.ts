@@ -5,6 +5,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { unlink } from "./list.ts";
 import { markUnknown } from "./outcomes.ts";
+import { sizeOf } from "./ranges.ts";
 import { holeAt, NO_KEY } from "./records.ts";
 import type { Hole, SourceRecords } from "./records.ts";
 import { Lane } from "./state.ts";
@@ -17,18 +18,40 @@ export function laneKeyOf({ order }: Group, offset: number, hash: number): numbe
 }
 
 /**
- * Whether the group has finished every record in [`from`, `to`) whose key hashes to `hash`. Returns false if `source`
- * is undefined.
+ * Whether the group has finished or cancelled every record in [`from`, `to`) whose key hashes to `hash`. Returns false
+ * if `source` is undefined.
  */
 export function hasFinished(
   source: Source | undefined,
   { from, to }: { readonly from: number; readonly to: number },
   hash: number,
 ): boolean {
+  if (source?.cancelled !== undefined && source.cancelled.skip(from) >= to) return true;
   if (source === undefined || source.cursor < to) return false;
   const key = laneKeyOf(source.group, from, hash);
   if (key >= 0 || to === from + 1) return (source.lanes.get(key)?.from ?? to) >= to;
   return [...source.lanes.values()].every((lane) => lane.from < from || lane.from >= to);
+}
+
+/** Returns an offset below which all of the source's records are finished or cancelled. */
+export function lowestOf({ cursor, lanes, cancelled }: Source): number {
+  let lowest = cancelled?.skip(cursor) ?? cursor;
+  for (const { count, from } of lanes.values()) if (count > 0) lowest = Math.min(lowest, from);
+  return lowest;
+}
+
+/** The number of offsets in [`from`, `to`) that are cancelled. */
+export function cancelledIn({ cancelled }: Source, from: number, to: number): number {
+  return cancelled === undefined ? 0 : sizeOf(cancelled.within(from, to));
+}
+
+/** Sets `Lane.progress`, unless the owner's share of memory is used up. An empty text clears it. */
+export function setProgress(lane: Lane, text: string): void {
+  const { context, owner } = lane.source.group;
+  const more = text.length - lane.progress.length;
+  if (more > 0 && !context.progressChars.admits(owner, more)) return;
+  context.progressChars.add(owner, more);
+  lane.progress = text;
 }
 
 export function hasCapacityForLane({ laneCount, context, owner }: Group): boolean {
@@ -110,7 +133,11 @@ export function keepOffset(lane: Lane, offset: number): void {
 }
 
 /** Finishes the lane's records below `to`, which must be greater than `lane.from`. Call `requeue` afterwards. */
-export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipped"): void {
+export function finish(
+  lane: Lane,
+  to: number,
+  outcome: "done" | "dead" | "skipped" | "cancelled",
+): void {
   const { source, from } = lane;
   const { group } = source;
   const { context } = group;
@@ -121,7 +148,7 @@ export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipp
   lane.count -= count;
   source.pending -= count;
   if (group.order === "partition") {
-    lane.from = to;
+    lane.from = source.cancelled?.skip(to) ?? to;
     lane.hasHead = lane.count > 0;
   } else {
     const next = lane.later?.shift();
@@ -133,10 +160,12 @@ export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipp
   lane.failures = lane.expiries = lane.expiredProbes = lane.notBeforeMs = 0;
   lane.error = "";
   lane.isDoomed = false;
+  if (lane.progress !== "") setProgress(lane, "");
   lane.runsSinceMs = context.nowMs;
   group.slow.delete(lane);
   if (!lane.isSuspect) lane.suspectTo = 0;
   context.changes.lane(lane);
+  if (outcome === "cancelled") return;
   // `countSkipped` also calls `markUnknown`, but not if `count` is 0. With `order: "partition"`, `count` is an
   // estimate, and can be 0 even though a record was skipped.
   if (outcome === "skipped") markUnknown(source.outcomes, to);
@@ -160,13 +189,21 @@ function forgetBelow({ later, source }: Lane, to: number): number {
  */
 function recordsBelow({ from, count, source }: Lane, to: number, least: number): number {
   if (to >= source.cursor) return count;
-  const estimate = Math.floor((count * (to - from)) / (source.cursor - from));
+  const above = source.cursor - to - cancelledIn(source, to, source.cursor);
+  if (above === 0) return count;
+  const below = to - from - cancelledIn(source, from, to);
+  const estimate = Math.floor((count * below) / (below + above));
   return Math.min(count - 1, Math.max(least, estimate));
 }
 
 /** Advances a lane past a range of missing records. Only for `order: "partition"`. Call `requeue` afterwards. */
 export function passHole(lane: Lane, { to, isGap }: Hole): void {
-  const { cursor, group } = lane.source;
+  const { cursor, group, cancelled } = lane.source;
+  // A lane ends with a record, so a gap there normally means that one was lost. It may also have been cancelled.
+  if (isGap && to >= cursor && !isWaiting(lane) && cancelled?.has(cursor - 1) === true) {
+    finish(lane, cursor, "cancelled");
+    return;
+  }
   // If the lane has failures, its first offset held a real record, even if that offset is now a gap. Finish that record
   // as skipped, which resets the failure counts. Otherwise the next record would inherit them.
   if (!isGap || to >= cursor || lane.failures + lane.expiredProbes > 0) {

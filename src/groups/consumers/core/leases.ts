@@ -1,5 +1,5 @@
 /** Starts, extends and ends leases. */
-import { unpark } from "./lanes.ts";
+import { setProgress, unpark } from "./lanes.ts";
 import * as limits from "./limits.ts";
 import { List, unlink } from "./list.ts";
 import { requestKey } from "./state.ts";
@@ -66,6 +66,7 @@ export function endLease(lane: Lane): void {
   const { grant } = lane.lease;
   const { group } = lane.source;
   lane.lease = undefined;
+  if (lane.progress !== "") setProgress(lane, "");
   group.leaseCount -= 1;
   grant.lanes.delete(lane);
   if (grant.lanes.size === 0) group.grants.delete(requestKey(grant));

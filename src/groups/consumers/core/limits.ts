@@ -91,3 +91,11 @@ export const delaySampleMax = 1_024;
  * dropped, and their jobs are reported with an unknown outcome.
  */
 export const discardedRangesMax = 64;
+/**
+ * The maximum number of offset ranges of cancelled records, per group and in total. Those of one group must fit into
+ * the part of a record that `stateEntryBytes` leaves free.
+ */
+export const groupCancelledRangesMax = 10_000;
+export const allCancelledRangesMax = 200_000;
+/** The total length of the progress values in memory. Further values are ignored. */
+export const allProgressCharsMax: number = 8_192 * KiB;

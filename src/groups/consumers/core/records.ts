@@ -77,3 +77,8 @@ export function indexAt(
   if (offsets[offset - from] === offset) return offset - from;
   return firstIndexWhere(offsets.length, (at) => (offsets[at] as number) >= offset);
 }
+
+/** A range in which every offset is a gap. */
+export function gapRange(from: number, to: number): KeyRange {
+  return { from, to, offsets: [], keys: [], gapsBelow: (offset) => offset - from };
+}

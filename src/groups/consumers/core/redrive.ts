@@ -2,9 +2,10 @@
 import { firstIndexWhere, limitError, ProglogError, rejected } from "#base";
 import type { GroupRange } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
+import { hasCapacityForLane, laneKeyOf, lowestOf, openLane, requeue } from "./lanes.ts";
 import { markDiscarded } from "./outcomes.ts";
 import { rangesIn, sizeOf, unionOf, within, without } from "./ranges.ts";
-import { indexAt } from "./records.ts";
+import { gapRange, indexAt } from "./records.ts";
 import type { KeyRange, SourceRecords } from "./records.ts";
 import type { Group, Source } from "./state.ts";
 import type { Choice, Ranges } from "./values.ts";
@@ -27,12 +28,14 @@ export function settledOf({ choice, dead }: Group): Ranges {
 
 /**
  * Returns the offset ranges that the source still has to read below `to`. In a selective redrive, these include only
- * the selected dead letters.
+ * the selected dead letters. Cancelled offsets are excluded.
  */
 export function wantedBelow(source: Source, to: number): Ranges {
   const { choice, dead } = source.group;
   const chosen = source === dead ? choice?.redriven : undefined;
-  return within(chosen ?? [{ from: 0, to }], source.cursor, to);
+  const wanted = within(chosen ?? [{ from: 0, to }], source.cursor, to);
+  const cancelled = source.cancelled?.within(source.cursor, to);
+  return cancelled === undefined ? wanted : without(wanted, cancelled);
 }
 
 /**
@@ -76,6 +79,40 @@ export function chooseLetters(
   context.changes.group(group);
   group.wake();
   return { redrive, discard };
+}
+
+/**
+ * Redrives one unsettled dead letter that is behind a running redrive, which `chooseLetters` rejects. Opens a lane for
+ * it instead of moving the cursor back. Returns false, and changes nothing, if that is unnecessary or impossible.
+ */
+export function redriveBehind(group: Group, offset: number, keyHash: number): boolean {
+  const { dead, context, choice: before } = group;
+  const key = laneKeyOf(group, offset, keyHash);
+  if (before === undefined || offset >= dead.cursor || dead.lanes.size === 0) return false;
+  if (dead.lanes.has(key) || dead.behind.size > 0 || !hasCapacityForLane(group)) return false;
+  // Deselect the finished letters. Those with the same key would otherwise seem to belong to the new lane.
+  const open = [...dead.lanes.values()].flatMap(({ hasHead, from, later }) =>
+    hasHead ? [from, ...(later?.slice(0, later.length) ?? [])] : [],
+  );
+  if (open.length > baseLimits.letterRangesMax) return false;
+  const rangeOf = (from: number): GroupRange => ({ from, to: from + 1 });
+  const unread = within(before.redriven, dead.cursor, Infinity);
+  const choice = {
+    settled: unionOf(...before.settled, rangeOf(offset)),
+    redriven: unionOf(...open.map(rangeOf), ...unread, rangeOf(offset)),
+  };
+  checkCapacity(group, choice);
+  setChoice(group, choice);
+  context.changes.group(group);
+  const lane = openLane(dead, key, offset);
+  context.changes.lane(lane);
+  requeue(lane);
+  return true;
+}
+
+/** Whether the group has redriven dead letters that it has not ended. */
+export function isRedriving({ dead }: Group): boolean {
+  return dead.pending > 0 || lowestOf(dead) < dead.redriveTo;
 }
 
 export function setChoice(group: Group, choice: Choice | undefined): void {
@@ -135,15 +172,7 @@ export function onlyChosen(letters: SourceRecords, chosen: Ranges): SourceRecord
       offset < nextAt(offset).from ? { kind: "gone" } : letters.recordAt(offset, purpose),
     keysAt: (offset, purpose) => {
       const next = nextAt(offset);
-      if (offset < next.from) {
-        return {
-          from: offset,
-          to: next.from,
-          offsets: [],
-          keys: [],
-          gapsBelow: (end) => end - offset,
-        };
-      }
+      if (offset < next.from) return gapRange(offset, next.from);
       const range = letters.keysAt(offset, purpose);
       return range && clipped(range, Math.max(range.from, next.from), Math.min(range.to, next.to));
     },

@@ -1,7 +1,7 @@
 /** Applies a worker's result, or a lease expiry, to a lane. */
 import { backoffMs, hashNumbers } from "#base";
 import type { WorkResult } from "#base";
-import { finish, requeue } from "./lanes.ts";
+import { finish, requeue, setProgress } from "./lanes.ts";
 import { endLease, extendLease } from "./leases.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -62,6 +62,7 @@ export function applyResult(
   if (offset > lane.from) finish(lane, offset, "done");
   if (outcome === "extend") {
     extendLease(lane, lease);
+    if (result.progress !== undefined && offset === lane.from) setProgress(lane, result.progress);
   } else if (outcome === "done" && !isUnfinished) {
     continueAfter(lane, lease, offset);
   } else {

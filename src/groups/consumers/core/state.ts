@@ -1,9 +1,10 @@
 /** The state of all groups in memory. It includes the changes whose entry is not committed yet. */
 import { Deadlines, firstIndexWhere, Quota } from "#base";
-import type { ConsumerOrder, Deque } from "#base";
+import type { ConsumerOrder, Deque, GroupRange } from "#base";
 import { groupBytesMax, laneBytesMax, RANGE_BYTES_MAX, SOURCE_BYTES_MAX } from "./codec.ts";
 import * as limits from "./limits.ts";
 import { List } from "./list.ts";
+import type { OffsetSet } from "./offset-set.ts";
 import { outcomesFrom } from "./outcomes.ts";
 import { DEAD_LETTERS } from "./values.ts";
 import type {
@@ -79,6 +80,8 @@ export class Lane implements LaneValue {
   later: Deque<number> | undefined = undefined;
   /** When the worker started on the lane's first record, in monotonic time. Used to detect slow handlers. */
   runsSinceMs = 0;
+  /** The JSON text that the running handler of the first record last reported. This is not stored. */
+  progress = "";
   /**
    * Whether the latest result for the lane's first record postponed the record rather than failing it. This flag is
    * lost in a leader change. The new leader assumes that a waiting record was postponed if the record has no failures.
@@ -134,6 +137,8 @@ export class Source implements SourceValue {
   redriveTopicId = 0;
   redriveTo = 0;
   outcomes: Outcomes;
+  /** The offsets of cancelled records, if there are any. See `cancel.ts`. */
+  cancelled: OffsetSet | undefined = undefined;
 
   readonly lanes: Map<number, Lane> = new Map();
   /** The lanes for which some record offsets are not in memory. The scanner finds those offsets in the log. */
@@ -276,6 +281,8 @@ export interface SourceChange {
    * replay therefore removes the old lane before it adds the new one.
    */
   lanes: Lane[];
+  /** The newly cancelled offsets, or "all" to replace the stored ones. */
+  cancelled?: GroupRange[] | "all";
 }
 
 /**
@@ -329,6 +336,15 @@ export class Changes {
     this.bytes += more;
   }
 
+  /** Marks a newly cancelled range to be stored, or without `added` all of the source's cancelled ranges. */
+  cancelled(source: Source, added?: GroupRange): void {
+    const change = this.source(source);
+    if (added === undefined) change.cancelled = "all";
+    else if (change.cancelled !== "all") (change.cancelled ??= []).push(added);
+    const count = added === undefined ? (source.cancelled?.ranges.length ?? 0) : 1;
+    this.bytes += RANGE_BYTES_MAX * (1 + count);
+  }
+
   reportOf(group: Group): Report {
     let report = this.reports.get(group);
     if (report === undefined) {
@@ -374,6 +390,8 @@ export class Context {
   readonly awake: Set<Group> = new Set();
   readonly lanes: Quota = new Quota(limits.lanesMax);
   readonly letterRanges: Quota = new Quota(limits.allLetterRangesMax);
+  readonly cancelledRanges: Quota = new Quota(limits.allCancelledRangesMax);
+  readonly progressChars: Quota = new Quota(limits.allProgressCharsMax);
   /**
    * `holders` has the worker processes that hold leases. `draining` has the processes that get no new leases for now,
    * each with the group that is waiting for it to become idle (see `Group.drain`). The keys come from `processOf`.

@@ -1,5 +1,6 @@
 /** The persistent state of a group. The rest of its state follows from these values and from the records. */
 import type { ConsumerOrder, GroupRange } from "#base";
+import type { OffsetSet } from "./offset-set.ts";
 
 /** A pseudo partition number for the group's dead letters, which the group reads after a redrive. */
 export const DEAD_LETTERS = -1;
@@ -145,6 +146,7 @@ export interface StoredSource {
   value: SourceValue;
   /** Absent if the source was last stored by release 0.6.0 or earlier, which did not track outcomes. */
   readonly outcomes?: Outcomes;
+  cancelled?: OffsetSet;
   readonly lanes: Map<number, LaneValue>;
 }
 

@@ -1,6 +1,6 @@
 import { deadTopicOf, ProglogError } from "#base";
 import type { Clock, LeasedRecord } from "#base";
-import { DEAD_LETTERS, holeAt, onlyChosen } from "#groups/consumers/core";
+import { DEAD_LETTERS, holeAt, onlyChosen, withoutCancelled } from "#groups/consumers/core";
 import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import { topicDeleted } from "#server/service";
@@ -50,7 +50,9 @@ export class GroupRecords implements RecordsOwner {
   }
 
   readonly of = (source: Source): SourceRecords => {
-    if (source.partition !== DEAD_LETTERS) return this.#partition(source.partition);
+    if (source.partition !== DEAD_LETTERS) {
+      return withoutCancelled(this.#partition(source.partition), source);
+    }
     const letters = this.#lettersOf(source);
     const all: SourceRecords = {
       lowest: letters.lowest,
@@ -59,7 +61,8 @@ export class GroupRecords implements RecordsOwner {
       recordAt: (offset, purpose) => this.#letterAt(letters, offset, purpose),
     };
     const { choice } = source.group;
-    return choice === undefined ? all : onlyChosen(all, choice.redriven);
+    const wanted = withoutCancelled(all, source);
+    return choice === undefined ? wanted : onlyChosen(wanted, choice.redriven);
   };
 
   problemOf(source: Source): ProglogError | undefined {

@@ -2,6 +2,7 @@
 import { deadTopicOf, heldRange, partitionEnds } from "#base";
 import type { GroupLane, GroupProgress, TopicState, WorkResponse } from "#base";
 import {
+  cancelledIn,
   DEAD_LETTERS,
   isPostponed,
   isWaiting,
@@ -59,7 +60,7 @@ export function progressIn(
   for (const { name, topicId, partitions } of groups.core.reading(topic.name)) {
     if (topicId !== topic.id) continue;
     const source = partitions[partition];
-    const lanes = source && { cursor: source.cursor, pendingRecords: source.pending };
+    const lanes = source && unfinishedIn(source);
     all.push({ group: name, ...lanes, offset: source === undefined ? 0 : lowestOf(source) });
   }
   const owner = partition === 0 ? groups.withDeadTopic(topic.name) : undefined;
@@ -73,6 +74,13 @@ export function progressIn(
   const [unsettled] = without(stored, settledIn(letters, owner));
   all.push({ group, offset, lettersFrom: Math.min(offset, unsettled?.from ?? 0) });
   return all;
+}
+
+/** A backlog counts everything after the reported cursor, so that cursor must be beyond the cancelled records. */
+function unfinishedIn(source: Source): Pick<GroupProgress, "cursor" | "pendingRecords"> {
+  const cursor = Math.max(source.cursor, source.cancelled?.ranges.at(-1)?.to ?? 0);
+  const unread = cursor - source.cursor - cancelledIn(source, source.cursor, cursor);
+  return { cursor, pendingRecords: source.pending + unread };
 }
 
 /** The number of unfinished records, including redriven dead letters. */
@@ -208,7 +216,12 @@ function lagIn(topics: Topics, source: Source | undefined, log: PartitionReader)
   const { lowestOffset } = log;
   const cursor = Math.max(source?.cursor ?? 0, lowestOffset);
   const pending = Math.min(source?.pending ?? 0, cursor - lowestOffset);
-  return topics.countRecords(log, cursor) + pending;
+  if (source?.cancelled === undefined) return topics.countRecords(log, cursor) + pending;
+  const from = Math.min(source.cancelled.skip(cursor), log.highWatermark);
+  const unread = topics.countRecords(log, from);
+  // Compaction may have removed cancelled records, which are then subtracted twice. That must not make the lag 0.
+  const least = log.isCompacted === true || log.hasHiddenOffsets === true ? Math.min(1, unread) : 0;
+  return Math.max(least, unread - cancelledIn(source, from, log.stableOffset)) + pending;
 }
 
 function deadRecordsOf(topics: Topics, group: Group): number {
