@@ -79,6 +79,7 @@ export * from "./lists/group-states.ts";
 export * from "./lists/pages.ts";
 export { Firsts } from "./lists/top-n.ts";
 export * from "./test-link.ts";
+export * from "./priorities.ts";
 export * from "./topic.ts";
 export * from "./retention.ts";
 export * from "./transactions.ts";

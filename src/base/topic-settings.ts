@@ -12,6 +12,7 @@ import {
   segmentBytesMax,
   topicSettingsBytesMax,
 } from "./limits.ts";
+import { asksForPriorities, PRIORITIES_ENABLED, PRIORITIES_LEVEL } from "./priorities.ts";
 import { isUnlimited, keepsUnfinished, zeroDeletesAll, zeroRetentions } from "./retention.ts";
 import type { TopicSettings } from "./topic.ts";
 import { utf8Length } from "./utf8.ts";
@@ -68,6 +69,7 @@ export function backlogLimitOf(settings: TopicSettings | undefined): number {
 
 /** The feature level that a queue's settings need, because an older leader would ignore them. 0 if they need none. */
 export function queueLevelOf(settings: TopicSettings | undefined): number {
+  if (asksForPriorities(settings)) return PRIORITIES_LEVEL;
   if (backlogLimitOf(settings) >= 0) return BACKLOG_LIMIT_LEVEL;
   return keepsUnfinished(settings) ? KEEP_UNFINISHED_LEVEL : 0;
 }
@@ -138,6 +140,7 @@ type EffectiveSettingName =
   | "retention.bytes"
   | "retention.unfinished"
   | "backlog.bytes.max"
+  | "priorities.enabled"
   | "max.message.bytes"
   | "cleanup.policy"
   | "message.timestamp.type"
@@ -285,6 +288,12 @@ export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, Effective
     parse: orUnlimited(integer(64, -1)),
     what: "a number of bytes, or -1 or unlimited for no limit",
   },
+  [PRIORITIES_ENABLED]: {
+    type: "boolean",
+    fallback: "false",
+    parse: (value) => oneOf(value, ["true", "false"]),
+    what: '"true" or "false"',
+  },
   "max.message.bytes": {
     type: "int",
     fallback: String(batchBytesMax),
@@ -405,9 +414,13 @@ function checkValue(name: string, value: unknown): string {
 
 /** These settings are validated only when they change, because releases that ignored them stored any value. */
 function isCheckedWhenNew(name: string): name is EffectiveSettingName {
-  return [SCHEMA_VALIDATION, ERASED_RECORDS, "retention.unfinished", BACKLOG_BYTES_MAX].includes(
-    name,
-  );
+  return [
+    SCHEMA_VALIDATION,
+    ERASED_RECORDS,
+    "retention.unfinished",
+    BACKLOG_BYTES_MAX,
+    PRIORITIES_ENABLED,
+  ].includes(name);
 }
 
 /** Throws `INVALID_ARGUMENT` for a value that the setting does not accept. */

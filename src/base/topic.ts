@@ -12,6 +12,7 @@ import {
   topicPartitionsMax,
   topicsNamedMax,
 } from "./limits.ts";
+import { hasPriorities } from "./priorities.ts";
 
 /** The topic that every log has. It is used by calls that specify no topic. */
 export const DEFAULT_TOPIC = "default";
@@ -292,18 +293,24 @@ export function missingPartition(
   names: Iterable<string>,
 ): ProglogError {
   if (topic === undefined) return unknownTopic(of.topic, names);
-  return unknownPartition(of, topic.partitionCount);
+  return unknownPartition(of, topic.partitionCount, hasPriorities(topic));
 }
 
 export function unknownPartition(
   { topic, partition }: TopicPartition,
   count: number,
+  isPrioritized = false,
 ): ProglogError {
   return new ProglogError(
     "UNKNOWN_LOG",
     `the topic "${topic}" has no partition ${partition}; it has ${count}, counted from 0`,
     {
-      details: { topic, partition: String(partition), partitions: String(count) },
+      details: {
+        topic,
+        partition: String(partition),
+        partitions: String(count),
+        ...(isPrioritized && { priorities: "true" }),
+      },
       notAppended: true,
     },
   );

@@ -4,6 +4,7 @@ import { type AdminPorts, JobCalls } from "#clients/core";
 import { fromJson, httpRequestOf, METHODS, responseFromJson } from "#api/methods";
 import { work } from "./consumer.ts";
 import { bodyOf, type Endpoint } from "./endpoint.ts";
+import { prioritiesOf } from "./priorities.ts";
 
 const jobCalls = new WeakMap<Endpoint, JobCalls>();
 
@@ -26,6 +27,9 @@ export function adminPorts(endpoint: Endpoint): AdminPorts {
       const json = await (body === undefined
         ? endpoint.get(path, signal, bodyOf)
         : endpoint.post(path, body, signal));
+      if (name === "CreateTopic" || name === "DeleteTopic") {
+        prioritiesOf(endpoint).forget((request as { readonly name: string }).name);
+      }
       return responseFromJson(name, json);
     },
     describeTopic: (name, signal) => describeTopic(endpoint, name, signal),

@@ -21,6 +21,7 @@ import { type Endpoint, warn } from "./endpoint.ts";
 import { errorOfBody } from "./http-error.ts";
 import { asObject, recordFromJson, unreadable } from "./record-json.ts";
 import { changeWriters } from "./schedule.ts";
+import { prioritiesOf } from "./priorities.ts";
 
 /**
  * The estimated JSON overhead of each output record and each of its headers. The worker counts this overhead toward its
@@ -39,7 +40,8 @@ export function openConsumer(
   // fake the global timers, which would stall the worker and leave the server waiting for it forever.
   const { server } = endpoint.testLink;
   const ports: WorkerPorts = {
-    work: (request, signal) => work(endpoint, request, signal),
+    work: (request, signal) =>
+      prioritiesOf(endpoint).work(request, signal, (placed) => work(endpoint, placed, signal)),
     clock: server?.clock ?? systemClock,
     nextTurn: server?.nextTurn,
     testServer: () => endpoint.testLink.server,

@@ -63,6 +63,8 @@ export function warn(text: string): void {
 export class Endpoint {
   readonly #attemptsMax: number;
   readonly defaultPartition: typeof ALL_PARTITIONS | undefined;
+  /** Each link reports a reset once, so each cache needs its own. */
+  readonly newTestLink: () => TestLink;
   readonly warnings: Warnings = new Warnings(warn);
   readonly recordBytesMax: number;
   readonly testLink: TestLink;
@@ -78,7 +80,8 @@ export class Endpoint {
 
   constructor(url: string, options: AnyBrowserOptions) {
     this.#base = checkedUrl(url);
-    this.testLink = new TestLink(this.#base);
+    this.newTestLink = () => new TestLink(this.#base);
+    this.testLink = this.newTestLink();
     this.#fetch = options.fetch ?? ((input, init) => globalThis.fetch(input, init));
     this.#attemptsMax = options.attemptsMax ?? limits.retryAttemptsMax;
     this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;

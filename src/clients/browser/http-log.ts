@@ -30,17 +30,16 @@ import {
   type KnownOffsets,
   neededEnd,
   type OwnEnd,
-  planRead,
-  type Position,
-  type ReadPlan,
   PendingCalls,
   type PendingRecord,
+  planRead,
+  type Position,
+  type PriorityOptions,
+  type ReadPlan,
   type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   SCHEDULING_OPTIONS,
-  type WaitForJobOptions,
-  withScheduleFields,
   type SignalOptions,
   startTimeMs,
   streamOf,
@@ -49,8 +48,10 @@ import {
   type TableOptions,
   type TopicOptions,
   unusableOption,
+  type WaitForJobOptions,
   type WholeTopicOptions,
   type WholeTopicsDefault,
+  withScheduleFields,
 } from "#clients/core";
 import { adminPorts, describeTopic, jobsOf } from "./administration.ts";
 import { openConsumer } from "./consumer.ts";
@@ -80,8 +81,14 @@ import {
 import { produceScheduled, sendChange } from "./schedule.ts";
 import { search, type SearchPages } from "./search.ts";
 import { HttpWholeTopic } from "./whole-topic.ts";
+import { prioritiesOf } from "./priorities.ts";
 
-const PRODUCE_OPTIONS = { signal: true, expectedOffset: true, ...SCHEDULING_OPTIONS } as const;
+const PRODUCE_OPTIONS = {
+  priority: true,
+  signal: true,
+  expectedOffset: true,
+  ...SCHEDULING_OPTIONS,
+} as const;
 
 export interface ReadOptions extends SignalOptions {
   /**
@@ -107,6 +114,8 @@ interface Selection extends TopicOptions {
 }
 
 export interface ProduceAnswer {
+  /** The partition that `priority` has selected. Store it with the offset. */
+  readonly partition?: number;
   readonly offset: number;
   /**
    * Lets `jobState` and `waitForJob` distinguish this record from others that get its offset after a restore, or in a
@@ -231,7 +240,9 @@ export class HttpLog extends Admin {
     const { partition = this.#endpoint.defaultPartition, create = false } = options;
     checkScalar("partition", 'a number or "all"', partition);
     return partition === ALL_PARTITIONS
-      ? new HttpWholeTopic(this.#endpoint, name, create)
+      ? new HttpWholeTopic(this.#endpoint, name, create, (at) =>
+          this.topic(name, { partition: at, create }),
+        )
       : new HttpLog(this.#endpoint, {}, { topic: name, partition, create });
   }
 
@@ -256,12 +267,22 @@ export class HttpLog extends Admin {
    */
   produce(
     record: HttpRecordInput,
-    options?: SignalOptions & { readonly expectedOffset?: number | undefined },
+    options?: SignalOptions & PriorityOptions & { readonly expectedOffset?: number | undefined },
   ): Promise<ProduceAnswer>;
   async produce(
     record: HttpRecordInput,
-    options: SignalOptions & { readonly expectedOffset?: number | undefined } = {},
+    options: SignalOptions &
+      PriorityOptions & { readonly expectedOffset?: number | undefined } = {},
   ): Promise<ProduceAnswer | ScheduleAnswer> {
+    if (options.priority !== undefined) {
+      const target = { topic: this.#partition.topic, partition: this.#selected };
+      return prioritiesOf(this.#endpoint).produce<ProduceAnswer>(
+        target,
+        record,
+        options,
+        (partition) => this.#at(partition),
+      );
+    }
     if (isScheduled(options, this.#partition.topic)) {
       const target = { ...this.#partition, create: this.#create };
       return produceScheduled(this.#endpoint, target, record, options);
@@ -461,7 +482,9 @@ export class HttpLog extends Admin {
   table(options?: TableOptions): Promise<Table>;
   async table(options: TableOptions = {}): Promise<Table<unknown>> {
     checkTablePartition(this.#selected);
-    return new HttpWholeTopic(this.#endpoint, this.#partition.topic, false).table(options);
+    return new HttpWholeTopic(this.#endpoint, this.#partition.topic, false, (at) =>
+      this.#at(at),
+    ).table(options);
   }
 
   /**
@@ -547,6 +570,12 @@ export class HttpLog extends Admin {
 
   #readQuery(options: ReadOptions): string {
     return this.#freshness(options) + (options.decode === true ? "&decode=true" : "");
+  }
+
+  #at(partition: number | undefined): HttpLog {
+    return partition === undefined
+      ? this
+      : this.topic(this.#partition.topic, { partition, create: this.#create });
   }
 
   async #append(

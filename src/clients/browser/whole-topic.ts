@@ -21,15 +21,14 @@ import {
   isScheduled,
   type JobStatus,
   openTable,
-  planRead,
-  type Position,
   PendingCalls,
   type PendingRecord,
+  planRead,
+  type Position,
+  type PriorityOptions,
   type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
-  type WaitForJobOptions,
-  withScheduleFields,
   type SignalOptions,
   streamOf,
   type StreamOptions,
@@ -38,6 +37,8 @@ import {
   type TableSource,
   type TopicEnds,
   topicEndsOf,
+  type WaitForJobOptions,
+  withScheduleFields,
 } from "#clients/core";
 import { adminPorts, describeTopic, jobsOf } from "./administration.ts";
 import { openConsumer } from "./consumer.ts";
@@ -57,6 +58,11 @@ import {
 } from "./record-json.ts";
 import { produceScheduled, sendChange } from "./schedule.ts";
 import { search, type SearchPages } from "./search.ts";
+import { prioritiesOf } from "./priorities.ts";
+
+type PartitionAt = (partition: number) => {
+  produce(record: HttpRecordInput, options: object): Promise<object>;
+};
 
 /** Internal read options that tables need. They are not part of the public API. */
 interface Demands {
@@ -97,9 +103,11 @@ export class HttpWholeTopic {
   readonly #name: string;
   readonly #query: string;
   readonly #create: boolean;
+  readonly #partitionAt: PartitionAt;
 
   /** @private Use `log.topic(name, { partition: "all" })`. */
-  constructor(endpoint: Endpoint, name: string, create: boolean) {
+  constructor(endpoint: Endpoint, name: string, create: boolean, partitionAt: PartitionAt) {
+    this.#partitionAt = partitionAt;
     this.#endpoint = endpoint;
     this.#name = name;
     this.#query = `topic=${name}&partition=${ALL_PARTITIONS}`;
@@ -112,11 +120,22 @@ export class HttpWholeTopic {
    * Appends one record to the partition of its key; resolves when it is durable. If the call fails and
    * `error.notAppended` is false, the record may have been appended.
    */
-  produce(record: HttpRecordInput, options?: SignalOptions): Promise<PartitionAnswer>;
+  produce(
+    record: HttpRecordInput,
+    options?: SignalOptions & PriorityOptions,
+  ): Promise<PartitionAnswer>;
   async produce(
     record: HttpRecordInput,
-    options: SignalOptions = {},
+    options: SignalOptions & PriorityOptions = {},
   ): Promise<PartitionAnswer | ScheduleAnswer> {
+    if (options.priority !== undefined) {
+      return prioritiesOf(this.#endpoint).produce(
+        { topic: this.#name },
+        record,
+        options,
+        (partition) => (partition === undefined ? this : this.#partitionAt(partition)),
+      ) as Promise<PartitionAnswer>;
+    }
     if (isScheduled(options, this.#name)) {
       const target = { topic: this.#name, create: this.#create };
       return produceScheduled(this.#endpoint, target, record, options);

@@ -11,6 +11,7 @@ export { checkName } from "./admin/options.ts";
 export type * from "./admin/options.ts";
 export * from "./jobs/jobs.ts";
 export * from "./pending.ts";
+export { PriorityTopics } from "./priorities.ts";
 export * from "./read-plan.ts";
 export * from "./reads.ts";
 export * from "./schedule.ts";

@@ -8,11 +8,11 @@ import type {
   ScheduleResult,
   Warnings,
 } from "#base";
-import type { DelayOptions } from "./worker/consumer-types.ts";
+import type { DelayOptions, PriorityOptions } from "./worker/consumer-types.ts";
 import { checkNames } from "./worker/options.ts";
 
 /** The fields of {@link ScheduleOptions}. */
-interface AnyScheduleOptions extends DelayOptions {
+interface AnyScheduleOptions extends DelayOptions, PriorityOptions {
   /**
    * A five-field cron expression, such as `0 9 * * MON`. The record is appended at each matching time. Requires `id`.
    */
@@ -62,6 +62,7 @@ export const SCHEDULING_OPTIONS = { delayMs: true, at: true, cron: true, dedupeI
 const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
   ...SCHEDULING_OPTIONS,
   id: true,
+  priority: true,
   timeZone: true,
   overlap: true,
   dedupeMs: true,

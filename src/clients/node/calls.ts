@@ -13,7 +13,7 @@ import {
   Semaphore,
   TestLink,
 } from "#base";
-import { checkRecordBytesMax, laterEnd, type OwnEnd } from "#clients/core";
+import { checkRecordBytesMax, laterEnd, type OwnEnd, PriorityTopics } from "#clients/core";
 import { type AttemptOptions, timedOutInQueue, withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
 import { ClientConsumers } from "./consume/consumers.ts";
@@ -34,6 +34,7 @@ import {
 } from "./retry.ts";
 import { PartitionCounts } from "./topics/partition-counts.ts";
 import { UnnamedPartitions } from "./topics/unnamed-partitions.ts";
+import { warnings } from "./warnings.ts";
 
 /** The connection, settings and state that all topics of a client share. */
 export class Calls {
@@ -55,6 +56,7 @@ export class Calls {
   /** The producers that have records which are not durable yet. */
   readonly buffering: Set<{ close(): Promise<void> }> = new Set();
   readonly counts: PartitionCounts;
+  readonly priorities: PriorityTopics;
   readonly unnamed: UnnamedPartitions;
   /** Appends and reads have separate concurrency limits, so that pending appends do not delay reads. */
   readonly appends: Semaphore = new Semaphore(limits.clientCallsMax);
@@ -78,11 +80,18 @@ export class Calls {
     this.#writesTraces = options.traceHeaders !== false;
     this.address = address;
     this.#testLink = new TestLink(address);
+    const resets = new TestLink(address);
+    this.priorities = new PriorityTopics({
+      warnings,
+      hasPriorities: (topic) => this.counts.askPriorities(topic),
+      takeReset: () => resets.takeReset(),
+    });
     this.consumers = new ClientConsumers(
       this.connection,
       this.#writesTraces,
       this.recordBytesMax,
       this.#testLink,
+      this.priorities,
     );
     this.plain = new PlainAppends(this);
     this.counts = new PartitionCounts(this);

@@ -4,6 +4,7 @@ import type { Position, StreamOptions, WholeTopicsDefault } from "#clients/core"
 import type { CallOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
 import type { RetrySettings } from "./retry.ts";
+import type { PriorityOptions } from "#clients/core";
 
 /**
  * Options for `connect`. To make `topic(name)` select all partitions by default, add `partition: "all"`. See
@@ -59,12 +60,14 @@ export interface WholeTopicConnectOptions
 
 export type AnyConnectOptions = ConnectOptions & Partial<WholeTopicsDefault>;
 
-export interface ProduceOptions extends CallOptions {
+export interface ProduceOptions extends CallOptions, PriorityOptions {
   /** Append at exactly this offset; otherwise fail with `OFFSET_MISMATCH`. */
   readonly expectedOffset?: number | undefined;
 }
 
 export interface ProduceAnswer {
+  /** The partition that `priority` has selected. Store it with the offset. */
+  readonly partition?: number;
   readonly offset: number;
   /** The Raft term of the leader that accepted the record. */
   readonly term: number;

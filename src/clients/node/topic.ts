@@ -61,6 +61,7 @@ export const CALL_OPTIONS: OptionNames<CallOptions> = { signal: true };
 const PRODUCE_OPTIONS: OptionNames<ProduceOptions> = {
   signal: true,
   expectedOffset: true,
+  priority: true,
   ...SCHEDULING_OPTIONS,
 };
 const READ_OPTIONS: OptionNames<ReadOptions> = {
@@ -141,6 +142,14 @@ export class Topic {
     input: ProducerRecord,
     options: ProduceOptions = {},
   ): Promise<ProduceAnswer | ScheduleAnswer> {
+    if (options?.priority !== undefined) {
+      const target = { topic: this.name, partition: this.#target.partition };
+      return this.#calls.priorities.produce<ProduceAnswer>(target, input, options, (partition) =>
+        partition === undefined
+          ? this
+          : new Topic(this.#calls, withFields(this.#target, { partition })),
+      );
+    }
     const result = new Promise<ProduceAnswer | ScheduleAnswer>((resolve) => {
       if (isScheduled(options, this.name)) {
         this.#calls.unnamed.used(this.#target);
@@ -332,7 +341,7 @@ export class Topic {
    */
   search(options: SearchOptions = {}): SearchPages {
     const { log, partition = 0 } = this.#target;
-    this.#calls.unnamed.used(this.#target);
+    this.#calls.unnamed.read(this.#target);
     return search(this.#calls, { log, partition }, options);
   }
 
@@ -437,7 +446,7 @@ export class Topic {
   }
 
   #reader(): PartitionReader {
-    this.#calls.unnamed.used(this.#target);
+    this.#calls.unnamed.read(this.#target);
     return new PartitionReader(this.#calls, this.#target);
   }
 

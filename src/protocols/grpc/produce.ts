@@ -4,7 +4,13 @@ import {
   encodeProduceBatchResponse,
   encodeProduceResponse,
 } from "#api/codecs";
-import { BATCH_CODEC, batchCodec, claimedInflatedBytes, ProglogError } from "#base";
+import {
+  BATCH_CODEC,
+  batchCodec,
+  claimedInflatedBytes,
+  placementCountOf,
+  ProglogError,
+} from "#base";
 import type { AppendResponse, AppendOptions, AppendStream } from "#base";
 import { appendPacked, appendRecord, rejectionOf, targetOf } from "#server/service";
 import type { Access, RecordAppend, Topics } from "#server/service";
@@ -78,7 +84,7 @@ export function batchAppends(topics: Topics): AppendMethod {
     },
     encode: (result) => {
       const topic = result.topicEpoch === undefined ? undefined : topics.withId(result.topicEpoch);
-      return encodeProduceBatchResponse(result, topic?.partitionCount);
+      return encodeProduceBatchResponse(result, topic && placementCountOf(topic));
     },
     hasSeveral: true,
   };

@@ -112,6 +112,7 @@ const UNLISTED: ReadonlySet<string> = new Set([
   COMPACTION_ENABLED,
   "delete.when.empty",
   "erased.records",
+  "priorities.enabled",
   "retention.unfinished",
   "schema.validation",
   "internal.segment.bytes",

@@ -1,6 +1,13 @@
 /** Helpers for requests that address a whole topic instead of one partition. The calling code checks permissions. */
 import type { RequestedTopic } from "#api/codecs";
-import { DEFAULT_TOPIC, encodeBatch, partitionOfKey, ProglogError, withFields } from "#base";
+import {
+  DEFAULT_TOPIC,
+  encodeBatch,
+  partitionOfKey,
+  placementCountOf,
+  ProglogError,
+  withFields,
+} from "#base";
 import type { AppendOrigin, AppendTarget } from "#base";
 import type { Tails } from "./tails/tails.ts";
 import { findPartition, tailsOf } from "./targets.ts";
@@ -70,7 +77,11 @@ export async function partitionCountFor(
   origin?: AppendOrigin,
 ): Promise<number> {
   if (topic === DEFAULT_TOPIC) return 1;
-  if (topics.isPlacementAlwaysChecked === true) return topics.named(topic)?.partitionCount ?? 1;
+  const localCount = (): number => {
+    const state = topics.named(topic);
+    return state === undefined ? 1 : placementCountOf(state);
+  };
+  if (topics.isPlacementAlwaysChecked === true) return localCount();
   // With an outdated number of partitions, two servers would put one key into different partitions.
   await topics.readBarrier(signal);
   if (create === true && topics.named(topic) === undefined) {
@@ -80,7 +91,7 @@ export async function partitionCountFor(
     await topics.readBarrier(signal);
   }
   findPartition(topics, { topic, partition: 0 });
-  return topics.named(topic)?.partitionCount ?? 1;
+  return localCount();
 }
 
 /**

@@ -130,6 +130,7 @@ export class Admin {
       ...TOPIC_CHANGE_OPTIONS,
       ifMissing: true,
       compact: true,
+      priorities: true,
     });
     const { ifMissing = false, signal } = options;
     const request = topicChangeOf(name, options);

@@ -20,6 +20,7 @@ import {
   unfinishedSetting,
   unknownOptions,
   withNumericRetention,
+  withPriorities,
 } from "#base";
 
 export interface SignalOptions {
@@ -99,6 +100,12 @@ export interface CreateTopicOptions extends ChangeTopicOptions {
    * @defaultValue `false`
    */
   readonly compact?: boolean | undefined;
+  /**
+   * Lets `produce()` take a `priority`. The topic has one partition for each priority, and cannot be compacted. This
+   * cannot be changed later.
+   * @defaultValue `false`
+   */
+  readonly priorities?: boolean | undefined;
   /**
    * If the topic exists, leaves it unchanged and returns `created: false`. Warns once if a requested setting or the
    * partition count differs.
@@ -212,7 +219,8 @@ export function topicChangeOf(
   checkName(name);
   const partitions = digitsAsNumber(options.partitions);
   if (partitions !== undefined) checkPartitionCount(partitions);
-  return { name, partitions, settings: withCompaction(settingsOf(options), options.compact) };
+  const settings = withPriorities(settingsOf(options), options.priorities);
+  return { name, partitions, settings: withCompaction(settings, options.compact) };
 }
 
 /** Adds the settings that the option `compact` stands for. */

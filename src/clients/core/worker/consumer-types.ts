@@ -7,6 +7,7 @@ import type {
   ProducerRecord,
   ValueReader,
   WorkSettings,
+  Priority,
 } from "#base";
 
 /**
@@ -120,6 +121,14 @@ export interface ConsumerCloseOptions {
   readonly timeoutMs?: number | undefined;
 }
 
+export interface PriorityOptions {
+  /**
+   * Workers get the most urgent waiting job first. The topic must have been created with `priorities: true`.
+   * @defaultValue `"normal"`
+   */
+  readonly priority?: Priority | undefined;
+}
+
 export interface DelayOptions {
   /** The delay before the record is appended. The maximum is 366 days. */
   readonly delayMs?: number | undefined;
@@ -132,7 +141,7 @@ export interface DelayOptions {
   readonly id?: string | undefined;
 }
 
-export interface OutputOptions extends DelayOptions {
+export interface OutputOptions extends DelayOptions, PriorityOptions {
   readonly partition?: number | undefined;
 }
 

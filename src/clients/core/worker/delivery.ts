@@ -6,9 +6,12 @@ import {
   checkRecord,
   checkTopicName,
   DEFAULT_TOPIC,
+  isPriority,
   type Lease,
   type LeasedRecord,
   limits,
+  PRIORITY_PARTITIONS,
+  PRIORITY_WITH_PARTITION,
   type ProducerRecord,
   ProglogError,
   readable,
@@ -17,17 +20,27 @@ import {
   recordSize,
   rejected,
   utf8Length,
+  withFields,
   type WorkOutput,
 } from "#base";
 import { delayOf, isScheduled, withoutRepeatedDelay } from "../schedule.ts";
-import type { Delivery, OutputOptions } from "./consumer-types.ts";
+import type { Delivery, OutputOptions, PriorityOptions } from "./consumer-types.ts";
 import { checkNames, checkWhole, mustBe } from "./options.ts";
 import type { HandlerSpan, WorkerPorts } from "./ports.ts";
 import { describeRecord } from "./problems.ts";
 
-const PRODUCE_OPTIONS = { partition: true, id: true, delayMs: true, at: true } as const;
+const PRODUCE_OPTIONS = {
+  partition: true,
+  priority: true,
+  id: true,
+  delayMs: true,
+  at: true,
+} as const;
 /** The bytes that the server stores for a delayed output, in addition to its record and its id. */
 const DELAY_BYTES = 200;
+
+/** The client replaces the priority with a partition when it sends the output. */
+export type PrioritizedOutput = WorkOutput & PriorityOptions;
 
 /** The outcome that a handler has requested instead of `done`. */
 export type Verdict =
@@ -42,7 +55,7 @@ export class Handling {
   readonly startedMs: number;
   span: HandlerSpan | undefined;
   verdict: Verdict | undefined;
-  outputs: WorkOutput[] | undefined;
+  outputs: PrioritizedOutput[] | undefined;
   /** An upper bound for the size of the outputs in a `Work` call. */
   outputsBytes = 0;
   hasReturned = false;
@@ -81,7 +94,8 @@ export class Handling {
   traceOutputs(): void {
     const { span, outputs } = this;
     if (span === undefined || outputs === undefined) return;
-    const traced = outputs.map(({ topic, partition, record, delay }) => ({
+    const traced = outputs.map(({ topic, partition, record, delay, priority }) => ({
+      ...(priority !== undefined && { priority }),
       delay,
       topic,
       partition,
@@ -161,11 +175,18 @@ class DeliveredRecord implements Delivery {
     checkRecord(record, handling.ports.recordBytesMax);
     const isDelayed =
       options !== undefined && (isScheduled(options, topic) || options.id !== undefined);
-    this.#add(
-      isDelayed
-        ? { topic, partition, record, delay: delayOf(options) }
-        : { topic, partition, record },
-    );
+    const output = isDelayed
+      ? { topic, partition, record, delay: delayOf(options) }
+      : { topic, partition, record };
+    const priority = options?.priority;
+    if (
+      partition !== undefined &&
+      isPriority(priority) &&
+      partition !== PRIORITY_PARTITIONS[priority]
+    ) {
+      throw rejected(PRIORITY_WITH_PARTITION);
+    }
+    this.#add(priority === undefined ? output : withFields(output, { priority }));
   }
 
   cancel(topic: string, id: string): void {

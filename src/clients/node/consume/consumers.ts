@@ -16,6 +16,7 @@ import {
   type ConsumerOptions,
   GroupConsumer,
   nextWorkerName,
+  type PriorityTopics,
   type RunningConsumer,
   type WorkerPorts,
 } from "#clients/core";
@@ -44,11 +45,13 @@ export class ClientConsumers {
     writesTraces: boolean,
     recordBytesMax: number,
     testLink: TestLink,
+    priorities: PriorityTopics,
   ) {
     this.#connection = connection;
     this.#streams = new WorkStreams(connection);
     this.#ports = {
-      work: (request, signal) => this.#work(request, signal),
+      work: (request, signal) =>
+        priorities.work(request, signal, (placed) => this.#work(placed, signal)),
       clock: systemClock,
       random: systemRandom,
       nextTurn: (callback) => void setImmediate(callback),

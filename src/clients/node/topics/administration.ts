@@ -8,9 +8,11 @@ import {
   type TopicPage,
 } from "#api/codecs";
 import {
+  asksForPriorities,
   DEFAULT_PARTITIONS,
   DEFAULT_TOPIC,
   invalid,
+  PRIORITIES,
   ProglogError,
   reading,
   type TopicInfo,
@@ -90,13 +92,16 @@ async function call<Name extends ControlMethodName>(
   if (scope !== "topic") return calls.attempts(options, attempt);
 
   // Invalidate the cached partition count even if the call fails, because the change may still have been applied.
-  const { name: topic, partitions } = request as ControlRequest<"SetTopic">;
+  const { name: topic, partitions, settings } = request as ControlRequest<"SetTopic">;
   const response = await calls.attempts(options, attempt).finally(() => {
     calls.counts.forget(topic);
     calls.unnamed.forget(topic);
+    calls.priorities.forget(topic);
   });
   const count = partitions ?? (name === "CreateTopic" ? DEFAULT_PARTITIONS : undefined);
-  if (count !== undefined) calls.counts.set(topic, count);
+  const mayHavePriorities =
+    name === "CreateTopic" ? asksForPriorities(settings) : count === PRIORITIES.length;
+  if (count !== undefined && !mayHavePriorities) calls.counts.set(topic, count);
   return response;
 }
 

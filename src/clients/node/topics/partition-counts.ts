@@ -36,6 +36,7 @@ interface Calls {
 
 interface Known {
   readonly count: number;
+  readonly hasPriorities: boolean;
   readonly atMs: number;
   /** The topic epoch of the first append acknowledged since `atMs`. */
   topicEpoch?: number | undefined;
@@ -74,9 +75,14 @@ export class PartitionCounts {
     return performance.now() - known.atMs < limits.partitionCountMs ? known.count : undefined;
   }
 
-  set(topic: string, count: number): void {
+  /** Whether `known` returns 1 only because the topic's other partitions are for priorities. */
+  hasPriorities(topic: string): boolean {
+    return this.#known.get(topic)?.hasPriorities === true;
+  }
+
+  set(topic: string, count: number, hasPriorities = false): void {
     this.forget(topic);
-    this.#known.set(topic, { count, atMs: performance.now() });
+    this.#known.set(topic, { count, hasPriorities, atMs: performance.now() });
     for (const [oldest] of this.#known) {
       if (this.#known.size <= limits.clientPartitionsMax) break;
       this.#known.delete(oldest);
@@ -176,6 +182,14 @@ export class PartitionCounts {
     return wasCached;
   }
 
+  async askPriorities(topic: string): Promise<boolean> {
+    const calls = this.#calls;
+    const shape = await calls.reading(undefined, (timeoutMs) =>
+      askShape(calls.connection, topic, { timeoutMs }),
+    );
+    return shape.hasPriorities;
+  }
+
   /** Fetches the partition count. Without a leader, stale reads fall back to the count that one server knows. */
   async forRead(topic: string, { signal, consistency }: OffsetsOptions): Promise<number> {
     if (topic === DEFAULT_TOPIC) return 1;
@@ -246,10 +260,11 @@ export class PartitionCounts {
     if (running !== undefined) return running;
     const calls = this.#calls;
     const asking: Promise<number> = calls
-      .reading(undefined, (timeoutMs) => askCount(calls.connection, topic, { timeoutMs }))
+      .reading(undefined, (timeoutMs) => askShape(calls.connection, topic, { timeoutMs }))
       .then(
-        (count) => {
-          if (this.#asking.get(topic) === asking) this.set(topic, count);
+        (shape) => {
+          const count = shape.hasPriorities ? 1 : shape.count;
+          if (this.#asking.get(topic) === asking) this.set(topic, count, shape.hasPriorities);
           return this.known(topic) ?? count;
         },
         (error: unknown) => {
@@ -270,6 +285,14 @@ async function askCount(
   topic: string,
   options: UnaryOptions,
 ): Promise<number> {
+  return (await askShape(connection, topic, options)).count;
+}
+
+async function askShape(
+  connection: Connection,
+  topic: string,
+  options: UnaryOptions,
+): Promise<{ readonly count: number; readonly hasPriorities: boolean }> {
   const partition = 2 ** 31 - 1;
   const request = encodeGetOffsetsRequest({ log: topic, partition, timestampMs: undefined });
   try {
@@ -277,7 +300,9 @@ async function askCount(
   } catch (error) {
     if (!isUnknown(error)) throw error;
     const count = Number(error.details["partitions"] ?? COUNT_IN_MESSAGE.exec(error.message)?.[1]);
-    if (count >= 1 && count <= baseLimits.partitionsMax) return count;
+    if (count >= 1 && count <= baseLimits.partitionsMax) {
+      return { count, hasPriorities: "priorities" in error.details };
+    }
     throw error;
   }
   throw new ProglogError(

@@ -1,5 +1,5 @@
 import type { ListTopicsRequest, RequestedTopic } from "#api/codecs";
-import { DEFAULT_TOPIC, foregroundClock, ProglogError, within } from "#base";
+import { DEFAULT_TOPIC, foregroundClock, hasPriorities, ProglogError, within } from "#base";
 import type { Connection } from "../connection/connection.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -19,6 +19,9 @@ export class UnnamedPartitions {
   readonly #counts: PartitionCounts;
   /** The topics already checked. Cleared periodically, because topics can be created or gain partitions. */
   readonly #seen = new Set<string>();
+  /** The topics in `#seen` or `#waiting` that were read. If a topic has priorities, only reads miss something. */
+  readonly #read = new Set<string>();
+  readonly #prioritized = new Set<string>();
   readonly #waiting = new Set<string>();
   #running: Promise<void> | undefined;
   #pause: NodeJS.Timeout | undefined;
@@ -45,11 +48,20 @@ export class UnnamedPartitions {
     this.#expiry ??= setTimeout(() => this.#expire(), limits.unnamedTopicMs).unref();
     const count = this.#counts.known(log);
     if (count !== undefined) {
-      warnIfSeveral(log, count);
+      this.#found(log, count, this.#counts.hasPriorities(log));
       return;
     }
     this.#waiting.add(log);
     if (this.#pause === undefined) this.#running ??= this.#run();
+  }
+
+  /** Like `used`, for a read. */
+  read(target: RequestedTopic): void {
+    this.used(target);
+    const { log, partition } = target;
+    if (partition !== undefined || !this.#seen.has(log)) return;
+    this.#read.add(log);
+    if (this.#prioritized.has(log)) warnOfPriorities(log);
   }
 
   /** Like `used`, after an append. No lookup is needed if the response includes the partition count. */
@@ -61,6 +73,8 @@ export class UnnamedPartitions {
   /** Makes the next use of the topic check its partition count again. Called when this client changes the topic. */
   forget(topic: string): void {
     this.#seen.delete(topic);
+    this.#read.delete(topic);
+    this.#prioritized.delete(topic);
   }
 
   /** Waits briefly for pending lookups, so that a short-lived program still gets its warning. */
@@ -73,9 +87,17 @@ export class UnnamedPartitions {
     return within(foregroundClock, limits.unnamedCloseMs, (this.#running ??= this.#run()));
   }
 
+  #found(topic: string, count: number, isPrioritized: boolean): void {
+    if (!isPrioritized) warnIfSeveral(topic, count);
+    else if (this.#read.has(topic)) warnOfPriorities(topic);
+    else this.#prioritized.add(topic);
+  }
+
   #expire(): void {
     this.#expiry = undefined;
     this.#seen.clear();
+    this.#prioritized.clear();
+    for (const topic of this.#read) if (!this.#waiting.has(topic)) this.#read.delete(topic);
     this.#lookupsCount = 0;
   }
 
@@ -116,8 +138,10 @@ export class UnnamedPartitions {
     const names = [...this.#waiting].sort();
     const options = { timeoutMs: limits.unnamedLookupTimeoutMs, isBackground: true };
     const { topics, more } = await listTopics(this.#connection, requestFor(names), options);
-    for (const { name, partitions } of topics) {
-      if (this.#waiting.delete(name)) warnIfSeveral(name, partitions.length);
+    for (const { name, partitions, settings } of topics) {
+      if (!this.#waiting.delete(name)) continue;
+      const partitionCount = partitions.length;
+      this.#found(name, partitionCount, hasPriorities({ settings, partitionCount }));
     }
     const last = more ? topics.at(-1)?.name : undefined;
     for (const [at, name] of names.entries()) {
@@ -136,6 +160,15 @@ function requestFor(names: readonly string[]): ListTopicsRequest {
   // "~", which sorts after every character that topic names allow.
   const after = `${first.slice(0, -1)}${String.fromCharCode(first.charCodeAt(first.length - 1) - 1)}~`;
   return { prefix, after, limit: limits.unnamedListedPerTopic * names.length };
+}
+
+function warnOfPriorities(topic: string): void {
+  warnings.once(
+    `the topic "${topic}" has priorities, but this client reads only the normal records, in partition 0. ` +
+      `To read all records, call client.topic("${topic}", { partition: "all" }); ` +
+      "to silence this warning, pass { partition: 0 }.",
+    topic,
+  );
 }
 
 function warnIfSeveral(topic: string, count: number): void {

@@ -17,15 +17,16 @@ import {
   type JobStatus,
   PendingCalls,
   type PendingRecord,
+  type PriorityOptions,
   type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   SCHEDULING_OPTIONS,
-  type WaitForJobOptions,
-  withScheduleFields,
   type Table,
   type TableOptions,
   unshared,
+  type WaitForJobOptions,
+  withScheduleFields,
 } from "#clients/core";
 import { checkAppend } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
@@ -50,7 +51,7 @@ import { TypedTopic } from "../typed/typed-log.ts";
 import { warnings } from "../warnings.ts";
 import { adminPorts, jobsOf } from "./administration.ts";
 
-const PRODUCE_OPTIONS = { signal: true, ...SCHEDULING_OPTIONS } as const;
+const PRODUCE_OPTIONS = { signal: true, priority: true, ...SCHEDULING_OPTIONS } as const;
 
 export interface PartitionOffsets extends Offsets {
   readonly partition: number;
@@ -86,11 +87,21 @@ export class WholeTopic {
   /** Appends a record after a delay or on a cron schedule. With `dedupeId`, a duplicate is not appended. */
   produce(input: ProducerRecord, options: ScheduleOptions): Promise<ScheduleAnswer>;
   /** Like {@link Topic.produce}. Records without a key go to the partitions round robin. */
-  produce(input: ProducerRecord, options?: CallOptions): Promise<TopicProduceAnswer>;
+  produce(
+    input: ProducerRecord,
+    options?: CallOptions & PriorityOptions,
+  ): Promise<TopicProduceAnswer>;
   async produce(
     input: ProducerRecord,
-    options: CallOptions = {},
+    options: CallOptions & PriorityOptions = {},
   ): Promise<TopicProduceAnswer | ScheduleAnswer> {
+    if (options.priority !== undefined) {
+      return this.#calls.priorities.produce({ topic: this.name }, input, options, (partition) =>
+        partition === undefined
+          ? this
+          : new Topic(this.#calls, withFields(this.#target, { partition })),
+      ) as Promise<TopicProduceAnswer>;
+    }
     if (isScheduled(options, this.name)) {
       return this.#calls.schedules.produce(this.#target, undefined, input, options);
     }

@@ -17,6 +17,7 @@ import {
   isTemporary,
   type JobStatus,
   type PendingRecord,
+  type PriorityOptions,
   type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
@@ -395,7 +396,10 @@ export interface TypedTopic<Input, Output> {
   /** Appends a value after a delay or on a cron schedule. With `dedupeId`, a duplicate is not appended. */
   produce(value: Input, options: Meta & ScheduleOptions): Promise<ScheduleAnswer>;
   /** Like {@link TypedLog.produce}. The result includes the partition. */
-  produce(value: Input, options?: Meta & CallOptions): Promise<TopicProduceAnswer>;
+  produce(
+    value: Input,
+    options?: Meta & CallOptions & PriorityOptions,
+  ): Promise<TopicProduceAnswer>;
   delete(key: string | Uint8Array, options?: CallOptions): Promise<TopicProduceAnswer>;
   producer(options?: ProducerOptions): TypedProducer<Input, TopicAck>;
 }

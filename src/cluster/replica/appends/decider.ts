@@ -119,6 +119,7 @@ import {
   BatchBuilder,
   isGapBatch,
   LARGE_RECORDS_LEVEL,
+  placementCountOf,
   ProglogError,
   putU32,
   reported,
@@ -356,7 +357,7 @@ export class Decider {
       // Check the partition count and the producer table's capacity only for a new batch. A duplicate must succeed with
       // the offsets of its original, even if the topic has gained partitions in the meantime.
       const error =
-        partitionCountRejection(to, partition.topic.partitionCount) ??
+        partitionCountRejection(to, placementCountOf(partition.topic)) ??
         this.#producers.reserve(stamp, partition, round.appendedAt);
       return error === undefined ? decision : { kind: "refuse", error, waitIndex: lastIndex };
     }

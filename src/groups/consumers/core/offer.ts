@@ -7,6 +7,7 @@ import { beginLease, extendLease, grantFor, parkIfTwinned } from "./leases.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { unlink } from "./list.ts";
+import { type OriginOf, PriorityOrder } from "./priorities.ts";
 import { endDrain, roleOf } from "./probes.ts";
 import { holeAt } from "./records.ts";
 import type { Found, SourceRecords } from "./records.ts";
@@ -68,10 +69,13 @@ export class Offer implements Budget {
    * cursors have passed all records that were appended before the redrive.
    */
   #defersLetters = false;
+  readonly #priorities: PriorityOrder | undefined;
 
-  constructor(group: Group, recordsOf: (source: Source) => SourceRecords) {
+  /** Pass `originOf` if and only if the group's topic has priorities. */
+  constructor(group: Group, recordsOf: (source: Source) => SourceRecords, originOf?: OriginOf) {
     this.#group = group;
     this.#recordsOf = recordsOf;
+    this.#priorities = originOf && new PriorityOrder(group, recordsOf, originOf, this);
     this.#beginPass();
     const { dead } = group;
     if (dead.cursor < dead.redriveTo || dead.lanes.size > 0) {
@@ -85,6 +89,7 @@ export class Offer implements Budget {
 
   take(poll: Poll): Offered[] {
     const group = this.#group;
+    const priorities = this.#priorities;
     const offered: Offered[] = [];
     let grant: Grant | undefined;
     let bytes = 0;
@@ -95,12 +100,16 @@ export class Offer implements Budget {
     while (offered.length < leasesMax && count < recordsMax && this.#mayContinue()) {
       const role = offered.length === 0 ? roleOf(group, poll) : "usual";
       if (role === "waits") break;
-      if (poll.runRecords > 1 && group.order === "key") {
-        this.#lookAhead(
-          Math.min(recordsMax - count, (leasesMax - offered.length) * poll.runRecords),
-        );
-      }
-      const lane = role === "probes" ? group.probes.first : this.#nextLane();
+      const aheadRecords =
+        poll.runRecords > 1 && group.order === "key"
+          ? Math.min(recordsMax - count, (leasesMax - offered.length) * poll.runRecords)
+          : 0;
+      if (aheadRecords > 0 && priorities === undefined) this.#lookAhead(aheadRecords);
+      const suspect = role === "probes" ? group.probes.first : undefined;
+      const lane =
+        priorities === undefined
+          ? (suspect ?? this.#nextLane())
+          : this.#mostUrgent(priorities, aheadRecords, suspect);
       if (lane === undefined) break;
       this.steps -= limits.stepsPerLease;
       const head = this.#headOf(lane, poll);
@@ -110,7 +119,11 @@ export class Offer implements Budget {
       const records = [head.record];
       bytes += head.bytes;
       const runMax = Math.min(poll.runRecords, recordsMax - count);
-      if (role === "usual" && runMax > 1) {
+      if (
+        lane !== suspect &&
+        runMax > 1 &&
+        priorities?.allowsRun(lane, poll.maxRecords !== undefined) !== false
+      ) {
         const bytesMax = baseLimits.workRecordsBytesMax - bytes;
         bytes +=
           group.order === "partition"
@@ -120,7 +133,7 @@ export class Offer implements Budget {
       count += records.length;
       grant ??= grantFor(group, poll);
       offered.push(lease(lane, grant, records));
-      if (role === "probes") break;
+      if (lane === suspect) break;
     }
     chargeRate(group, poll, count);
     return offered;
@@ -142,6 +155,19 @@ export class Offer implements Budget {
     this.steps += saved;
     this.isBusy = isBusy;
     this.#sources = undefined;
+  }
+
+  /** Like `#nextLane`, in a topic with priorities. Returns `suspect` unless another lane is more urgent. */
+  #mostUrgent(priorities: PriorityOrder, aheadRecords: number, suspect?: Lane): Lane | undefined {
+    while (this.#mayContinue()) {
+      const step = priorities.step(aheadRecords, suspect) ?? suspect;
+      if (typeof step === "object") return step;
+      if (step === "again") continue;
+      this.isBusy ||= step === "reading";
+      this.isExhausted = true;
+      break;
+    }
+    return undefined;
   }
 
   #mayContinue(): boolean {
@@ -268,7 +294,7 @@ export class Offer implements Budget {
    * another of the group's lists, such as `unread`.
    */
   #headOf(lane: Lane, poll: Poll): Head | undefined {
-    if (parkIfTwinned(lane)) return undefined;
+    if (this.#priorities?.parkIfTwinned(lane) ?? parkIfTwinned(lane)) return undefined;
     const group = this.#group;
     const records = this.#recordsOf(lane.source);
     const mayRead = !this.#isPassReading || lane.isSuspect;

@@ -5,6 +5,7 @@ import type { ActiveGroups } from "./active-groups.ts";
 import * as limits from "./limits.ts";
 import { roomIn } from "./options.ts";
 import { partitionsOf, topicOf, workerProgressOf } from "./progress.ts";
+import { hasPrioritizedLanes, hasReservedLane } from "../core/priorities.ts";
 
 export interface GroupName {
   readonly topic: string;
@@ -122,9 +123,12 @@ function hasRecords(groups: ActiveGroups, group: Group): boolean {
   if (groups.waitingResults.isFull(group)) return false;
   const { ready, probes, pass, unread, starved, dead, partitions } = group;
   if ([ready, probes, pass, unread, starved].some(({ first }) => first !== undefined)) return true;
-  if (group.lacksLane && !hasCapacityForLane(group)) return false;
+  if (hasPrioritizedLanes(group)) return true;
+  const isFull = group.lacksLane && !hasCapacityForLane(group);
   const canAdvance = (source: Source | undefined, end: number): boolean =>
-    (source?.cursor ?? 0) < end && (group.order !== "partition" || !source?.lanes.size);
+    (!isFull || (source !== undefined && hasReservedLane(source))) &&
+    (source?.cursor ?? 0) < end &&
+    (group.order !== "partition" || !source?.lanes.size);
   return (
     (canAdvance(dead, dead.redriveTo) && isRedriveDue(group)) ||
     partitionsOf(groups.deps.topics, group).some(({ partition, stableOffset }) =>

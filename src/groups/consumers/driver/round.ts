@@ -1,11 +1,12 @@
 import {
+  hasPriorities,
   leasesWithControls,
   ProglogError,
   randomId,
   rejected,
   reported,
-  UsageBySubject,
   RoundRobinQueue,
+  UsageBySubject,
 } from "#base";
 import type { WorkOutput, WorkResult } from "#base";
 import { applyResult, deferResult, leasesOfRequest, Offer } from "#groups/consumers/core";
@@ -20,6 +21,7 @@ import type { Delays, OutputTopics } from "./delays/delays.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 import { noRoom, type PlaceOutputs, targetsOf } from "./waiting-results.ts";
+import { originOfLetter } from "./dead-letter.ts";
 
 /**
  * The worker calls and the groups that are waiting to be processed by a `ConsumerRound`. Both queues serve
@@ -346,7 +348,12 @@ export class ConsumerRound {
       return;
     }
     groups.watch(group);
-    const offer = new Offer(group, groups.use(group).records.of);
+    const isPrioritized = hasPriorities(groups.deps.topics.withId(group.topicId));
+    const offer = new Offer(
+      group,
+      groups.use(group).records.of,
+      isPrioritized ? ({ headers }) => originOfLetter(headers)?.partition : undefined,
+    );
     for (const call of calls) {
       if (call.caller.signal?.aborted === true) continue;
       const offered = offer.take(call.poll);

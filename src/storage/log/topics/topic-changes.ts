@@ -1,4 +1,5 @@
 import {
+  asksForPriorities,
   checkNewTopicSettings,
   checkPartitionCount,
   checkTopicName,
@@ -6,8 +7,11 @@ import {
   DEFAULT_PARTITIONS,
   DEFAULT_TOPIC,
   hasCompactPolicy,
+  hasPriorities,
   keepsUnfinished,
   limitError,
+  PRIORITIES,
+  PRIORITIES_ENABLED,
   ProglogError,
   rejected,
   unknownTopic,
@@ -58,10 +62,12 @@ export function planChange(request: TopicRequest, topics: TopicTable): TopicChan
   if (name === DEFAULT_TOPIC) throw aboutDefault();
   if (request.kind === "create") {
     if (topics.named(name) !== undefined) throw exists(name);
-    const { partitions = DEFAULT_PARTITIONS } = request;
+    const isPrioritized = asksForPriorities(request.settings);
+    const { partitions = isPrioritized ? PRIORITIES.length : DEFAULT_PARTITIONS } = request;
     checkPartitionCount(partitions);
     const settings = checkTopicSettings(withCompactionState(request.settings ?? {}));
     checkNewTopicSettings(settings);
+    if (isPrioritized) checkPrioritized(settings, partitions);
     checkUnfinished(settings, {});
     checkCapacity(topics, partitions);
     return { kind: "create", name, partitions, settings };
@@ -101,6 +107,7 @@ function planSettings(
   const wanted = Object.fromEntries(all.filter(([name]) => !isRemoved(name)));
   const settings = checkTopicSettings(withCompactionState(wanted, topic.settings));
   checkNewTopicSettings(settings, topic.settings);
+  checkPrioritiesKept(topic, settings, partitions);
   checkUnfinished(settings, topic.settings);
   const isSame =
     partitions === count &&
@@ -118,6 +125,37 @@ function checkUnfinished(settings: TopicSettings, present: TopicSettings): void 
   throw rejected(
     "a compacted topic cannot have retention.unfinished=keep, because compaction deletes unfinished records: use either compaction or this setting",
   );
+}
+
+function checkPrioritized(settings: TopicSettings, partitions: number): void {
+  if (partitions !== PRIORITIES.length) {
+    throw rejected(
+      `a topic with priorities has ${PRIORITIES.length} partitions, one for each priority, and cannot have ${partitions}: omit the partition count`,
+    );
+  }
+  if (hasCompactPolicy(settings)) {
+    throw rejected(
+      "a topic with priorities cannot be compacted, because a key can be in several of its partitions: use retention instead",
+    );
+  }
+}
+
+/** Turning priorities on or off would give another meaning to the partitions of stored and delayed records. */
+function checkPrioritiesKept(
+  topic: StoredTopic,
+  settings: TopicSettings,
+  partitionCount: number,
+): void {
+  const had = hasPriorities({ settings: topic.settings, partitionCount: topic.partitions.length });
+  const asks = asksForPriorities(settings);
+  // An earlier release may have stored the setting without effect. Such a topic must still accept other changes.
+  const isInert = asksForPriorities(topic.settings) && !hasPriorities({ settings, partitionCount });
+  if (had ? !asks : asks && !isInert) {
+    throw rejected(
+      `${PRIORITIES_ENABLED} cannot be changed after the topic "${topic.name}" was created: create another topic ${had ? "without" : "with"} priorities`,
+    );
+  }
+  if (had) checkPrioritized(settings, partitionCount);
 }
 
 function sorted(settings: TopicSettings): [string, string][] {

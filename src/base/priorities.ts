@@ -1,0 +1,74 @@
+/** A topic with priorities has one partition for each priority. Partition 0 is normal, so plain appends are too. */
+import { rejected } from "./errors.ts";
+
+/** How urgent a job is, in a topic that was created with `priorities: true`. */
+export type Priority = "high" | "normal" | "low";
+
+/** The priorities, most urgent first. */
+export const PRIORITIES: readonly Priority[] = ["high", "normal", "low"];
+
+export const PRIORITY_PARTITIONS: Readonly<Record<Priority, number>> = {
+  normal: 0,
+  high: 1,
+  low: 2,
+};
+
+export const PRIORITIES_ENABLED = "priorities.enabled";
+
+/** The feature level required for priorities, which an older leader would ignore. */
+export const PRIORITIES_LEVEL = 8;
+
+interface TopicShape {
+  readonly settings: Readonly<Record<string, string>>;
+  readonly partitionCount: number;
+}
+
+export function isPriority(value: unknown): value is Priority {
+  return PRIORITIES.includes(value as Priority);
+}
+
+export function priorityOfPartition(partition: number): Priority | undefined {
+  return PRIORITIES.find((priority) => PRIORITY_PARTITIONS[priority] === partition);
+}
+
+export function asksForPriorities(settings: TopicShape["settings"] | undefined): boolean {
+  return settings?.[PRIORITIES_ENABLED] === "true";
+}
+
+/** Adds the setting that the option `priorities` stands for. */
+export function withPriorities(
+  settings: TopicShape["settings"],
+  priorities: unknown,
+): TopicShape["settings"] {
+  if (priorities === undefined) return settings;
+  if (typeof priorities !== "boolean") throw rejected('"priorities" must be true or false');
+  if (Object.hasOwn(settings, PRIORITIES_ENABLED)) {
+    throw rejected(
+      `${PRIORITIES_ENABLED} is given twice, as "priorities" and as a setting: remove one`,
+    );
+  }
+  return priorities ? { ...settings, [PRIORITIES_ENABLED]: "true" } : settings;
+}
+
+/** The setting alone is not enough, because an earlier release stores it without creating the partitions. */
+export function hasPriorities(topic: TopicShape | undefined): boolean {
+  return topic?.partitionCount === PRIORITIES.length && asksForPriorities(topic.settings);
+}
+
+/**
+ * The number of partitions over which records are spread if they name none. The leader rejects appends that assume
+ * another count, so even a client that does not know about priorities sends every key to the normal partition.
+ */
+export function placementCountOf(topic: TopicShape): number {
+  return hasPriorities(topic) ? 1 : topic.partitionCount;
+}
+
+export function lacksPrioritiesWarning(topic: string): string {
+  return `"priority" is ignored, because the topic "${topic}" has no priorities: use a topic that was created with priorities: true (proglog topic create --priorities)`;
+}
+
+export const UNKNOWN_PRIORITY_WARNING =
+  '"priority" is ignored, because its value is unknown: use "high", "normal" or "low", in a topic that was created with priorities: true';
+
+export const PRIORITY_WITH_PARTITION =
+  "the priority selects the partition, so they cannot differ: remove the partition number";

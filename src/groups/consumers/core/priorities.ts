@@ -1,0 +1,309 @@
+/**
+ * Chooses the next lane in a topic with priorities. A priority is served only once all higher ones are known to have
+ * nothing to lease, so a read for an urgent record makes the less urgent ones wait, even if they are in memory.
+ */
+import { PRIORITIES, PRIORITY_PARTITIONS } from "#base";
+import type { LeasedRecord } from "#base";
+import { advance } from "./cursor.ts";
+import type { Budget } from "./cursor.ts";
+import * as limits from "./limits.ts";
+import { List } from "./list.ts";
+import { holeAt } from "./records.ts";
+import type { Found, Purpose, SourceRecords } from "./records.ts";
+import { scanFor } from "./scanner.ts";
+import type { Group, Lane, Source } from "./state.ts";
+
+/** Returns the partition that a dead letter came from. A redriven letter keeps that partition's priority. */
+export type OriginOf = (letter: LeasedRecord) => number | undefined;
+
+/**
+ * The result of looking for a lane: `again` after some progress, `reading` if the answer depends on a read, and
+ * undefined if there is no lane.
+ */
+type Step = Lane | "again" | "reading" | undefined;
+
+/** One source's part of the group's lists with the same names. */
+class Queue {
+  readonly ready: List<Lane> = new List();
+  readonly pass: List<Lane> = new List();
+  readonly starved: List<Lane> = new List();
+}
+
+class Level {
+  readonly source: Source;
+  readonly records: Queue = new Queue();
+  readonly letters: Queue = new Queue();
+  /** The offset after the last redriven letter that is known to have this priority. */
+  lettersEnd = 0;
+
+  constructor(source: Source) {
+    this.source = source;
+  }
+
+  /** As in `isRedriveDue`, letters follow the records from before the redrive, but only those of their priority. */
+  get areLettersDue(): boolean {
+    const { group, cursor, endAtRedrive = 0 } = this.source;
+    return group.order === "none" || cursor >= endAtRedrive;
+  }
+}
+
+/** What is kept between offers. A new leader derives it from the lanes and the log. */
+interface Queues {
+  /** Most urgent first. */
+  readonly levels: readonly Level[];
+  /** The lanes of dead letters whose priority has not been read yet. */
+  readonly unsorted: Queue;
+  /** Identifies the redrive to which `surveyedTo` and `Level.lettersEnd` belong. */
+  redrive: readonly unknown[];
+  surveyedTo: number;
+}
+
+const queuesOfGroups = new WeakMap<Group, Queues>();
+
+function queuesOf(group: Group): Queues {
+  let queues = queuesOfGroups.get(group);
+  if (queues === undefined) {
+    const levels = PRIORITIES.map(
+      (each) => new Level(group.partitions[PRIORITY_PARTITIONS[each]] as Source),
+    );
+    queues = { levels, unsorted: new Queue(), redrive: [], surveyedTo: 0 };
+    queuesOfGroups.set(group, queues);
+  }
+  return queues;
+}
+
+/** Whether the group's queues by priority hold a lane that needs only a worker. */
+export function hasPrioritizedLanes(group: Group): boolean {
+  const queues = queuesOfGroups.get(group);
+  if (queues === undefined) return false;
+  const due = queues.levels.flatMap((level) =>
+    level.areLettersDue ? [level.records, level.letters] : [level.records],
+  );
+  return [queues.unsorted, ...due].some(
+    ({ ready, pass, starved }) => (ready.first ?? pass.first ?? starved.first) !== undefined,
+  );
+}
+
+/** The part of an `Offer` that differs in a topic with priorities. */
+export class PriorityOrder {
+  readonly #group: Group;
+  readonly #recordsOf: (source: Source) => SourceRecords;
+  readonly #originOf: OriginOf;
+  readonly #budget: Budget;
+  readonly #queues: Queues;
+
+  constructor(
+    group: Group,
+    recordsOf: (source: Source) => SourceRecords,
+    originOf: OriginOf,
+    budget: Budget,
+  ) {
+    this.#group = group;
+    this.#recordsOf = recordsOf;
+    this.#originOf = originOf;
+    this.#budget = budget;
+    const queues = (this.#queues = queuesOf(group));
+    const redrive = [group.epoch, group.choice, group.dead.redriveTopicId];
+    if (redrive.some((each, at) => each !== queues.redrive[at])) {
+      queues.redrive = redrive;
+      queues.surveyedTo = 0;
+      for (const level of queues.levels) level.lettersEnd = 0;
+    }
+    this.#collect();
+    // Without this step, a lane would wait for its scan until its partition's cursor reaches the end.
+    for (const { records } of queues.levels) if (this.#scan(records) !== undefined) break;
+  }
+
+  /**
+   * Takes one step towards the most urgent lane. A cursor reads `aheadRecords` beyond a new lane, so that lanes can
+   * collect runs. With `rival`, only lanes that are more urgent than that lane count.
+   */
+  step(aheadRecords: number, rival?: Lane): Step {
+    this.#collect();
+    const { levels } = this.#queues;
+    const end = rival && this.#levelOf(rival);
+    for (const level of levels) {
+      if (level === end) break;
+      const step =
+        this.#nextLetter(level) ??
+        this.#first(level.records) ??
+        this.#advance(level.source, aheadRecords) ??
+        this.#scan(level.records);
+      if (level !== levels[0]) {
+        if (step !== undefined) return step;
+        continue;
+      }
+      // No letter outranks these records, so they need not wait until the letters' priorities are known.
+      const sorting = this.#sortLetter() ?? this.#surveyLetter();
+      if ((step ?? sorting) !== undefined) return step ?? sorting;
+    }
+    return undefined;
+  }
+
+  /**
+   * Whether a lease may hold several of the lane's records. Outside a batch, a worker handles them one after another,
+   * and a more urgent job would have to wait for all of them. The letters of a lane can differ in priority.
+   */
+  allowsRun({ source }: Lane, isBatch: boolean): boolean {
+    return isBatch ? source !== this.#group.dead : source.partition === PRIORITY_PARTITIONS.high;
+  }
+
+  /**
+   * Parks the lane and returns true if its key is running at another priority. As in `parkIfTwinned`, a dead letter
+   * also waits for its key's records from before the redrive, but only for those of its own priority.
+   */
+  parkIfTwinned(lane: Lane): boolean {
+    const { key } = lane;
+    if (key < 0) return false;
+    const { sources, dead, parked } = this.#group;
+    const twin = lane.source === dead ? this.#levelOf(lane).source.lanes.get(key) : undefined;
+    const isEarly = twin !== undefined && twin.from < (twin.source.endAtRedrive ?? 0);
+    const isRunning = sources.some(({ lanes }) => lanes.get(key)?.lease !== undefined);
+    if (!isEarly && !isRunning) return false;
+    const list = parked.get(key) ?? new List<Lane>();
+    parked.set(key, list);
+    list.push(lane);
+    return true;
+  }
+
+  /** Moves the lanes from the group's lists to those of their source. */
+  #collect(): void {
+    const { ready, unread, starved } = this.#group;
+    while (ready.first !== undefined) this.#queueOf(ready.first).ready.push(ready.first);
+    while (unread.first !== undefined) this.#queueOf(unread.first).ready.push(unread.first);
+    while (starved.first !== undefined) this.#queueOf(starved.first).starved.push(starved.first);
+  }
+
+  #queueOf({ source }: Lane): Queue {
+    return source === this.#group.dead
+      ? this.#queues.unsorted
+      : this.#levelAt(source.partition).records;
+  }
+
+  #levelAt(partition: number | undefined): Level {
+    const level = this.#queues.levels.find(({ source }) => source.partition === partition);
+    return level ?? this.#levelAt(PRIORITY_PARTITIONS.normal);
+  }
+
+  #levelOf({ source, from }: Lane): Level {
+    if (source !== this.#group.dead) return this.#levelAt(source.partition);
+    return this.#levelOfLetter(this.#recordsOf(source).recordAt(from, "peek"));
+  }
+
+  #levelOfLetter(found: Found | undefined): Level {
+    return this.#levelAt(
+      found !== undefined && "record" in found ? this.#originOf(found.record) : undefined,
+    );
+  }
+
+  /** After a cache miss, the waiting lanes are served in offset order, so that each batch is read only once. */
+  #first({ ready, pass }: Queue): Step {
+    const lane = pass.first ?? ready.first;
+    if (lane === undefined) return undefined;
+    const isInPass = lane.list === pass;
+    const found = this.#recordsOf(lane.source).recordAt(lane.from, isInPass ? "front" : "peek");
+    if (found !== undefined) return lane;
+    if (isInPass) return "reading";
+    const lanes: Lane[] = [];
+    for (let each = ready.first; each !== undefined; each = each.next) lanes.push(each);
+    for (const each of lanes.sort((a, b) => a.from - b.from)) pass.push(each);
+    this.#charge(lanes.length);
+    return "again";
+  }
+
+  #advance(source: Source, aheadRecords: number): Step {
+    const records = this.#recordsOf(source);
+    if (source.cursor >= records.end) return undefined;
+    let lane = advance(source, records, this.#budget, hasReservedLane);
+    if (lane === "end") return undefined;
+    if (lane === "paused") return "again";
+    if (lane === "reading") return this.#awaitRead(source, source.cursor, "cursor");
+    const steps = Math.min(aheadRecords, this.#budget.steps >> 1);
+    const ahead = { steps };
+    while (typeof lane !== "string") {
+      this.#group.ready.push(lane);
+      lane = ahead.steps > 0 ? advance(source, records, ahead, hasReservedLane) : "paused";
+    }
+    this.#budget.steps -= steps - ahead.steps;
+    return "again";
+  }
+
+  /** Alternates between the oldest and the newest lane, so that one long scan cannot delay all the others. */
+  #scan({ starved: { first, last } }: Queue): Step {
+    if (first === undefined || last === undefined) return undefined;
+    for (const lane of this.#group.scansNewest ? [last, first] : [first, last]) {
+      const budget = { steps: 0 };
+      if (!scanFor(lane, this.#recordsOf(lane.source), budget)) continue;
+      this.#charge(-budget.steps);
+      this.#group.scansNewest = lane === first;
+      return "again";
+    }
+    const awaited = this.#awaitRead(last.source, last.scanFrom, "scan");
+    return awaited && this.#awaitRead(first.source, first.scanFrom, "scan");
+  }
+
+  /** Damaged records must not stop the lower priorities, so a read that has failed is not awaited. */
+  #awaitRead(source: Source, offset: number, purpose: Purpose): "reading" | undefined {
+    return this.#recordsOf(source).recordAt(offset, purpose)?.kind === "unreadable"
+      ? undefined
+      : "reading";
+  }
+
+  #nextLetter({ areLettersDue, letters, lettersEnd }: Level): Step {
+    const { dead } = this.#group;
+    if (!areLettersDue) return undefined;
+    const step = this.#first(letters);
+    if (step !== undefined || dead.cursor >= Math.min(lettersEnd, dead.redriveTo)) return step;
+    return this.#sortLetter() ?? this.#advance(dead, 0);
+  }
+
+  #sortLetter(): Step {
+    const { unsorted } = this.#queues;
+    const lane = this.#first(unsorted) ?? this.#scan(unsorted);
+    if (typeof lane !== "object") return lane;
+    this.#levelOf(lane).letters.ready.push(lane);
+    this.#charge(1);
+    return "again";
+  }
+
+  /**
+   * Reads the priority of the next redriven letter, without opening a lane. Open lanes would prevent the redrive of
+   * earlier letters for as long as they wait for their turn.
+   */
+  #surveyLetter(): Step {
+    const { dead } = this.#group;
+    const queues = this.#queues;
+    const offset = Math.max(queues.surveyedTo, dead.cursor);
+    if (offset >= dead.redriveTo) return undefined;
+    const records = this.#recordsOf(dead);
+    const found = records.recordAt(offset, "cursor");
+    if (found === undefined) return "reading";
+    const isGone = found.kind === "gone";
+    queues.surveyedTo = isGone
+      ? Math.min(holeAt(records, offset, "cursor").to, dead.redriveTo)
+      : offset + 1;
+    // The cursor must pass missing letters too, but that is not urgent.
+    const level = isGone ? this.#levelAt(PRIORITY_PARTITIONS.low) : this.#levelOfLetter(found);
+    level.lettersEnd = queues.surveyedTo;
+    this.#charge(1);
+    return "again";
+  }
+
+  /** Charges at most a quarter of the turn's budget, so that leases can still be granted. */
+  #charge(steps: number): void {
+    this.#budget.steps -= Math.min(steps, limits.groupStepsPerTurn / 4);
+  }
+}
+
+/** The fraction of a group's lane limit that each priority can use even if the others have reached that limit. */
+const RESERVED_LANES_RATIO = 0.1;
+
+export function hasReservedLane({ lanes, group }: Source): boolean {
+  if (!queuesOfGroups.has(group)) return false;
+  const { context, owner } = group;
+  if (lanes.size < limits.groupLanesMin) return true;
+  return (
+    lanes.size < RESERVED_LANES_RATIO * context.limits.groupLanesMax &&
+    context.lanes.admits(owner, 1)
+  );
+}
