@@ -107,6 +107,9 @@ export const ASSIGNED_TOPICS_LEVEL = 8;
 /** A leader that supports this feature level can return receipts for forwarded appends. The log's level is irrelevant. */
 export const RECEIPTS_LEVEL = 8;
 
+/** The feature level for job ids, and for the receipts of delayed and deduplicated appends. */
+export const JOB_IDS_LEVEL = 8;
+
 /** The entry types that belong only to the on-disk format, and are not Raft entries. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);
 

@@ -60,6 +60,18 @@ export interface TargetedBatch {
   /** A RecordBatch (magic 2) without a producer stamp. */
   readonly batch: Uint8Array;
   readonly expectedOffset?: number | undefined;
+  /**
+   * Only for the leader's own appends. Called for each batch in order, when it gets its offsets. It may return a
+   * replacement that has as many records and is no larger. An entry can thus store the offsets of its own records.
+   */
+  readonly complete?: ((place: BatchPlace) => Uint8Array | undefined) | undefined;
+}
+
+export interface BatchPlace {
+  readonly baseOffset: number;
+  readonly receipt: string;
+  /** Set if the topic replaces the timestamps of its records with this time. */
+  readonly appendTimeMs: number | undefined;
 }
 
 /** Makes an append a part of a transaction. Its batch must have the transactional attribute. */

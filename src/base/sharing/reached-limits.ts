@@ -52,6 +52,8 @@ const REMEDIES = {
   consumer_polls: "Stop workers that are not needed.",
   consumer_calls: "Use fewer workers with a higher concurrency.",
   job_waits: "Wait for fewer jobs at a time.",
+  job_ids:
+    "Run the consumers of the topic with the most unfinished job ids, delete its abandoned groups, or give the servers more memory. The leader logs that topic in the table.nearly-full event.",
   dedupe_ids:
     "Shorten dedupeMs for the topic with the most deduplication ids. The leader logs that topic in the table.nearly-full event.",
   backlog_bytes:

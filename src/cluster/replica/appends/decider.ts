@@ -117,6 +117,7 @@
 import {
   assert,
   BatchBuilder,
+  hasAppendTimes,
   isGapBatch,
   LARGE_RECORDS_LEVEL,
   placementCountOf,
@@ -517,7 +518,7 @@ export class Decider {
     // A gap batch skips offsets and has no records. Older versions would mistake it for a batch whose records were
     // removed, so it is accepted only if all servers support `TRANSACTIONS_LEVEL`.
     const tooEarly = hasGaps ? this.#topics.rejectionOf(TRANSACTIONS_LEVEL) : undefined;
-    for (const { to, batch, expectedOffset } of content.batches) {
+    for (const { to, batch: given, expectedOffset, complete } of content.batches) {
       const partition =
         tooEarly ?? this.#topics.partitionFor(to, proposal.subject, round.admission);
       if (partition instanceof ProglogError) {
@@ -530,6 +531,12 @@ export class Decider {
         this.#reject(proposal, round, error, this.#entries.lastIndex);
         return;
       }
+      const completed = complete?.({
+        baseOffset,
+        receipt: this.#receipts.of(round.term, this.#entries.lastIndex + 1),
+        appendTimeMs: hasAppendTimes(partition.topic.settings) ? round.appendedAt : undefined,
+      });
+      const batch = completed ?? given;
       stampBatch(batch, baseOffset, round.term);
       offsets.set(partition, offsetsOf(batch).to);
       const { topicId, partition: number } = partition;
