@@ -10,13 +10,14 @@ import {
   CONSUMERS_TOPIC_SETTINGS,
   CONTROLS_LEVEL,
   DELAYS_LEVEL,
+  GROUPS_TOPIC,
   hasCompactPolicy,
   isDerivedName,
-  OVERLAP_LEVEL,
-  GROUPS_TOPIC,
-  MODERN_GROUPS_LEVEL,
   isInternalName,
+  MODERN_GROUPS_LEVEL,
   otherPartitionCount,
+  OVERLAP_LEVEL,
+  placementCountOf,
   PRODUCER_EXPIRY_LEVEL,
   ProglogError,
   queueLevelOf,
@@ -121,7 +122,11 @@ export class TopicRules {
       const partition = topic.partitions[to.partition];
       if (mayRepeat && partition !== undefined) return partition;
       const count = topic.partitions.length;
-      return partitionCountRejection(to, count) ?? partition ?? unknownPartition(to, count);
+      return (
+        partitionCountRejection(to, placementCountOf(topic)) ??
+        partition ??
+        unknownPartition(to, count)
+      );
     }
     if (to.create === true) {
       const created = admission ?? this.#creation(to.topic, subject);

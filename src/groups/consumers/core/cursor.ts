@@ -20,6 +20,7 @@ export function advance(
   source: Source,
   records: SourceRecords,
   budget: Budget,
+  hasReservedLane?: (source: Source) => boolean,
 ): Lane | "end" | "reading" | "paused" {
   const { group, lanes } = source;
   const { changes, nowMs } = group.context;
@@ -39,7 +40,8 @@ export function advance(
       if (offset > source.cursor) skipTo(source, offset, range);
       const key = laneKeyOf(group, offset, keys[at] as number);
       const known = lanes.get(key);
-      if (known === undefined) group.lacksLane = !hasCapacityForLane(group);
+      if (known === undefined)
+        group.lacksLane = !hasCapacityForLane(group) && !hasReservedLane?.(source);
       if (known === undefined && group.lacksLane) {
         // The lane limit has been reached. Check again on a timer, because this group is not notified when other groups
         // close their lanes and free up capacity.

@@ -10,6 +10,7 @@ import {
   DEFAULT_TOPIC,
   isInternalName,
   partitionOfKey,
+  placementCountOf,
   ProglogError,
   recordLimitOf,
   recordSize,
@@ -195,8 +196,9 @@ export function placeOutput(topics: Topics, output: WorkOutput, keylessSerial: n
 /** Chooses the partition, without validating the record. */
 export function placeRecord(topics: Topics, output: WorkOutput, keylessSerial: number): Attachment {
   const { topic, record } = output;
-  const count = topics.named(topic)?.partitionCount;
-  if (count === undefined) throw unknownTopic(topic);
+  const state = topics.named(topic);
+  if (state === undefined) throw unknownTopic(topic);
+  const count = output.partition === undefined ? placementCountOf(state) : state.partitionCount;
   const key = record.key ?? undefined;
   const partition =
     output.partition ?? (key === undefined ? keylessSerial % count : partitionOfKey(key, count));
