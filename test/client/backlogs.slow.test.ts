@@ -186,3 +186,29 @@ test("the disk warning names the largest hold first, and its advice works withou
   await cli("delete", "reminder");
   await until(async () => (await warning())?.message.includes("thumbnailer") === false);
 });
+
+test("if dead letters fill the disk, their source topic stops first, until they are discarded", async (t) => {
+  let freeBytes = 2 ** 40;
+  const disk = { ...realDisk, free: () => Promise.resolve(freeBytes) };
+  const agent = await startServer(t, { fsync: "relaxed" }, { disk });
+  await using client = connect(agent.rpcAddress, NO_RETRY);
+  for (const topic of ["mails", "orders"]) {
+    await client.createTopic(topic, { retention: { keepUnfinished: true } });
+  }
+  const mails = client.topic("mails");
+  for (let at = 0; at < 6; at++) await mails.produce({ value: "x".repeat(900_000) });
+  await mails
+    .consumer("mailer", { attempts: 1, follow: false, onError: () => undefined })
+    .run(() => assert.fail());
+  const cli = (...args: string[]) => succeeds([...args, "--address", agent.rpcAddress]);
+  await cli("topic", "truncate", "mails");
+  freeBytes = 1.5 * (await client.status()).disk.reserveBytes;
+  const warns = async () =>
+    (await client.status()).warnings.some(({ code }) => code === "kept-records");
+  await until(warns);
+  await assert.rejects(mails.produce({ value: "a" }), /"mails.mailer.dead" keeps .* dead letters/);
+  await client.topic("orders").produce({ value: "a" });
+  await cli("group", "discard", "mailer", "--all");
+  await until(async () => !(await warns()));
+  await mails.produce({ value: "a" });
+});

@@ -12,7 +12,14 @@
  * The rest is for operators' commands and for the entries that delete records, which are never rejected. Whatever the
  * free space, a topic also rejects records while it exceeds its `backlog.bytes.max`.
  */
-import { backlogLimitOf, isInternalTopic, keepsUnfinished, limitError, ProglogError } from "#base";
+import {
+  backlogLimitOf,
+  isDerivedName,
+  isInternalTopic,
+  keepsUnfinished,
+  limitError,
+  ProglogError,
+} from "#base";
 import type { DiskUse, Room } from "#base";
 import type { Partition } from "#storage/log";
 import type { Consensus } from "../consensus/consensus.ts";
@@ -116,13 +123,10 @@ export class Admission {
     }
     // This also applies with `backlog.bytes.max`, which may exceed the disk and does not count finished records.
     if (mayFillDisk) {
-      const backlog = this.kept.backlogOf(topic);
-      allowances.push({
-        limit: "kept_bytes",
-        backlog,
-        bytesMax: this.kept.bytesMax(freeBytes),
-        takenBytes: 0,
-      });
+      const keptBytesMax = this.kept.bytesMax(freeBytes);
+      for (const backlog of [this.kept.backlogOf(topic), ...this.kept.lettersOf(topic)]) {
+        allowances.push({ limit: "kept_bytes", backlog, bytesMax: keptBytesMax, takenBytes: 0 });
+      }
     }
     return allowances;
   }
@@ -146,8 +150,9 @@ function backlogError({ limit, backlog, takenBytes, bytesMax }: Allowance): Prog
   const command =
     limit === "backlog_bytes" ? "reset or delete the group" : "reset the group to the end";
   const remedy = `run or repair its consumers, or ${command}`;
-  const cause =
-    group === ""
+  const cause = isDerivedName(topic)
+    ? "of dead letters: let the group finish those that you redrive, then truncate that topic"
+    : group === ""
       ? "because it has no consumer group: start a consumer, or set retention.unfinished=delete"
       : `for the group ${name}: ${remedy}`;
   const message =

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { Firsts, keepsUnfinished } from "#base";
+import { Firsts, keepsUnfinished, sourcesOf } from "#base";
 import type { Clock } from "#base";
 import { keepsLetters } from "#storage/log";
 import type { Log, Partition } from "#storage/log";
@@ -54,6 +54,15 @@ export class KeptSpace {
 
   backlogOf(topic: Partition["topic"]): GroupBacklog {
     return this.#deps.backlogs.largest(topic, { kind: "kept", thresholdBytes: this.#allowedBytes });
+  }
+
+  /**
+   * The topic's dead-letter queues that are among the largest holds. Dead letters are not rejected at this stage, so
+   * such a queue stops growing only if its source does.
+   */
+  lettersOf({ name }: Partition["topic"]): GroupBacklog[] {
+    const { table } = this.#deps.log.committedTopics;
+    return this.#latest.largest.filter(({ topic }) => sourcesOf(topic, table)[0] === name);
   }
 
   get #allowedBytes(): number {
