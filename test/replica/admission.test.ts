@@ -270,3 +270,31 @@ test("the cached backlog of a topic with many partitions expires", async (t) => 
   clock.advance(1);
   assert.equal((await put("orders", 1))?.details["limit"], "backlog_bytes");
 });
+
+test("low disk space slows down a surge of outputs, but never stops it", async (t) => {
+  const { admission, clock, put, setFree } = await startRoom(t, { mails: {} });
+  const isSlowed = () => admission.room().diskRejection("outputs") !== undefined;
+  for (const reserves of [3, 1.9]) {
+    await setFree(reserves);
+    assert.equal(isSlowed(), false);
+    await put("mails", 25_000);
+    assert.equal(isSlowed(), reserves < 2);
+  }
+  clock.advance(500);
+  assert.equal(isSlowed(), false);
+});
+
+test("retention runs every second while disk space is low and a topic keeps records", async (t) => {
+  const { rig, clock, log, setFree } = await startRoom(t, { orders: KEEP });
+  const { mock } = t.mock.method(log.retention, "planTopicRemovals");
+  /** Counts the timed passes. `look` waits for them, and adds one pass itself. */
+  const passesIn = async (ms: number) => {
+    mock.resetCalls();
+    clock.advance(ms);
+    await rig.replica.retention.look();
+    return mock.callCount() - 1;
+  };
+  assert.deepEqual([await passesIn(10_000), await passesIn(1_000)], [1, 0]);
+  await setFree(1.9);
+  assert.deepEqual([await passesIn(10_000), await passesIn(1_000)], [1, 1]);
+});

@@ -36,6 +36,7 @@ export async function startRoom(t: TestContext, topics: Record<string, TopicSett
   }
   return {
     rig,
+    clock,
     log,
     disk,
     clock,
@@ -45,7 +46,7 @@ export async function startRoom(t: TestContext, topics: Record<string, TopicSett
       t.mock.method(disk, "free", () => Promise.resolve(reserves * RESERVE_BYTES));
       await log.space.refresh();
       await log.space.refresh();
-      clock.advance(200);
+      clock.advance(500);
     },
     /** Appends a batch for each size. Resolves with the first error. */
     put: async (topic: string, ...sizes: number[]) => {

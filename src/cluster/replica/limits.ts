@@ -394,6 +394,11 @@ export const lossesLoggedMax = 1_000;
 export const reserveLeftFractions = { outputs: 0.75, deadLetters: 0.5, progress: 0.25 } as const;
 /** Low disk space never stops a topic that keeps less than this fraction of the reserve, such as a healthy queue. */
 export const keptReserveFractionMin: number = 1 / 32;
+/** While disk space is low, outputs wait once this fraction of the reserve has been used within one interval. */
+export const surgeReserveFraction: number = 1 / 16;
+export const surgeIntervalMs = 500;
+/** The interval of the leader's retention passes while disk space is low and a topic keeps unfinished records. */
+export const shortRetentionIntervalMs = 1_000;
 /** The minimum pause between two surveys of all kept records, which run only while disk space is low. */
 export const keptSurveyPauseMs = 100;
 /** The number of topics that the disk warnings name. */

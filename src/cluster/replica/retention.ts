@@ -31,6 +31,7 @@ import type { Appends } from "./appends/appends.ts";
 import { checkOffset } from "./appends/checks.ts";
 import * as baseLimits from "../../base/limits.ts";
 import type { FeatureLevels } from "./feature-levels.ts";
+import * as limits from "./limits.ts";
 import type { TotalRetentionOptions } from "./options.ts";
 import { TotalRetention } from "./total-retention.ts";
 import type { TotalRetentionDeps } from "./total-retention.ts";
@@ -69,6 +70,7 @@ export class Retention {
   readonly #removals: GuardedRemovals;
   readonly #holds: Holds;
   #guard: RetentionGuard | undefined;
+  #hasKeptTopics = false;
   readonly #mayContinue = (): boolean => !this.#loop.signal.aborted && this.#appends.isLeading;
 
   constructor(deps: RetentionDeps) {
@@ -87,7 +89,7 @@ export class Retention {
       this.#total = new TotalRetention({ remove, startAt, ...deps }, total);
     }
     this.#clock = deps.clock;
-    const step = (): Promise<number> => this.#pass().then(() => baseLimits.retentionIntervalMs);
+    const step = (): Promise<number> => this.#pass().then(() => this.#pauseMs);
     this.#loop = new BackgroundLoop({ name: "replica.retention", clock: deps.clock, step });
   }
 
@@ -294,6 +296,13 @@ export class Retention {
     return this.#log.commitIndex >= this.#log.lastIndex;
   }
 
+  /** Workers can finish a large backlog within seconds, and a nearly full disk needs that space soon. */
+  get #pauseMs(): number {
+    const { isLeading, admission } = this.#appends;
+    const isUrgent = this.#hasKeptTopics && isLeading && admission.isShort;
+    return isUrgent ? limits.shortRetentionIntervalMs : baseLimits.retentionIntervalMs;
+  }
+
   async #pass(): Promise<void> {
     const planned = (): LogStart | undefined => this.#log.retention.planLogStart(this.#clock.now());
     const plan = (): LogStart => planned() ?? this.#log.control.logStart;
@@ -305,6 +314,7 @@ export class Retention {
       else await this.#startByLimit(plan);
       if (this.#appends.isLeading && planned() === undefined) await this.#expire();
       const { hasTopics, finished, backlogs } = await this.#removals.survey();
+      this.#hasKeptTopics = hasTopics;
       // Topics with `retention.unfinished=keep` need `KEEP_UNFINISHED_LEVEL`. A leader of an older release may have
       // stored that setting without raising the feature level, so raise the level now.
       if (hasTopics && this.#log.control.featureLevel < KEEP_UNFINISHED_LEVEL) {

@@ -48,6 +48,8 @@ export class Admission {
   readonly backlogs: Backlogs;
   readonly kept: KeptSpace;
   readonly #deps: AdmissionDeps;
+  /** The free space at the start of the current `surgeIntervalMs`. */
+  #interval = { endMs: -Infinity, freeBytes: 0 };
 
   constructor(deps: AdmissionDeps) {
     this.#deps = deps;
@@ -68,10 +70,11 @@ export class Admission {
       return allowances;
     };
     return {
-      diskRejection: (use: DiskUse) =>
-        use === "records" || freeBytes < log.space.reserveBytes * limits.reserveLeftFractions[use]
-          ? full
-          : undefined,
+      diskRejection: (use: DiskUse) => {
+        if (use === "records") return full;
+        if (freeBytes < log.space.reserveBytes * limits.reserveLeftFractions[use]) return full;
+        return use === "outputs" ? this.#surgeRejection(freeBytes) : undefined;
+      },
       backlogRejection: (topic) => {
         const exceeded = allowancesOf(topic).find(isExceeded);
         return exceeded && (exceeded.error ??= backlogError(exceeded));
@@ -89,6 +92,23 @@ export class Admission {
 
   #isShortAt(freeBytes: number): boolean {
     return freeBytes <= 2 * this.#deps.log.space.reserveBytes;
+  }
+
+  /**
+   * Slows down outputs while little space is left and it is shrinking fast. A pipeline that drains its backlog can
+   * otherwise fill the disk with finished records before retention has deleted them, which stops all topics.
+   */
+  #surgeRejection(freeBytes: number): ProglogError | undefined {
+    if (!this.#isShortAt(freeBytes)) return undefined;
+    const { log, clock } = this.#deps;
+    const nowMs = clock.monotonic();
+    if (nowMs >= this.#interval.endMs) {
+      this.#interval = { endMs: nowMs + limits.surgeIntervalMs, freeBytes };
+    }
+    const usedBytes = this.#interval.freeBytes - freeBytes;
+    if (usedBytes <= log.space.reserveBytes * limits.surgeReserveFraction) return undefined;
+    const message = "disk space is low, and retention needs time to delete finished records";
+    return new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
   }
 
   /** The least free space of any voter, and the error for new records if that is below the reserve. */
