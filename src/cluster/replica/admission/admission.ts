@@ -12,7 +12,14 @@
  * The rest is for operators' commands and for the entries that delete records, which are never rejected. Whatever the
  * free space, a topic also rejects records while it exceeds its `backlog.bytes.max`.
  */
-import { backlogLimitOf, isInternalTopic, keepsUnfinished, limitError, ProglogError } from "#base";
+import {
+  backlogLimitOf,
+  isDerivedName,
+  isInternalTopic,
+  keepsUnfinished,
+  limitError,
+  ProglogError,
+} from "#base";
 import type { DiskUse, Room } from "#base";
 import type { Partition } from "#storage/log";
 import type { Consensus } from "../consensus/consensus.ts";
@@ -41,6 +48,8 @@ export class Admission {
   readonly backlogs: Backlogs;
   readonly kept: KeptSpace;
   readonly #deps: AdmissionDeps;
+  /** The free space at the start of the current `surgeIntervalMs`. */
+  #interval = { endMs: -Infinity, freeBytes: 0 };
 
   constructor(deps: AdmissionDeps) {
     this.#deps = deps;
@@ -61,10 +70,11 @@ export class Admission {
       return allowances;
     };
     return {
-      diskRejection: (use: DiskUse) =>
-        use === "records" || freeBytes < log.space.reserveBytes * limits.reserveLeftFractions[use]
-          ? full
-          : undefined,
+      diskRejection: (use: DiskUse) => {
+        if (use === "records") return full;
+        if (freeBytes < log.space.reserveBytes * limits.reserveLeftFractions[use]) return full;
+        return use === "outputs" ? this.#surgeRejection(freeBytes) : undefined;
+      },
       backlogRejection: (topic) => {
         const exceeded = allowancesOf(topic).find(isExceeded);
         return exceeded && (exceeded.error ??= backlogError(exceeded));
@@ -82,6 +92,23 @@ export class Admission {
 
   #isShortAt(freeBytes: number): boolean {
     return freeBytes <= 2 * this.#deps.log.space.reserveBytes;
+  }
+
+  /**
+   * Slows down outputs while little space is left and it is shrinking fast. A pipeline that drains its backlog can
+   * otherwise fill the disk with finished records before retention has deleted them, which stops all topics.
+   */
+  #surgeRejection(freeBytes: number): ProglogError | undefined {
+    if (!this.#isShortAt(freeBytes)) return undefined;
+    const { log, clock } = this.#deps;
+    const nowMs = clock.monotonic();
+    if (nowMs >= this.#interval.endMs) {
+      this.#interval = { endMs: nowMs + limits.surgeIntervalMs, freeBytes };
+    }
+    const usedBytes = this.#interval.freeBytes - freeBytes;
+    if (usedBytes <= log.space.reserveBytes * limits.surgeReserveFraction) return undefined;
+    const message = "disk space is low, and retention needs time to delete finished records";
+    return new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
   }
 
   /** The least free space of any voter, and the error for new records if that is below the reserve. */
@@ -116,13 +143,10 @@ export class Admission {
     }
     // This also applies with `backlog.bytes.max`, which may exceed the disk and does not count finished records.
     if (mayFillDisk) {
-      const backlog = this.kept.backlogOf(topic);
-      allowances.push({
-        limit: "kept_bytes",
-        backlog,
-        bytesMax: this.kept.bytesMax(freeBytes),
-        takenBytes: 0,
-      });
+      const keptBytesMax = this.kept.bytesMax(freeBytes);
+      for (const backlog of [this.kept.backlogOf(topic), ...this.kept.lettersOf(topic)]) {
+        allowances.push({ limit: "kept_bytes", backlog, bytesMax: keptBytesMax, takenBytes: 0 });
+      }
     }
     return allowances;
   }
@@ -146,8 +170,9 @@ function backlogError({ limit, backlog, takenBytes, bytesMax }: Allowance): Prog
   const command =
     limit === "backlog_bytes" ? "reset or delete the group" : "reset the group to the end";
   const remedy = `run or repair its consumers, or ${command}`;
-  const cause =
-    group === ""
+  const cause = isDerivedName(topic)
+    ? "of dead letters: let the group finish those that you redrive, then truncate that topic"
+    : group === ""
       ? "because it has no consumer group: start a consumer, or set retention.unfinished=delete"
       : `for the group ${name}: ${remedy}`;
   const message =
