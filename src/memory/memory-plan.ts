@@ -136,6 +136,11 @@ const METERED_MIB = {
 
 const COUNTS = {
   /**
+   * How many jobs the leader can find by id or receipt, at about 116 bytes each. It limits only new ids: a leader with
+   * less memory than its predecessor still loads all unfinished ones.
+   */
+  jobRows: [150_000, 500_000, 1_200_000, 2_000_000],
+  /**
    * How many partitions `mirror` streams continuously, and how many of the remaining ones it copies concurrently. Each
    * partition being copied needs about 6 MiB.
    */

@@ -14,6 +14,9 @@ import { utf8Length } from "../utf8.ts";
 /** The header in which the server stores a job's id. A client that sets it does not claim the id. */
 export const JOB_ID_HEADER = "proglog-job-id";
 
+/** The partition for job ids in an internal topic of delayed records. Adding it needs `JOB_IDS_LEVEL`. */
+export const JOB_ROWS_PARTITION = 2;
+
 /**
  * Validates a `Schedule` request, as far as is possible without the current time or the topic's state. Throws
  * `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`.

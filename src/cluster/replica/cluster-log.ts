@@ -262,6 +262,10 @@ export class ClusterLog {
     return this.#replica.isLeading;
   }
 
+  levelRejection(level: number): ProglogError | undefined {
+    return this.#replica.levels.rejection(level);
+  }
+
   get takesLargeRecords(): boolean {
     return this.#replica.levels.rejection(LARGE_RECORDS_LEVEL) === undefined;
   }

@@ -131,6 +131,9 @@ export interface Topics {
    */
   readonly takesLargeRecords?: boolean;
 
+  /** The error that prevents raising the log to a feature level; undefined if it is allowed or already reached. */
+  levelRejection?(level: number): ProglogError | undefined;
+
   /**
    * Whether an append with an outdated `partitionCount` is certain to be rejected. This requires a known leader, and
    * that every server that could become leader supports the check.

@@ -26,6 +26,8 @@ import {
   SCHEMAS_TOPIC,
   SCHEMAS_TOPIC_SETTINGS,
   settingsOfClient,
+  JOB_IDS_LEVEL,
+  JOB_ROWS_PARTITION,
   sourceIdOfDelayed,
   SPARSE_LEVEL,
   TOPICS_LEVEL,
@@ -213,6 +215,16 @@ export class TopicRules {
       return planChange(request, topics);
     } catch (caught) {
       const isFull = ProglogError.from(caught).code === "RESOURCE_EXHAUSTED";
+      const topic = topics.named(name);
+      if (isFull && topic !== undefined && request.partitions !== undefined) {
+        const grown = {
+          kind: "change",
+          topicId: topic.id,
+          partitions: request.partitions,
+          settings: topic.settings,
+        } as const;
+        if (addsJobRows(grown, topics)) return grown;
+      }
       if (kind !== "create" || !isFull || !this.#mayUseReserve(name, creator)) throw caught;
       return { kind, name, partitions: request.partitions ?? 1, settings };
     }
@@ -349,14 +361,22 @@ export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]):
     change.kind === "change" && change.topicId === topics.named(GROUPS_TOPIC)?.id;
   if (changesGroupsTopic && allowsModernGroups(change.settings)) return MODERN_GROUPS_LEVEL;
   if (change.kind === "create" && sourceIdOfDelayed(change.name) !== undefined) return DELAYS_LEVEL;
+  if (addsJobRows(change, topics)) return JOB_IDS_LEVEL;
   if (change.kind === "change" && allowsOverlap(change.settings)) return OVERLAP_LEVEL;
   const createsConsumersTopic = change.kind === "create" && change.name === CONSUMERS_TOPIC;
   return createsConsumersTopic ? CONSUMERS_LEVEL : TOPICS_LEVEL;
 }
 
+function addsJobRows(change: TopicChange, topics: Log["topics"]): boolean {
+  if (change.kind !== "change" || change.partitions <= JOB_ROWS_PARTITION) return false;
+  const name = topics.withId(change.topicId)?.name ?? "";
+  return sourceIdOfDelayed(name) !== undefined && isInternalName(name, topics);
+}
+
 /** Describes a topic change as the reason for a rise of the feature level. */
 export function reasonOf(change: TopicChange, { topics }: TopicRulesDeps["log"]): string {
   if (change.kind === "create") return `the creation of topic "${change.name}"`;
+  if (addsJobRows(change, topics)) return "a job with an id, a delay or a dedupeId";
   return `a change of topic "${topics.withId(change.topicId)?.name}"`;
 }
 

@@ -3,10 +3,12 @@
  * group state, so that both commit atomically.
  */
 import {
+  assert,
   BatchBuilder,
   batchLimitOf,
   checkRecord,
   checkTopicName,
+  decodeReceipt,
   DEFAULT_TOPIC,
   isInternalName,
   partitionOfKey,
@@ -22,6 +24,7 @@ import type {
   AppendedBatch,
   AppendTarget,
   Delay,
+  EntryId,
   RecordInput,
   Room,
   TargetedBatch,
@@ -44,6 +47,30 @@ export interface Attachment extends AppendTarget {
    * schedule for its next `overlap` check.
    */
   readonly scheduleKey?: Uint8Array;
+  /** Marks a record that only describes others. It needs no more room than the progress of a group. */
+  readonly isUpkeep?: boolean;
+  /** Called when the log assigns the record's offset. The entry may still fail. */
+  onPlaced?: (placement: Placement) => void;
+  /** Returns the record to store instead of `record`, and no larger. Called after every `onPlaced` of the entry. */
+  readonly complete?: (() => RecordInput) | undefined;
+}
+
+export interface Placement {
+  readonly partition: number;
+  readonly offset: number;
+  readonly timestampMs: number;
+  readonly entry: EntryId;
+}
+
+/** An entry's attachments for one partition. */
+interface Target {
+  to: AppendTarget;
+  readonly attachments: Attachment[];
+  readonly index: AttachmentIndex | undefined;
+  firstBatch: number;
+  /** Whether any attachment has `onPlaced`, and whether any has `complete`. */
+  isWatched: boolean;
+  isIncomplete: boolean;
 }
 
 /**
@@ -62,15 +89,7 @@ export class Attachments {
   readonly room: Room;
   readonly #changes: Changes;
   readonly #topics: Topics;
-  readonly #batches = new Map<
-    unknown,
-    {
-      to: AppendTarget;
-      records: RecordInput[];
-      index: AttachmentIndex | undefined;
-      firstBatch: number;
-    }
-  >();
+  readonly #batches = new Map<unknown, Target>();
 
   constructor(changes: Changes, topics: Topics) {
     this.room = roomIn(topics);
@@ -107,16 +126,22 @@ export class Attachments {
       const bytes = recordSize(record);
       this.#changes.attachedBytes += bytes;
       this.room.take(topic, bytes);
+      const isWatched = attachment.onPlaced !== undefined;
+      const isIncomplete = attachment.complete !== undefined;
       if (known !== undefined) {
-        known.records.push(record);
+        known.attachments.push(attachment);
+        known.isWatched ||= isWatched;
+        known.isIncomplete ||= isIncomplete;
         if (partitionCount !== undefined) known.to = { topic, partition, partitionCount };
         continue;
       }
       this.#batches.set(keyOf(attachment), {
         to: { topic, partition, partitionCount },
-        records: [record],
+        attachments: [attachment],
         index,
         firstBatch: -1,
+        isWatched,
+        isIncomplete,
       });
       this.#changes.attachedBytes +=
         limits.attachedBatchBytes + (index ? limits.lastRecordBytes : 0);
@@ -128,15 +153,33 @@ export class Attachments {
     const batches: TargetedBatch[] = [];
     if (this.#batches.size === 0) return batches;
     const builder = new BatchBuilder();
-    for (const target of this.#batches.values()) {
-      const { to, records, index } = target;
+    // The log assigns offsets in order, so records that contain the offsets of others come last.
+    const targets = [...this.#batches.values()].sort(
+      (a, b) => Number(a.isIncomplete) - Number(b.isIncomplete),
+    );
+    for (const target of targets) {
+      const { to, attachments, index } = target;
       target.firstBatch = batches.length;
-      if (index !== undefined) records.push(index.lastRecord());
-      // Record limits are not checked here, because a dead letter's origin headers can push it over them.
-      for (const record of records) {
-        while (!builder.addChecked(record, nowMs)) batches.push({ to, batch: builder.finish() });
+      if (index !== undefined) attachments.push({ record: index.lastRecord(), ...to });
+      for (let from = 0, end = 0; from < attachments.length; from = end) {
+        // Record limits are not checked here, because a dead letter's origin headers can push it over them.
+        while (
+          end < attachments.length &&
+          builder.addChecked((attachments[end] as Attachment).record, nowMs)
+        )
+          end++;
+        const batch = builder.finish();
+        if (target.isIncomplete || target.isWatched) {
+          const complete = completionOf(
+            attachments.slice(from, end),
+            target.isIncomplete ? builder : undefined,
+            nowMs,
+          );
+          batches.push({ to, batch, complete });
+        } else {
+          batches.push({ to, batch });
+        }
       }
-      batches.push({ to, batch: builder.finish() });
     }
     return batches;
   }
@@ -146,10 +189,28 @@ export class Attachments {
    * `batches()`. A partition's batches are consecutive, so the offset can be counted from its first batch.
    */
   offsetOf(attachment: Attachment, appended: readonly AppendedBatch[]): number | undefined {
-    const { records = [], firstBatch = -1 } = this.#batches.get(keyOf(attachment)) ?? {};
+    const { attachments = [], firstBatch = -1 } = this.#batches.get(keyOf(attachment)) ?? {};
     const first = appended[firstBatch];
-    return first && first.baseOffset + records.indexOf(attachment.record);
+    return first && first.baseOffset + attachments.indexOf(attachment);
   }
+}
+
+/** Returns the function that reports the offsets of a batch's records. With a `builder`, it also rebuilds the batch. */
+function completionOf(
+  attachments: readonly Attachment[],
+  builder: BatchBuilder | undefined,
+  nowMs: number,
+): TargetedBatch["complete"] {
+  return ({ baseOffset, receipt, appendTimeMs }) => {
+    const entry = decodeReceipt(receipt);
+    attachments.forEach(({ partition, record, onPlaced, complete }, at) => {
+      const timestampMs = appendTimeMs ?? (record.timestampMs || nowMs);
+      onPlaced?.({ partition, offset: baseOffset + at, timestampMs, entry });
+      const fits = builder?.addChecked(complete?.() ?? record, nowMs);
+      assert(fits !== false, "a completed record fits into the reserved space");
+    });
+    return builder?.finish();
+  };
 }
 
 /**

@@ -23,7 +23,7 @@ export async function clearWork(leadership: Leadership): Promise<void> {
   );
   for (const topic of topics) {
     await dropDelayed(delays, topic);
-    await dropMarkers(delays, topic);
+    await dropIds(delays, topic);
   }
 }
 
@@ -62,9 +62,13 @@ async function dropDelayed(delays: Delays, topic: DelayedTopic): Promise<void> {
   }
 }
 
-async function dropMarkers(delays: Delays, topic: DelayedTopic): Promise<void> {
-  const { markers } = topic;
+async function dropIds(delays: Delays, topic: DelayedTopic): Promise<void> {
+  const { markers, rows } = topic;
+  await rows?.loaded();
   await markers.until(() => markers.table.isComplete, undefined);
-  const all = markers.table.earliest(() => true).map(({ key }) => markers.tombstone(key));
+  const all = markers.table
+    .earliest(() => true)
+    .map(({ key }) => markers.tombstone(key))
+    .concat(rows?.cleared() ?? []);
   while (all.length > 0) await delays.write(topic, all.splice(0, limits.clearedPerEntryMax));
 }

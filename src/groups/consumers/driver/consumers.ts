@@ -192,7 +192,8 @@ export class Consumers implements ConsumerControl, WorkControl {
   }
 
   async schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]> {
-    return (await this.#delays(caller)).schedule(request, caller);
+    const arrivedAtMs = this.#deps.clock.now();
+    return (await this.#delays(caller)).schedule(request, caller, arrivedAtMs);
   }
 
   /** Returns the delayed record or schedule with this id, including its contents, or null if it is not pending. */

@@ -8,6 +8,7 @@ import { ActiveGroups } from "./active-groups.ts";
 import { type Activity, activityOf, type GroupName } from "./activity.ts";
 import type { PendingResponse, Call } from "./call.ts";
 import { Delays } from "./delays/delays.ts";
+import { jobProgressOf } from "./delays/job-endings.ts";
 import { recordOfError } from "./error-records.ts";
 import { isErasedIn } from "./gone-heads.ts";
 import * as baseLimits from "../../../base/limits.ts";
@@ -78,7 +79,7 @@ export class Leadership {
     this.groups = new ActiveGroups(core, deps, () => this.#requestRound());
     this.#rewriter = new StateRewriter(core, log, deps);
     this.#reporter = new Reporter(deps.observer, core, this.groups.polls.quota);
-    this.delays = new Delays(deps, core, () => this.#requestRound());
+    this.delays = new Delays(deps, core, () => this.#requestRound(), jobProgressOf(this.groups));
     this.jobs = new Jobs(this.groups, (read) => this.whenCommitted(read));
     if (log.exists || !this.delays.topics.isEmpty) this.#requestRound();
   }

@@ -86,8 +86,8 @@ export interface ConsumersOptions {
   readonly meter?: Meter | undefined;
   /** Default: `LANE_LIMITS`. */
   readonly laneLimits?: LaneLimits | undefined;
-  /** Default: `delays` of `limits.ts`. */
-  readonly delayLimits?: typeof delays | undefined;
+  /** Default: `delays` of `limits.ts`, and `jobRows` of the memory plan. */
+  readonly delayLimits?: (typeof delays & { readonly jobIdsMax?: number }) | undefined;
 }
 
 /** The options with their defaults. */

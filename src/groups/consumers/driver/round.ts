@@ -18,6 +18,7 @@ import { leaseLost } from "./call.ts";
 import type { PendingResponse, Call } from "./call.ts";
 import { writeDeadLetters } from "./dead-letter-writer.ts";
 import type { Delays, OutputTopics } from "./delays/delays.ts";
+import type { Draft } from "./delays/job-plans.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 import { noRoom, type PlaceOutputs, targetsOf } from "./waiting-results.ts";
@@ -309,8 +310,9 @@ export class ConsumerRound {
     outputs: readonly WorkOutput[],
     opened?: OutputTopics,
   ): Attachment[] | ProglogError {
+    let draft: Draft | undefined;
     return placeOutputs(this.#groups.deps.topics, outputs, group.context.serial, (output, delay) =>
-      this.#delays.planOutput(output, delay, opened),
+      this.#delays.planOutput(output, delay, opened, (draft ??= new Map())),
     );
   }
 

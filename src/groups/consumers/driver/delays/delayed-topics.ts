@@ -3,10 +3,13 @@ import {
   delayedTopicOf,
   delayedTopicSettings,
   isInternalTopic,
+  JOB_IDS_LEVEL,
+  JOB_ROWS_PARTITION,
   limitError,
   OVERLAP_SETTINGS,
   ProglogError,
   Quota,
+  rejected,
   Semaphore,
   sourceIdOfDelayed,
   TableUsage,
@@ -18,6 +21,8 @@ import * as limits from "../limits.ts";
 import { type Dependencies, type OwnTopicChange, roomIn } from "../options.ts";
 import { DelayedTopic } from "./delayed-topic.ts";
 import type { DelayHost } from "./delayed-topic.ts";
+import { prepareClaims } from "./job-plans.ts";
+import { JobRoom } from "./job-room.ts";
 
 /**
  * Creates, finds and deletes the internal topics that store delayed records. Also enforces the memory limit that their
@@ -29,6 +34,9 @@ export class DelayedTopics implements DelayHost {
   readonly fetches: Semaphore = new Semaphore(limits.fetchingTopicsMax);
   readonly checks: Semaphore = new Semaphore(1);
   readonly markerQuota: Quota;
+  readonly jobRoom: JobRoom;
+  readonly groups: DelayHost["groups"];
+  readonly progress: DelayHost["progress"];
   readonly wake: DelayHost["wake"];
   readonly repair: DelayHost["repair"];
   readonly #quota = new Quota(limits.delayedTopicsMax);
@@ -42,8 +50,14 @@ export class DelayedTopics implements DelayHost {
   #positions = 0;
   closed: ProglogError | undefined;
 
-  constructor(deps: Dependencies, { wake, repair }: Pick<DelayHost, "wake" | "repair">) {
+  constructor(
+    deps: Dependencies,
+    { groups, progress, wake, repair }: Pick<DelayHost, "groups" | "progress" | "wake" | "repair">,
+  ) {
     this.deps = deps;
+    this.jobRoom = new JobRoom(deps);
+    this.groups = groups;
+    this.progress = progress;
     this.wake = wake;
     this.repair = repair;
     this.markerQuota = new Quota(deps.delayLimits.markersMax);
@@ -94,12 +108,19 @@ export class DelayedTopics implements DelayHost {
    * Returns the request's `DelayedTopic`, creating its internal topic if needed. The first such topic raises the log's
    * feature level to `DELAYS_LEVEL`. Returns undefined if the request only cancels records and the topic has never had
    * a delayed record.
+   *
+   * A `jobId` raises the level to `JOB_IDS_LEVEL`. So does `wantsReceipts`, but only if the servers allow it.
    */
   async open(
     { topic: name, create = false, changes }: ScheduleRequest,
     { subject: creator, signal }: WorkCaller,
+    wantsReceipts = false,
   ): Promise<DelayedTopic | undefined> {
     const { topics } = this.deps;
+    const hasIds = changes.some(({ jobId }) => jobId !== undefined);
+    const tooEarly = hasIds || wantsReceipts ? this.#rowsRejection() : undefined;
+    if (hasIds && tooEarly !== undefined) throw tooEarly;
+    const wantsRows = (hasIds || wantsReceipts) && tooEarly === undefined;
     if (create && topics.named(name) === undefined) {
       await this.#create({ kind: "create", name, settings: {}, creator, isOfServer: false });
     }
@@ -109,7 +130,15 @@ export class DelayedTopics implements DelayHost {
     if (changes.some(({ cancel }) => cancel !== true)) {
       topic ??= await this.#createFor(source, creator);
     }
-    if (topic?.records.isOpen === false) await topic.records.until(() => true, signal);
+    if (topic === undefined) return undefined;
+    if (wantsRows && topic.rows === undefined) {
+      await this.#addRows(topic).catch((caught: unknown) => {
+        if (hasIds || !(caught instanceof ProglogError)) throw caught;
+      });
+    }
+    if (!topic.records.isOpen) await topic.records.until(() => true, signal);
+    if (topic.rows?.isLoaded === false) topic.advance();
+    await prepareClaims(topic, changes, { subject: creator, signal });
     return topic;
   }
 
@@ -167,6 +196,7 @@ export class DelayedTopics implements DelayHost {
       count += topic.records.table.count;
       overdueMs = Math.max(overdueMs, nowMs - topic.records.table.floor.atMs);
     }
+    this.jobRoom.sweep();
     // Initialize the counter, so that an alert can detect its first increase.
     observer.count("delay_failures_total", 0);
     observer.gauge("delayed_records", count);
@@ -223,6 +253,19 @@ export class DelayedTopics implements DelayHost {
     if (this.deps.topics.withId(source.id) === undefined) throw topicDeleted(source.name);
     const message = `the delayed records of "${source.name}" must be stored in "${name}", but a user topic has that name: delete that topic`;
     throw new ProglogError("TOPIC_EXISTS", message);
+  }
+
+  #rowsRejection(): ProglogError | undefined {
+    const { topics } = this.deps;
+    if (topics.levelRejection === undefined) return rejected("this server does not support jobId");
+    return topics.levelRejection(JOB_IDS_LEVEL);
+  }
+
+  async #addRows({ records }: DelayedTopic): Promise<void> {
+    const { topic: name, topicId } = records.reader;
+    const partitions = JOB_ROWS_PARTITION + 1;
+    await this.deps.changeTopic({ kind: "set", name, topicId, partitions, settings: {} });
+    await this.deps.topics.readBarrier();
   }
 
   async #create(change: OwnTopicChange): Promise<void> {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
-  DELAYS_LEVEL,
+  JOB_IDS_LEVEL,
   encodeBatch,
   limits,
   partitionOfKey,
@@ -29,7 +29,7 @@ test("more records than fit into memory keep their order through compaction and 
       { id: "20", cancel: true },
       later("last", { id: "0", delayMs: limits.recordDelayMsMax }),
     ]);
-    assert.equal(rig.replica.levels.current, DELAYS_LEVEL);
+    assert.equal(rig.replica.levels.current, JOB_IDS_LEVEL);
     rig.clock.advance(4);
     assert.equal(await released(rig, 3), "1 2 3");
     const name = storeOf(rig).topic;
@@ -273,7 +273,7 @@ test("cancellations and refused times create no topic, and leave the feature lev
       await assert.rejects(send(rig, [later("bad", bad)]), { notAppended: true });
     }
     assert.throws(() => storeOf(rig), { code: "UNKNOWN_LOG" });
-    assert.ok(rig.replica.levels.current < DELAYS_LEVEL);
+    assert.ok(rig.replica.levels.current < JOB_IDS_LEVEL);
   }));
 
 test("delayed outputs take effect once, and a missing topic fails only their record", () =>
@@ -314,7 +314,7 @@ test("a topic that is created again has no pending records and no markers", () =
 
 test("a schedule without an occurrence ends its round, because the search is slow", () =>
   withRig(async (rig) => {
-    await send(rig, [later("first", { id: "a", cron: "@daily" })]);
+    await send(rig, [later("first", { id: "a", cron: "@daily" }), later("second", { delayMs: 1 })]);
     const never = (): Promise<void> =>
       assert.rejects(send(rig, [later("x", { id: "b", cron: "0 0 30 2 *" })]), /no future/);
     const ends: string[] = [];

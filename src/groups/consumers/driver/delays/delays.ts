@@ -12,6 +12,9 @@
  *     lookups.ts          finds a pending record by its id
  *     listing.ts          lists pending records in pages
  *     occurrences.ts      implements `overlap`, and repairs schedules after the clock was set back
+ *     job-plans.ts        decides about a `jobId`, and computes the rows that say where a job is
+ *     job-rows.ts         keeps a topic's rows in memory; `job-room.ts` shares that memory among topics
+ *     references.ts       finds a job by its id or receipt
  */
 import {
   changeOfOutput,
@@ -46,10 +49,17 @@ import { checkScheduled } from "../output-validation.ts";
 import { loadCron } from "./cron.ts";
 import type { DelayedTopic } from "./delayed-topic.ts";
 import { DelayedTopics } from "./delayed-topics.ts";
+import type { JobProgress } from "./job-endings.ts";
+import { planFollow, Undecided } from "./job-plans.ts";
+import type { Draft, PlannedResult } from "./job-plans.ts";
+import * as jobLimits from "./limits.ts";
 import type { Found, Watch } from "./lookups.ts";
 import { checkTimes, planChanges, planMove, planOffset, planRelease, planRepair } from "./plans.ts";
-import type { Plan, PlanContext, PlannedResult } from "./plans.ts";
+import type { Plan, PlanContext } from "./plans.ts";
+import { isJob, References } from "./references.ts";
 import { decodeMarker, keyOf } from "./stored.ts";
+import { decodeDelayReceipt, pendingIdOf } from "./tickets.ts";
+import type { JobName } from "./tickets.ts";
 
 interface Decision {
   readonly topic: DelayedTopic;
@@ -88,6 +98,7 @@ export class Delays implements PlanContext {
   readonly deps: Dependencies;
   readonly groups: Dispatcher;
   readonly topics: DelayedTopics;
+  readonly references: References;
   keylessSerial = 0;
   readonly #requestRound: () => void;
   /**
@@ -105,17 +116,25 @@ export class Delays implements PlanContext {
   #idPrefix: string | undefined;
   #ids = 0;
 
-  constructor(deps: Dependencies, groups: Dispatcher, requestRound: () => void) {
+  constructor(
+    deps: Dependencies,
+    groups: Dispatcher,
+    requestRound: () => void,
+    progress: JobProgress,
+  ) {
     this.deps = deps;
     this.groups = groups;
     this.#requestRound = requestRound;
     this.topics = new DelayedTopics(deps, {
+      groups,
+      progress,
       wake: (topic) => this.#wake(topic),
       repair: (topic, key) =>
         this.#amend(topic, key, { subject: topic.owner, isUpkeep: true }, (found) =>
           planRepair(this, topic, found),
         ),
     });
+    this.references = new References(this.topics);
   }
 
   get hasWork(): boolean {
@@ -135,8 +154,14 @@ export class Delays implements PlanContext {
     return `${this.#idPrefix}-${(this.#ids++).toString(36)}`;
   }
 
-  schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]> {
-    const { changes } = request;
+  /** `arrivedAtMs` is the time to which the request's `retryAgeMs` refers. */
+  schedule(
+    request: ScheduleRequest,
+    caller: WorkCaller,
+    arrivedAtMs: number = this.deps.clock.now(),
+  ): Promise<ScheduleResult[]> {
+    const { changes, retryAgeMs } = request;
+    const firstAttemptMs = retryAgeMs === undefined ? undefined : arrivedAtMs - retryAgeMs;
     const { subject, signal } = caller;
     return this.#counted(subject, async () => {
       const topic = await this.#before(subject, () => this.#prepare(request, caller));
@@ -157,8 +182,9 @@ export class Delays implements PlanContext {
         }
         const steps = changes.reduce((sum, { cron }) => sum + stepsOf(cron), 0);
         const hasCron = changes.some(({ cron }) => cron !== undefined);
-        const plan = (): Plan => planChanges(this, topic, changes, { previousSchedules, subject });
-        const results = await this.#submit({ topic, subject, steps, hasCron, plan });
+        const plan = (): Plan =>
+          planChanges(this, topic, changes, { previousSchedules, subject, firstAttemptMs });
+        const results = await this.#submitUntilDecided({ topic, subject, steps, hasCron, plan });
         return await withOriginalResults(topic, results);
       } finally {
         for (const watch of previousSchedules.values()) lookups.end(watch);
@@ -172,17 +198,7 @@ export class Delays implements PlanContext {
       // Prevent a stale read: if this server was deposed, it finds out during the barrier, and the lookup below fails.
       await this.deps.topics.readBarrier(signal);
       const records = (await this.#existing(name))?.records;
-      if (records === undefined) return undefined;
-      const watch = records.lookups.begin(keyOf(id));
-      try {
-        await records.lookups.locate(watch, "any", signal);
-        await watch.read("whole");
-        const { found, last } = watch;
-        await records.untilCommitted(last?.offset ?? -1, signal);
-        return found;
-      } finally {
-        records.lookups.end(watch);
-      }
+      return records?.find(keyOf(id), "whole", signal);
     });
   }
 
@@ -190,6 +206,21 @@ export class Delays implements PlanContext {
     return this.#counted(caller.subject, async () => {
       const topic = await this.#before(caller.subject, () => this.#existing(name));
       return topic !== undefined && this.#amend(topic, keyOf(id), caller, "cancel");
+    });
+  }
+
+  /** Cancels the delayed job with this receipt. Resolves with false if it is not pending. */
+  cancelJob(name: string, receipt: string, caller: WorkCaller): Promise<boolean> {
+    return this.#counted(caller.subject, async () => {
+      const job = decodeDelayReceipt(receipt);
+      const topic = await this.#before(caller.subject, async () => {
+        const existing = await this.#existing(name);
+        await existing?.rows?.loaded(caller.signal);
+        return existing;
+      });
+      if (topic === undefined) return false;
+      const key = topic.rows?.named(job)?.holdsId === true ? keyOf(pendingIdOf(job)) : job.key;
+      return this.#amend(topic, key, caller, "cancel", job);
     });
   }
 
@@ -219,11 +250,16 @@ export class Delays implements PlanContext {
    */
   async openOutputs({ results }: WorkRequest, caller: WorkCaller): Promise<OutputTopics> {
     const opened: OutputTopics = new Map();
+    const byTopic = new Map<string, Delay[]>();
     for (const { topic, delay } of results.flatMap(({ outputs = [] }) => outputs)) {
-      if (delay === undefined || opened.get(topic) !== undefined) continue;
+      if (delay === undefined) continue;
+      if (!byTopic.has(topic)) byTopic.set(topic, []);
+      byTopic.get(topic)?.push(delay);
+    }
+    for (const [topic, changes] of byTopic) {
       try {
         placeOutput(this.deps.topics, { topic, record: { value: null } }, 0);
-        opened.set(topic, await this.topics.open({ topic, changes: [delay] }, caller));
+        opened.set(topic, await this.topics.open({ topic, changes }, caller));
       } catch (caught) {
         const error = this.#rejection(caught, caller.subject);
         if (error.retryable || error.code === "UNAVAILABLE") throw error;
@@ -234,12 +270,17 @@ export class Delays implements PlanContext {
   }
 
   /** Returns the records to append for a handler's delayed output. Throws if the output must be rejected. */
-  planOutput(output: WorkOutput, delay: Delay, opened?: OutputTopics): readonly Attachment[] {
+  planOutput(
+    output: WorkOutput,
+    delay: Delay,
+    opened?: OutputTopics,
+    draft?: Draft,
+  ): readonly Attachment[] {
     const topic = opened?.get(output.topic) ?? this.topics.find(output.topic);
     if (topic instanceof ProglogError) throw topic;
     if (delay.cancel === true && topic?.records.isOpen !== true) return [];
     if (topic?.exists !== true) throw topicDeleted(output.topic);
-    return planChanges(this, topic, [changeOfOutput(output, delay)]).attachments;
+    return planChanges(this, topic, [changeOfOutput(output, delay)], undefined, draft).attachments;
   }
 
   /**
@@ -247,6 +288,7 @@ export class Delays implements PlanContext {
    * most of the entry for consumer groups.
    */
   run(entry: Attachments): void {
+    this.topics.jobRoom.trim(entry);
     const endBytes = entry.bytes + limits.delayEntryBytes;
     this.keylessSerial += 1;
     for (let steps = 0; steps < limits.delayRoundSteps && entry.bytes < endBytes;) {
@@ -273,7 +315,7 @@ export class Delays implements PlanContext {
       this.#storeOffset(occurrence, offsetOf(occurrence.attachment));
     }
     if (this.hasResponses) {
-      for (const [call, results] of this.#decided.splice(0)) call.resolve(results);
+      for (const [call, results] of this.#decided.splice(0)) call.resolve(results.map(located));
     }
   }
 
@@ -303,13 +345,23 @@ export class Delays implements PlanContext {
     const { changes } = request;
     const { subject, signal } = caller;
     await checkScheduled(deps.topics, request, subject);
-    if (this.topics.find(request.topic) === undefined) {
+    const known = this.topics.find(request.topic);
+    if (known === undefined) {
       await this.topics.checks.run(() => checkTimes(deps, changes), subject);
       // If the topic has never had a delayed record, a cancellation succeeds without appending anything. The read
       // barrier ensures that this decision is not based on a stale topic list.
       await deps.topics.readBarrier();
+    } else if (known.rows === undefined) {
+      // An invalid time must not raise the feature level.
+      await checkTimes(
+        deps,
+        changes.filter(({ atMs }) => atMs !== undefined),
+      );
     }
-    const topic = await this.topics.open(request, caller);
+    const wantsReceipts = changes.some(
+      ({ record, cron }) => record !== undefined && cron === undefined,
+    );
+    const topic = await this.topics.open(request, caller, wantsReceipts);
     if (topic === undefined) return topic;
     const { records, markers } = topic;
     if (changes.some(({ overlap }) => overlap !== undefined)) {
@@ -362,6 +414,17 @@ export class Delays implements PlanContext {
     });
   }
 
+  async #submitUntilDecided(decision: Decision): Promise<readonly PlannedResult[]> {
+    for (let waits = 0; ; waits++) {
+      try {
+        return await this.#submit(decision);
+      } catch (caught) {
+        if (!(caught instanceof Undecided) || waits === jobLimits.indexWaitsMax) throw caught;
+        await this.#before(decision.subject, () => caught.ready);
+      }
+    }
+  }
+
   /**
    * Returns the topic's `DelayedTopic`, or undefined if the topic has never had a delayed record. In that case the
    * caller responds without committing an entry, so it would not notice if this server's topic list were stale. This
@@ -376,13 +439,15 @@ export class Delays implements PlanContext {
 
   /**
    * Cancels or rewrites the pending record with this key. `change` receives the version that is current when the entry
-   * is built, so concurrent updates are not lost. Resolves with whether the record was still pending.
+   * is built, so concurrent updates are not lost. Resolves with whether the record was still pending. With `only`, any
+   * other job that has the key is left alone.
    */
   async #amend(
     topic: DelayedTopic,
     key: Uint8Array,
     { subject, signal, isUpkeep = false }: WorkCaller & Pick<Decision, "isUpkeep">,
     change: ((found: Found) => Attachment[]) | "cancel",
+    only?: JobName,
   ): Promise<boolean> {
     const { records } = topic;
     const watch = records.lookups.begin(key);
@@ -392,15 +457,21 @@ export class Delays implements PlanContext {
         const { cron, previous } = watch.found?.terms ?? {};
         if (cron !== undefined) await loadCron();
         if (previous !== undefined) await this.deps.kafkaGroups.loaded();
+        if (topic.rows?.isLoaded === false) await topic.rows.loaded(signal);
         signal?.throwIfAborted();
         return cron !== undefined;
       });
       let wasPending = false;
       const plan = (): Plan => {
         const { found } = watch;
+        wasPending = false;
+        if (found && only && !isJob(found, only)) return { attachments: [], results: [] };
         wasPending = found !== undefined;
         const attachments =
-          found && (change === "cancel" ? [records.tombstone(key)] : change(found));
+          found &&
+          (change === "cancel"
+            ? planFollow(topic, key, found.terms, records.tombstone(key))
+            : change(found));
         return { attachments: attachments ?? [], results: [] };
       };
       const steps = isSchedule ? limits.stepsPerCron : 1;
@@ -466,7 +537,7 @@ export class Delays implements PlanContext {
       plan = call.plan();
       checkRoom(entry.room, call, plan);
     } catch (caught) {
-      call.reject(this.#rejection(caught, call.subject));
+      call.reject(caught instanceof Undecided ? caught : this.#rejection(caught, call.subject));
       // Rejecting a cron expression can be slow: for 30 February, the library searches 400 years. Count it as the
       // round's whole work budget, so that further calls wait for the next round.
       return hasCron === true ? limits.delayRoundSteps : steps;
@@ -517,11 +588,17 @@ export class Delays implements PlanContext {
 function checkRoom(room: Room, { topic, isUpkeep }: Decision, { attachments }: Plan): void {
   const { name } = topic.source;
   const addsBacklog = attachments.some((each) => each.topic === name || each.isNewDelay === true);
-  const addsData = addsBacklog || attachments.some(({ record }) => record.value !== null);
+  const addsData =
+    addsBacklog || attachments.some((each) => each.record.value !== null && each.isUpkeep !== true);
   const error =
     room.diskRejection(addsData && isUpkeep !== true ? "records" : "progress") ??
     (addsBacklog ? room.backlogRejection(name) : undefined);
   if (error !== undefined) throw error;
+}
+
+function located({ id, atMs, duplicate, markerOffset, locate }: PlannedResult): PlannedResult {
+  if (markerOffset !== undefined) return { id, atMs, duplicate, markerOffset };
+  return Object.assign({ id, atMs, duplicate }, locate?.());
 }
 
 function stepsOf(cron: string | undefined): number {
@@ -529,8 +606,8 @@ function stepsOf(cron: string | undefined): number {
 }
 
 /**
- * For each change whose `dedupeId` was already used, returns the due time and generated id from the first use. These
- * values are read from the stored `dedupeId` marker record. They are not cached, because duplicates are rare.
+ * For each change whose `dedupeId` was already used, returns the due time, generated id and job of the first use.
+ * These are read from the stored `dedupeId` marker record. They are not cached, because duplicates are rare.
  */
 async function withOriginalResults(
   { markers }: DelayedTopic,
@@ -544,8 +621,10 @@ async function withOriginalResults(
     // client that nothing was written.
     throw new ProglogError("UNAVAILABLE", failureOf(caught).message);
   });
-  return results.map(({ id, atMs, duplicate, markerOffset = -1 }) => {
-    const [firstAtMs = atMs, firstId = ""] = found.get(markerOffset) ?? [];
-    return { id: id || firstId, atMs: firstAtMs, duplicate };
+  return results.map((result) => {
+    const { id, atMs, duplicate, markerOffset } = result;
+    if (markerOffset === undefined) return result;
+    const [firstAtMs = atMs, firstId = "", job] = found.get(markerOffset) ?? [];
+    return { id: id || firstId, atMs: firstAtMs, duplicate, ...job };
   });
 }

@@ -16,17 +16,20 @@ import type { Attachment, AttachmentIndex } from "../attachments.ts";
 import * as limits from "../limits.ts";
 import { nextTurn } from "../options.ts";
 import type { Dependencies } from "../options.ts";
-import { Lookups, type Written } from "./lookups.ts";
+import { type Found, Lookups, type Written } from "./lookups.ts";
 import { decodeFloor, encodeFloor, isSchedule, isScheduleAt } from "./stored.ts";
 import { Windows } from "./windows.ts";
 
-export interface PendingLogOptions {
+export interface ReadOptions {
   readonly deps: Dependencies;
   readonly reader: PartitionReader;
   /** Limits concurrent log reads across all topics. Waiting reads are served round robin by `owner`. */
   readonly reads: Semaphore;
   readonly owner: string;
   readonly signal: AbortSignal;
+}
+
+export interface PendingLogOptions extends ReadOptions {
   /** Called with the difference whenever the number of records indexed in memory changes. */
   readonly onResize: (change: number) => void;
 }
@@ -120,6 +123,24 @@ export class PendingLog implements AttachmentIndex {
     this.#options.signal.throwIfAborted();
   }
 
+  /** Looks up the pending record with a key, and waits until the result is committed. */
+  async find(
+    key: Uint8Array,
+    part: "terms" | "whole",
+    signal: AbortSignal | undefined,
+  ): Promise<Found | undefined> {
+    const watch = this.lookups.begin(key);
+    try {
+      await this.lookups.locate(watch, "any", signal);
+      await watch.read(part);
+      const { found, last } = watch;
+      await this.untilCommitted(last?.offset ?? -1, signal);
+      return found;
+    } finally {
+      this.lookups.end(watch);
+    }
+  }
+
   nextTurn(): Promise<void> {
     return nextTurn(this.#options.deps);
   }
@@ -162,7 +183,7 @@ export class PendingLog implements AttachmentIndex {
     const cursor = new RecordCursor();
     for (let at = 0; at < sorted.length;) {
       if (at > 0) await this.nextTurn();
-      for (const batch of await this.#batches(offsetAt(at), spanBytes(sorted, at))) {
+      for (const batch of await readBatches(this.#options, offsetAt(at), spanBytes(sorted, at))) {
         const end = batchEndOffset(batch);
         const hasRecords = !isEmptiedBatch(batch);
         if (hasRecords) cursor.open(batch);
@@ -191,7 +212,7 @@ export class PendingLog implements AttachmentIndex {
     for (let next = reader.lowestOffset; next < reader.highWatermark;) {
       await this.nextTurn();
       if (!isNeeded()) return;
-      for (const batch of await this.#batches(next, limits.delayReadBytes)) {
+      for (const batch of await readBatches(this.#options, next, limits.delayReadBytes)) {
         next = batchEndOffset(batch);
         if (!isEmptiedBatch(batch)) scanBatch(batch, visit);
         this.account();
@@ -231,15 +252,18 @@ export class PendingLog implements AttachmentIndex {
     schedules?.endScan();
     this.hasScanned = true;
   }
+}
 
-  async #batches(offset: number, bytes: number): Promise<readonly Uint8Array[]> {
-    const { reads, owner, signal } = this.#options;
-    const read = this.reader.read.bind(this.reader, offset, bytes, signal);
-    const batches = await withFetches(() => reads.run(read, owner), owner, signal);
-    signal.throwIfAborted();
-    if (batches.length > 0) return batches;
-    throw new ProglogError("UNAVAILABLE", `this server does not have offset ${offset} yet`);
-  }
+export async function readBatches(
+  { reader, reads, owner, signal }: ReadOptions,
+  offset: number,
+  bytes: number,
+): Promise<readonly Uint8Array[]> {
+  const read = reader.read.bind(reader, offset, bytes, signal);
+  const batches = await withFetches(() => reads.run(read, owner), owner, signal);
+  signal.throwIfAborted();
+  if (batches.length > 0) return batches;
+  throw new ProglogError("UNAVAILABLE", `this server does not have offset ${offset} yet`);
 }
 
 /**

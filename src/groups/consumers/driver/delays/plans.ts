@@ -2,20 +2,26 @@
  * Computes the records to append when a delayed record is scheduled, changed, cancelled or released to its topic. Such
  * a plan takes effect only when the caller adds its records to an entry.
  */
-import { limitError, ProglogError, rejected, withTraceLink } from "#base";
-import type { ScheduleChange, ScheduleResult } from "#base";
+import { encodeReceipt, limitError, ProglogError, rejected, withTraceLink } from "#base";
+import type { RecordInput, ScheduleChange } from "#base";
 import type { Dispatcher } from "#groups/consumers/core";
 import { entryBytesOf, placeOutput, placeRecord } from "../attachments.ts";
-import type { Attachment } from "../attachments.ts";
+import type { Attachment, Placement } from "../attachments.ts";
 import * as baseLimits from "../../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { type Dependencies, nextTurn } from "../options.ts";
 import { loadCron, occurrenceAfter } from "./cron.ts";
 import type { DelayedTopic, Fetched } from "./delayed-topic.ts";
+import { Claim, loadedRowsOf, locatedAt, planFollow, planFreedId, withJobId } from "./job-plans.ts";
+import type { Draft, PlannedResult } from "./job-plans.ts";
 import type { Found, Watch } from "./lookups.ts";
 import { bounded, groupBehind, previousOf, repairOf } from "./occurrences.ts";
 import { encodeMarker, encodePending, keyOf } from "./stored.ts";
-import type { Pending, Terms } from "./stored.ts";
+import type { Located, Pending, Terms } from "./stored.ts";
+import { pendingIdOf, randomTicket, receiptWithOrigin } from "./tickets.ts";
+
+/** Reserves the space of a marker whose job has no offset yet. No real one is longer. */
+const LONGEST_MARKER = new Uint8Array(288);
 
 export interface PlanContext {
   readonly deps: Dependencies;
@@ -23,11 +29,6 @@ export interface PlanContext {
   /** A counter that assigns partitions round robin to records without a key. */
   readonly keylessSerial: number;
   newId(): string;
-}
-
-export interface PlannedResult extends ScheduleResult {
-  /** For a duplicate: the offset of the `dedupeId` marker record that stores the first call's result. */
-  readonly markerOffset?: number | undefined;
 }
 
 export interface Plan {
@@ -42,6 +43,8 @@ export type PreviousSchedules = ReadonlyMap<ScheduleChange, Watch>;
 interface DirectCall {
   readonly subject: string;
   readonly previousSchedules: PreviousSchedules;
+  /** For a retry: when the client made its first attempt, by this server's clock. */
+  readonly firstAttemptMs: number | undefined;
 }
 
 /**
@@ -53,32 +56,45 @@ export function planChanges(
   topic: DelayedTopic,
   changes: readonly ScheduleChange[],
   call?: DirectCall,
+  draft: Draft = new Map(),
 ): Plan {
   const { markers, host } = topic;
   const nowMs = Math.ceil(context.deps.clock.now());
   const attachments: Attachment[] = [];
-  const firsts = new Map<string, ScheduleResult>();
+  const firsts = new Map<string, PlannedResult>();
+  let newIds = 0;
+  const planUnlessHeld = (change: ScheduleChange, claim: Claim | undefined): PlannedResult => {
+    const holder = claim?.holder();
+    if (holder !== undefined) return holder;
+    if (call?.firstAttemptMs !== undefined) claim?.checkRetry(call.firstAttemptMs);
+    if (claim !== undefined) newIds += 1;
+    if (change.id !== undefined) attachments.push(...planFreedId(topic, change.id, draft));
+    return planChange(context, topic, change, nowMs, attachments, { call, claim });
+  };
   const results = changes.map((change): PlannedResult => {
-    const { id, dedupeId, dedupeMs = baseLimits.dedupeMsDefault } = change;
-    const watch = call?.previousSchedules.get(change);
-    if (dedupeId === undefined) {
-      return planChange(context, topic, change, nowMs, attachments, watch);
-    }
+    const { id, jobId, dedupeId, dedupeMs = baseLimits.dedupeMsDefault } = change;
+    const claim =
+      jobId === undefined ? undefined : new Claim(topic, draft, jobId, change.callToken);
+    const repeated = claim?.repeated();
+    if (repeated !== undefined) return repeated;
+    if (dedupeId === undefined) return planUnlessHeld(change, claim);
     const first = firsts.get(dedupeId);
-    if (first !== undefined) return { id: id ?? first.id, atMs: first.atMs, duplicate: true };
+    if (first !== undefined) return { ...first, id: id ?? first.id, duplicate: true };
     const key = keyOf(dedupeId);
     const marker = markers.table.get(key);
     if (marker !== undefined && marker.atMs >= nowMs) {
       return { id: id ?? "", atMs: nowMs, duplicate: true, markerOffset: marker.offset };
     }
-    const result = planChange(context, topic, change, nowMs, attachments, watch);
+    const result = planUnlessHeld(change, claim);
     firsts.set(dedupeId, result);
     // The `dedupeId` marker stores the delayed record's id only if the server generated that id. Markers remain after
     // their records are erased, so they must not contain any text that the client supplied.
-    const originalResult = [result.atMs, id === undefined ? result.id : ""] as const;
-    attachments.push(markers.attachment(encodeMarker(key, nowMs + dedupeMs, originalResult)));
+    attachments.push(
+      markerOf(topic, key, nowMs + dedupeMs, id === undefined ? result.id : "", result),
+    );
     return result;
   });
+  if (newIds > 0) host.jobRoom.check(topic, loadedRowsOf(topic), draft.size);
   if (firsts.size > 0 && !host.markerQuota.admits(topic.owner, firsts.size)) {
     throw tooManyMarkers(topic, call?.subject);
   }
@@ -86,6 +102,27 @@ export function planChanges(
   if (bytes <= limits.resultOutputsBytesMax) return { attachments, results };
   const message = `the changes total ${bytes} bytes, but one call may write at most ${limits.resultOutputsBytesMax}: use several calls`;
   throw new ProglogError("BATCH_TOO_LARGE", message);
+}
+
+function markerOf(
+  { markers }: DelayedTopic,
+  key: Uint8Array,
+  endMs: number,
+  generatedId: string,
+  { atMs, duplicate, locate }: PlannedResult,
+): Attachment {
+  if (locate === undefined)
+    return markers.attachment(encodeMarker(key, endMs, [atMs, generatedId]));
+  const complete = (): RecordInput => encodeMarker(key, endMs, [atMs, generatedId, locate()]);
+  const reserved = markers.attachment({ key, value: LONGEST_MARKER, timestampMs: endMs });
+  return { complete, isUpkeep: duplicate, ...reserved };
+}
+
+/** Returns the `locate` function of a job that has no row. */
+function locator(stored: Attachment, locate: (placement: Placement) => Located): () => Located {
+  let located: Located = {};
+  stored.onPlaced = (placement) => void (located = locate(placement));
+  return () => located;
 }
 
 /**
@@ -140,10 +177,14 @@ function planChange(
   change: ScheduleChange,
   nowMs: number,
   into: Attachment[],
-  watch: Watch | undefined,
-): ScheduleResult {
+  { call, claim }: { readonly call: DirectCall | undefined; readonly claim: Claim | undefined },
+): PlannedResult {
   const { records, source } = topic;
-  const { record, partition, delayMs, cron, timeZone, overlap } = change;
+  const { partition, delayMs, cron, timeZone, overlap, jobId } = change;
+  const record =
+    change.record && jobId !== undefined ? withJobId(change.record, jobId) : change.record;
+  const watch = call?.previousSchedules.get(change);
+  const hasReceipt = call !== undefined && cron === undefined && topic.rows !== undefined;
   const placed =
     record &&
     placeOutput(
@@ -152,10 +193,12 @@ function planChange(
       context.keylessSerial,
     );
   if (placed !== undefined && (delayMs ?? change.atMs ?? cron) === undefined) {
+    if (claim !== undefined) return claim.take(placed, nowMs, nowMs, into);
     into.push(placed);
-    return { id: "", atMs: nowMs, duplicate: false };
+    const locate = hasReceipt ? locator(placed, (at) => locatedAt(topic, at)) : undefined;
+    return { id: "", atMs: nowMs, duplicate: false, locate };
   }
-  const id = change.id ?? context.newId();
+  const id = claim === undefined ? (change.id ?? context.newId()) : pendingIdOf(claim);
   const key = keyOf(id);
   // If an existing cron schedule is overdue, keep its due time. Applications resend their schedules at startup, and
   // computing a new due time would skip the run that was missed during an outage.
@@ -166,17 +209,23 @@ function planChange(
   // Write a tombstone even if a new record with the same id follows. Otherwise, if the new record were erased later,
   // the record that it replaced would become pending again.
   if (change.id !== undefined) into.push(records.tombstone(key));
-  if (record !== undefined) {
-    const fromMs = cron === undefined ? undefined : nowMs;
-    // Keep the replaced schedule's reference to its last occurrence. Applications resend their schedules at startup,
-    // and the `overlap` check must still detect that this occurrence is unfinished.
-    const previous = watch?.found?.terms.previous;
-    const terms = { id, partition, cron, timeZone, fromMs, overlap, previous };
-    const pending = records.attachment(encodePending(key, atMs, { terms, record }));
-    // A backlog must not reject a schedule. Applications resend those at startup, before their workers run.
-    into.push({ isNewDelay: cron === undefined, ...pending });
-  }
-  return { id, atMs, duplicate: false };
+  if (record === undefined) return { id, atMs, duplicate: false };
+  const fromMs = cron === undefined ? undefined : nowMs;
+  // Keep the replaced schedule's reference to its last occurrence. Applications resend their schedules at startup,
+  // and the `overlap` check must still detect that this occurrence is unfinished.
+  const previous = watch?.found?.terms.previous;
+  const ticket = claim?.ticket ?? (hasReceipt ? randomTicket(context.deps.random) : undefined);
+  const terms = { id, partition, cron, timeZone, fromMs, overlap, previous, ticket };
+  const pending = records.attachment(encodePending(key, atMs, { terms, record }));
+  // A backlog must not reject a schedule. Applications resend those at startup, before their workers run.
+  const stored = { isNewDelay: cron === undefined, ...pending };
+  if (claim !== undefined) return claim.take(stored, atMs, nowMs, into);
+  into.push(stored);
+  if (ticket === undefined) return { id, atMs, duplicate: false };
+  const locate = locator(stored, ({ entry }) => ({
+    receipt: receiptWithOrigin({ key, ticket }, records.reader.topicId, encodeReceipt(entry)),
+  }));
+  return { id, atMs, duplicate: false, locate };
 }
 
 /**
@@ -209,7 +258,8 @@ function releaseOf(
   const { partition, cron, timeZone, overlap } = terms;
   const output = { topic: topic.source.name, partition, record: withTraceLink(record) };
   const released = placeRecord(context.deps.topics, output, context.keylessSerial);
-  if (cron === undefined) return [released, topic.records.tombstone(key)];
+  if (cron === undefined)
+    return [...planFollow(topic, key, terms, released), topic.records.tombstone(key)];
   const again = (atMs: number, changed?: Partial<Terms>): Attachment[] => {
     const next = { ...terms, fromMs: nowMs, problem: undefined, ...changed };
     return replacement(topic, key, atMs, { terms: next, record });
@@ -276,10 +326,12 @@ export function planRepair({ deps }: PlanContext, topic: DelayedTopic, found: Fo
 }
 
 function replacement(
-  { records }: DelayedTopic,
+  topic: DelayedTopic,
   key: Uint8Array,
   atMs: number,
   pending: Pending,
 ): Attachment[] {
-  return [records.tombstone(key), records.attachment(encodePending(key, atMs, pending))];
+  const { records } = topic;
+  const next = records.attachment(encodePending(key, atMs, pending));
+  return [records.tombstone(key), ...planFollow(topic, key, pending.terms, next)];
 }

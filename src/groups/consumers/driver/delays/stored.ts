@@ -4,7 +4,7 @@
  */
 import { hash } from "node:crypto";
 import { VarintReader } from "#base";
-import type { RecordCursor, RecordInput } from "#base";
+import type { RecordCursor, RecordInput, ScheduleResult } from "#base";
 import { KEY_BYTES } from "#groups/consumers/core";
 import type { Due } from "#groups/consumers/core";
 
@@ -27,6 +27,8 @@ export interface Terms {
    */
   readonly overlap?: string | undefined;
   readonly previous?: Previous | undefined;
+  /** See `tickets.ts`. Stored only in topics that have job rows, and never for a schedule. */
+  readonly ticket?: number | undefined;
 }
 
 /** The offset range that contains the last appended occurrence. Usually it is a single offset. */
@@ -58,7 +60,7 @@ const decoder = new TextDecoder();
 const CRON_MEMBER = Buffer.from(',"cron":');
 const headerReader = new VarintReader(FLOOR_KEY, 0, 0);
 
-export function keyOf(id: string): Uint8Array {
+export function keyOf(id: string): Buffer {
   // The digest is taken as a string, because allocating a buffer for it costs more than hashing.
   return Buffer.from(hash("sha256", id, "binary").slice(0, KEY_BYTES), "latin1");
 }
@@ -129,8 +131,11 @@ export function keyOfPending(cursor: RecordCursor): Uint8Array | null {
   return cursor.headers()[1]?.value ?? null;
 }
 
+/** The fields of a result that identify its job. */
+export type Located = Omit<ScheduleResult, "id" | "atMs" | "duplicate">;
+
 /** The result of the first call with a `dedupeId`. It is stored so that duplicate calls get the same response. */
-export type Marker = readonly [atMs: number, generatedId: string];
+export type Marker = readonly [atMs: number, generatedId: string, job?: Located];
 
 export function encodeMarker(key: Uint8Array, endMs: number, marker: Marker): RecordInput {
   return { key, value: encodeJson(marker), timestampMs: endMs };
@@ -147,6 +152,23 @@ export function encodeFloor({ atMs, offset }: Due): RecordInput {
 export function decodeFloor(cursor: RecordCursor): Due {
   const [atMs, offset] = decodeJson(cursor.value()) as [number | null, number];
   return { atMs: atMs ?? Infinity, offset };
+}
+
+/** Upper bounds for the job rows that have been removed. A newer job without a row has never had one. */
+export interface Forgotten {
+  /** When a job with a call token was added. */
+  createdMs: number;
+  /** The entry that released a delayed job. */
+  index: number;
+}
+
+export function encodeForgotten({ createdMs, index }: Forgotten): RecordInput {
+  return { key: FLOOR_KEY, value: encodeJson([createdMs, index]) };
+}
+
+export function decodeForgotten(cursor: RecordCursor): Forgotten {
+  const [createdMs, index] = decodeJson(cursor.value()) as [number, number];
+  return { createdMs, index };
 }
 
 function encodeJson(value: unknown): Uint8Array {

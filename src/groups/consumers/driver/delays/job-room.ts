@@ -1,0 +1,148 @@
+import { limitError, Quota, TableUsage } from "#base";
+import { memoryPlan } from "#memory";
+import { failureOf } from "#server/service";
+import type { Attachment, Attachments } from "../attachments.ts";
+import { type Dependencies, nextTurn } from "../options.ts";
+import type { JobRows } from "./job-rows.ts";
+import * as limits from "./limits.ts";
+
+/** The part of `DelayedTopic` that is needed here. */
+interface Topic {
+  readonly source: { readonly name: string };
+  readonly owner: string;
+  readonly exists: boolean;
+}
+
+/**
+ * Shares the leader's memory for job rows among the topics. Only unfinished ids count against a topic's share. The other
+ * rows use whatever room is left, and the topic that has the most of them gives way first.
+ */
+export class JobRoom {
+  readonly #deps: Dependencies;
+  readonly #byTopic: Quota;
+  readonly #byOwner: Quota;
+  readonly #usage: TableUsage;
+  readonly #topics = new Map<JobRows, Topic>();
+  /** The topics that may have expired rows. */
+  readonly #swept = new Set<JobRows>();
+  #rowCount = 0;
+  #review: Promise<void> | undefined;
+  #nextReviewAtMs = 0;
+
+  constructor(deps: Dependencies) {
+    const { jobIdsMax = memoryPlan().jobRows } = deps.delayLimits;
+    this.#deps = deps;
+    this.#byTopic = new Quota(jobIdsMax, limits.topicShareOfFree);
+    this.#byOwner = new Quota(jobIdsMax, limits.ownerShareOfFree);
+    this.#usage = new TableUsage(deps.observer, "job_ids", () => ({
+      topic: this.#byTopic.largest,
+    }));
+  }
+
+  enter(rows: JobRows, topic: Topic): void {
+    this.#topics.set(rows, topic);
+  }
+
+  leave(rows: JobRows): void {
+    rows.account();
+    this.#topics.delete(rows);
+    this.#swept.delete(rows);
+  }
+
+  count({ source, owner }: Topic, rows: number, ids: number): void {
+    this.#rowCount += rows;
+    this.#byTopic.add(source.name, ids);
+    this.#byOwner.add(owner, ids);
+  }
+
+  /** Throws unless the topic may have `count` more unfinished ids. */
+  check(topic: Topic, rows: JobRows, count: number): void {
+    if (this.#admitsSoon(topic, rows, count)) return;
+    throw limitError(
+      "job_ids",
+      `a new jobId cannot be stored: the topic "${topic.source.name}" has ${rows.idCount} unfinished ids, which is its share of the ${this.#byTopic.max} that fit into the server's memory. Let its groups catch up, delete abandoned groups, or give the servers more memory`,
+    );
+  }
+
+  /** If `count` more ids do not seem to fit, searches all topics for jobs that have ended unnoticed. */
+  async make(topic: Topic, rows: JobRows, count: number): Promise<void> {
+    if (this.#admitsSoon(topic, rows, count)) return;
+    if (this.#deps.clock.monotonic() < this.#nextReviewAtMs) return;
+    await (this.#review ??= this.#reviewAll().finally(() => (this.#review = undefined)));
+  }
+
+  sweep(): void {
+    for (const rows of this.#topics.keys()) {
+      if (rows.size === 0 || !this.#isUsable(rows)) continue;
+      rows.sweep();
+      this.#swept.add(rows);
+    }
+    const subject = this.#byOwner.largest;
+    const usedRatio = Math.max(
+      this.#byTopic.ratioOf(this.#byTopic.largest ?? ""),
+      this.#byOwner.ratioOf(subject ?? ""),
+    );
+    this.#usage.report(this.#topics.size === 0 ? undefined : usedRatio, () => subject);
+  }
+
+  /** Adds tombstones to the entry, for expired rows and for as many others as exceed the limit. */
+  trim(entry: Attachments): void {
+    const { max } = this.#byTopic;
+    if (this.#swept.size === 0 && this.#rowCount <= max) return;
+    let left = limits.removedRowsMax;
+    const remove = (tombstones: readonly Attachment[]): boolean => {
+      if (left <= 0 || tombstones.length === 0 || !entry.fit(tombstones)) return false;
+      entry.add(tombstones);
+      left -= tombstones.length;
+      return true;
+    };
+    for (const rows of this.#swept) {
+      while (this.#isUsable(rows) && remove(rows.expired(limits.removedRowsPerStep)));
+    }
+    this.#swept.clear();
+    if (this.#rowCount > max) this.#largest(({ size }) => size)?.reviewOldest(limits.sweptRowsMin);
+    while (this.#rowCount > max) {
+      const count = Math.min(this.#rowCount - max, limits.removedRowsPerStep);
+      const rows = this.#largest(({ size, idCount }) => size - idCount);
+      if (rows === undefined || !remove(rows.evicted(count))) return;
+    }
+  }
+
+  #admits({ source, owner }: Topic, count: number): boolean {
+    return this.#byTopic.admits(source.name, count) && this.#byOwner.admits(owner, count);
+  }
+
+  #admitsSoon(topic: Topic, rows: JobRows, count: number): boolean {
+    if (this.#admits(topic, count)) return true;
+    if (this.#isUsable(rows)) rows.reviewOldest();
+    return this.#admits(topic, count);
+  }
+
+  #isUsable(rows: JobRows): boolean {
+    return rows.isLoaded && this.#topics.get(rows)?.exists === true;
+  }
+
+  #largest(sizeOf: (rows: JobRows) => number): JobRows | undefined {
+    let largest: JobRows | undefined;
+    for (const rows of this.#topics.keys()) {
+      if (sizeOf(rows) > (largest ? sizeOf(largest) : 0) && this.#isUsable(rows)) largest = rows;
+    }
+    return largest;
+  }
+
+  async #reviewAll(): Promise<void> {
+    const { clock } = this.#deps;
+    let busyMs = 0;
+    for (const rows of this.#topics.keys()) {
+      if (rows.idCount === 0) continue;
+      await rows.loaded().catch(failureOf);
+      for (let end = rows.size; end > 0 && this.#isUsable(rows);) {
+        const startMs = clock.monotonic();
+        end = rows.reviewBelow(end, limits.reviewedRowsMax);
+        busyMs += clock.monotonic() - startMs;
+        await nextTurn(this.#deps);
+      }
+    }
+    this.#nextReviewAtMs = clock.monotonic() + Math.floor(busyMs) * limits.reviewPauseFactor;
+  }
+}
