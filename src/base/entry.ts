@@ -110,6 +110,9 @@ export const RECEIPTS_LEVEL = 8;
 /** The feature level for job ids, and for the receipts of delayed and deduplicated appends. */
 export const JOB_IDS_LEVEL = 8;
 
+/** The feature level at which worker groups can store cancelled jobs. */
+export const CANCEL_LEVEL = 8;
+
 /** The entry types that belong only to the on-disk format, and are not Raft entries. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);
 

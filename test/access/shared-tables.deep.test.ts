@@ -12,6 +12,7 @@ import * as replicaLimits from "../../src/cluster/replica/limits.ts";
 import { ProducerTable } from "../../src/cluster/replica/producers/producers.ts";
 import { Writer } from "../../src/cluster/replica/testing/sharing.ts";
 import { withReplica } from "../../src/cluster/replica/testing/sole-voter.ts";
+import { cancel, makeRoomToCancel } from "../../src/groups/consumers/core/cancel.ts";
 import * as consumerLimits from "../../src/groups/consumers/core/limits.ts";
 import { chooseLetters } from "../../src/groups/consumers/core/redrive.ts";
 import { Fixture } from "../../src/groups/consumers/core/testing/fixture.ts";
@@ -244,6 +245,29 @@ const TABLES: Readonly<Partial<Record<SharedTable, Table>>> = {
       await poll("billing", bystander, 0);
       await rig.produce(["order"]);
       assert.equal((await waiting).leases.length, 1);
+    },
+  },
+  consumer_cancellations: {
+    needsAuthentication: "forgetting a cancellation early would run its job",
+    run: async ({ filler, bystander }) => {
+      const { core } = new Fixture("key");
+      const cancelMany = (name: string, owner: string): void => {
+        const group = core.create(
+          { name, owner, topic: "t", topicId: 5, order: "key", epoch: 1 },
+          [0],
+        );
+        const [source = assert.fail()] = group.partitions;
+        for (let offset = 0; offset < 4_000; offset += 2) {
+          makeRoomToCancel(source, offset, core.all());
+          cancel(source, offset, undefined);
+        }
+      };
+      await fill(
+        "consumer_cancellations",
+        (at) => Promise.resolve().then(() => cancelMany(`g${at}`, filler)),
+        10,
+      );
+      cancelMany("billing", bystander);
     },
   },
   consumer_letters: {

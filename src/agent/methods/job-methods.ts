@@ -1,33 +1,85 @@
-/** The methods that report a record's processing state in a worker group. */
-import { deadTopicOf } from "#base";
-import type { Consumers, JobCaller } from "#groups/consumers/driver";
+/** The methods that report and change the state of jobs in a worker group. */
+import { CANCEL_LEVEL, deadTopicOf, ProglogError } from "#base";
+import type { Replica } from "#cluster/replica";
+import type { Consumers, JobChanger } from "#groups/consumers/driver";
+import { OPERATIONS } from "#server/service";
 import type { CallAccess, ConsumerKey } from "#server/service";
 import type { SomeHandlers } from "./leader-methods.ts";
 import { partitionOf } from "./request-fields.ts";
 
 export function jobMethods(consumers: Pick<Consumers, "jobs">, hasGate: boolean): SomeHandlers {
-  const callerOf = (
-    { group: name, topic }: ConsumerKey,
+  const open = async (
+    request: { readonly group: string; readonly log?: string | undefined },
     access: CallAccess | undefined,
     signal?: AbortSignal,
-  ): JobCaller => ({
-    subject: access?.caller.subject ?? "",
-    signal,
-    mayReadLetters: () => access?.allows(deadTopicOf({ name, topic })) ?? !hasGate,
-  });
+  ) => {
+    const key = { group: request.group, topic: partitionOf(request).topic };
+    const jobs = await consumers.jobs(signal);
+    const noted = <Response extends object>(response: Response): Response =>
+      jobs.groupOf(key) === undefined ? { groupMissing: true, ...response } : response;
+    return { jobs, key, noted, caller: { signal, ...callerOf(key, access, hasGate) } };
+  };
   return {
-    GetJobState: async (request, access, signal) => {
-      const key = { group: request.group, topic: partitionOf(request).topic };
-      return (await consumers.jobs(signal)).stateOf(key, request, callerOf(key, access, signal));
+    GetJobState: async (request, ...call) => {
+      const { jobs, key, caller, noted } = await open(request, ...call);
+      return noted(await jobs.stateOf(key, request, caller));
     },
-    CancelJob: () => ({ changed: false }),
-    RetryJob: () => ({ changed: false }),
-    ListJobs: () => ({ jobs: [], next: "" }),
-    WaitForJobs: async (request, access, signal) => {
-      const { group, jobs: positions = [], waitMs = 0 } = request;
-      const key = { group, topic: partitionOf(request).topic };
-      const jobs = await consumers.jobs(signal);
-      return { jobs: await jobs.waitFor(key, positions, waitMs, callerOf(key, access, signal)) };
+    WaitForJobs: async (request, ...call) => {
+      const { jobs: positions = [], waitMs = 0 } = request;
+      const { jobs, key, caller, noted } = await open(request, ...call);
+      return noted({ jobs: await jobs.waitFor(key, positions, waitMs, caller) });
+    },
+    CancelJob: async (request, ...call) => {
+      const { jobs, key, caller } = await open(request, ...call);
+      return { changed: await jobs.cancel(key, request, caller) };
+    },
+    RetryJob: async (request, ...call) => {
+      const { jobs, key, caller } = await open(request, ...call);
+      return { changed: await jobs.retry(key, request, caller) };
+    },
+    ListJobs: async (request, access, signal) => {
+      const { jobs, key, caller, noted } = await open(request, access, signal);
+      if (hasGate && access === undefined) throw unidentified();
+      access?.check(key.topic);
+      if (request.state === "dead") access?.check(deadTopicOf({ name: key.group, ...key }));
+      return noted(await jobs.list(key, request, caller));
     },
   };
+}
+
+/** See `ConsumersOptions.allowCancellations`. */
+export async function allowCancellations({ levels, appends }: Replica): Promise<void> {
+  // Entries commit in order, so an uncommitted level is enough.
+  if (levels.current >= CANCEL_LEVEL) return;
+  // Check this first, because `raise` would report the level as one that a background task is waiting for.
+  const rejection = levels.rejection(CANCEL_LEVEL);
+  if (rejection !== undefined) throw rejection;
+  if (!(await levels.raise(CANCEL_LEVEL, "a cancelled job"))) throw appends.notLeader();
+}
+
+function callerOf(
+  { group: name, topic }: ConsumerKey,
+  access: CallAccess | undefined,
+  hasGate: boolean,
+): JobChanger {
+  const { consume, produce, changeGroup } = OPERATIONS;
+  return {
+    subject: access?.caller.subject ?? "",
+    mayReadLetters: () =>
+      access?.withPermission(consume).allows(deadTopicOf({ name, topic })) ?? !hasGate,
+    rejection: (need) => {
+      if (access === undefined) return hasGate ? unidentified() : undefined;
+      const mayProduce = access.withPermission(produce);
+      if (need === "delayed") return mayProduce.rejection(topic);
+      if (need === "either" && mayProduce.allows(topic)) return undefined;
+      const target = need === "letters" ? deadTopicOf({ name, topic }) : topic;
+      return access.withPermission(changeGroup).rejection(target);
+    },
+  };
+}
+
+function unidentified(): ProglogError {
+  const text =
+    "the call was forwarded without its client's identity: give all servers the same ACL";
+  return new ProglogError("PERMISSION_DENIED", text, { notAppended: true });
 }

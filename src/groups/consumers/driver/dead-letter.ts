@@ -130,7 +130,17 @@ export function failureOfLetter(headers: readonly RecordHeader[]): {
   };
 }
 
-function textOf(headers: readonly RecordHeader[], name: string): string {
+/** The position of a dead letter's job. Undefined if the letter is foreign, or older than the group's latest reset. */
+export function jobOfLetter(
+  group: Group,
+  headers: readonly RecordHeader[],
+): RecordPosition | undefined {
+  const origin = originOfLetter(headers);
+  const isOwn = origin.topicId === group.topicId && origin.offset >= 0;
+  return isOwn && trailAfterRedrive(group, headers) !== undefined ? origin : undefined;
+}
+
+export function textOf(headers: readonly RecordHeader[], name: string): string {
   const value = headers.find(({ key }) => key === name)?.value;
   return decoder.decode(value?.subarray(0, baseLimits.laneErrorBytesMax));
 }

@@ -26,3 +26,4 @@ export type { JobCaller } from "./jobs/job-lookup.ts";
 export type { ConsumersOptions } from "./options.ts";
 export { checkWorkRequest } from "./request.ts";
 export { isDamage } from "./state-log.ts";
+export type { JobChanger } from "./jobs/job-changes.ts";

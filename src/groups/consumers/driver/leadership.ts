@@ -79,8 +79,9 @@ export class Leadership {
     this.groups = new ActiveGroups(core, deps, () => this.#requestRound());
     this.#rewriter = new StateRewriter(core, log, deps);
     this.#reporter = new Reporter(deps.observer, core, this.groups.polls.quota);
-    this.delays = new Delays(deps, core, () => this.#requestRound(), jobProgressOf(this.groups));
-    this.jobs = new Jobs(this.groups, (read) => this.whenCommitted(read));
+    const progress = jobProgressOf(this.groups, (...job) => this.jobs.ends.hasEnded(...job));
+    this.delays = new Delays(deps, core, () => this.#requestRound(), progress);
+    this.jobs = new Jobs(this);
     if (log.exists || !this.delays.topics.isEmpty) this.#requestRound();
   }
 

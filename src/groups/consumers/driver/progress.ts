@@ -125,7 +125,9 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
   // Deleted records are counted as skipped only when the cursor passes them, and it does not move without workers. Add
   // the deleted records that are still ahead of the cursor.
   for (const [partition, { lowestOffset }] of partitionsOf(topics, group).entries()) {
-    skippedRecords += Math.max(0, lowestOffset - (group.partitions[partition]?.cursor ?? 0));
+    const source = group.partitions[partition];
+    skippedRecords += Math.max(0, lowestOffset - (source?.cursor ?? 0));
+    if (source !== undefined) skippedRecords -= cancelledIn(source, source.cursor, lowestOffset);
   }
   const waits = groups.waits.forOperators(group, partitionsOf(topics, group), nowMs);
   waits.push(...roomWaitOf(group, groups.waitingResults, roomIn(topics)));

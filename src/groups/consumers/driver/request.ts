@@ -17,6 +17,7 @@ import * as baseLimits from "../../../base/limits.ts";
 const GROUP_NAME = /^[A-Za-z0-9_-]+$/;
 const OUTCOMES: readonly string[] = ["done", "fail", "reject", "release", "extend"];
 const ANY = Number.MAX_SAFE_INTEGER;
+const PROGRESS_BYTES_MAX = 1_024;
 
 /**
  * Throws `INVALID_ARGUMENT` if the request is malformed or exceeds a limit. Stale leases and invalid outputs are
@@ -135,8 +136,20 @@ function checkResult(result: WorkResult): void {
     throw rejected(`the outcome must be one of ${OUTCOMES.join(", ")}, not ${quoted(outcome)}`);
   }
   checkRanges("WorkResult", result);
+  if (result.progress) checkProgress(result.progress);
   if (outcome !== "done" && outputs !== undefined && outputs.length > 0) {
     throw rejected(`a result with the outcome "${outcome}" cannot have outputs: only "done" can`);
+  }
+}
+
+function checkProgress(text: string): void {
+  if (Buffer.byteLength(text) > PROGRESS_BYTES_MAX) {
+    throw rejected(`progress must have at most ${PROGRESS_BYTES_MAX} bytes`);
+  }
+  try {
+    JSON.parse(text);
+  } catch {
+    throw rejected("progress must be JSON text");
   }
 }
 

@@ -1,16 +1,13 @@
 import {
-  CONSUMERS_TOPIC,
-  CONTROLS_SETTINGS,
   deadTopicOf,
   offsetOutOfRange,
   ProglogError,
   randomId,
   rejected,
-  reported,
   unknownPartition,
 } from "#base";
 import type { ChangeGroupResponse, GroupProgress, TopicState } from "#base";
-import { chooseLetters, doom, retryNow } from "#groups/consumers/core";
+import { doom, retryNow } from "#groups/consumers/core";
 import type { Group, Lane, Source } from "#groups/consumers/core";
 import { failureOf, findPartition, inPartition } from "#server/service";
 import type {
@@ -21,21 +18,13 @@ import type {
   ConsumerSummary,
   ConsumerTable,
   LanePosition,
-  PartitionReader,
 } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
+import { allowControls, findGroup, markEnds, ownLetters, settleLetters } from "./controls.ts";
 import { LaneKeys } from "./lane-keys.ts";
 import type { Leadership } from "./leadership.ts";
-import {
-  countLetters,
-  descriptionOf,
-  lettersOf,
-  progressIn,
-  summaryOf,
-  topicOf,
-} from "./progress.ts";
+import { descriptionOf, progressIn, summaryOf, topicOf } from "./progress.ts";
 import { checkOrder, checkRange } from "./request.ts";
-import { attempt } from "./round.ts";
 
 /** Implements the admin operations that inspect and modify consumer groups. */
 export class OperatorTable implements ConsumerTable {
@@ -144,7 +133,7 @@ export class OperatorTable implements ConsumerTable {
   redrive(key: ConsumerKey): Promise<number> {
     const { core } = this.#groups;
     return this.#change(key, (group) => {
-      const letters = this.#lettersOf(group);
+      const letters = ownLetters(this.#groups, group);
       if (letters === undefined) return 0;
       const count = core.redrive(
         group,
@@ -152,7 +141,7 @@ export class OperatorTable implements ConsumerTable {
         letters.lowestOffset,
         letters.stableOffset,
       );
-      if (count > 0) this.#markEnds(group);
+      if (count > 0) markEnds(this.#groups, group);
       return count;
     });
   }
@@ -173,7 +162,7 @@ export class OperatorTable implements ConsumerTable {
     const response = await this.#change(request, (group) => {
       if (retry !== undefined) lanes = [laneAt(group, retry)];
       if (retryAll) lanes = group.sources.flatMap((source) => [...source.lanes.values()]).reverse();
-      const counts = this.#choose(group, request);
+      const counts = settleLetters(this.#groups, group, request);
       if (paused !== undefined) this.#groups.core.setPaused(group, paused);
       retrySome(group);
       return { topic, paused: group.isPaused, ...counts };
@@ -182,45 +171,8 @@ export class OperatorTable implements ConsumerTable {
     return { ...response, retried };
   }
 
-  async raiseLevel(): Promise<void> {
-    const { changeTopic } = this.#groups.deps;
-    if (this.#groups.hasControls) return;
-    // The consumer state topic must exist before its settings can change. The log entry that stores the first group
-    // creates that topic, and may not be committed yet. Run an empty command to wait for that entry.
-    await this.#leadership.command(() => undefined);
-    await changeTopic({ kind: "set", name: CONSUMERS_TOPIC, settings: CONTROLS_SETTINGS });
-  }
-
-  #choose(
-    group: Group,
-    { redrive = [], discard = [] }: ConsumerChange,
-  ): Pick<ChangeGroupResponse, "redriven" | "discarded"> {
-    const letters = redrive.length + discard.length === 0 ? undefined : this.#lettersOf(group);
-    if (letters === undefined) return { redriven: 0, discarded: 0 };
-    const { topics, observer } = this.#groups.deps;
-    const { topicId, lowestOffset: lowest, stableOffset: end } = letters;
-    const chosen = attempt(() =>
-      chooseLetters(group, { topicId, lowest, end }, { redrive, discard }),
-    );
-    if (chosen instanceof ProglogError) throw reported(observer, chosen, group.owner);
-    if (chosen.redrive.length > 0) this.#markEnds(group);
-    return {
-      redriven: countLetters(topics, letters, chosen.redrive),
-      discarded: countLetters(topics, letters, chosen.discard),
-    };
-  }
-
-  #lettersOf(group: Group): PartitionReader | undefined {
-    const rejection = this.#groups.deadTopics.rejection(group);
-    if (rejection !== undefined) throw rejection;
-    return lettersOf(this.#groups.deps.topics, group);
-  }
-
-  #markEnds({ topic, partitions }: Group): void {
-    const { topics } = this.#groups.deps;
-    for (const [partition, source] of partitions.entries()) {
-      source.endAtRedrive = findPartition(topics, { topic, partition }).stableOffset;
-    }
+  raiseLevel(): Promise<void> {
+    return allowControls(this.#leadership);
   }
 
   async skip(key: ConsumerKey, position: LanePosition): Promise<void> {
@@ -248,11 +200,8 @@ export class OperatorTable implements ConsumerTable {
     }, this.#groups.find(key.group, key.topic)?.owner);
   }
 
-  #find({ group: name, topic }: ConsumerKey): Group {
-    const group = this.#groups.find(name, topic);
-    if (group !== undefined) return group;
-    const message = `there is no consumer group "${name}" for the topic "${topic}"`;
-    throw new ProglogError("UNKNOWN_GROUP", message, { details: { group: name, topic } });
+  #find(key: ConsumerKey): Group {
+    return findGroup(this.#groups, key);
   }
 
   #checkUnused(group: Group): void {

@@ -61,6 +61,13 @@ export class WaitingResults {
     return hasDropped || lanes.size >= limits.waitingLanesMax || bytes >= bytesMax;
   }
 
+  /** The lane's records below this offset have been handled, and their results are waiting. */
+  handledTo(lane: Lane): number {
+    const { group } = lane.source;
+    if (lane.list !== group.deferred) return 0;
+    return 1 + (this.#groups.get(group)?.lanes.get(lane)?.at(-1)?.offset ?? lane.from);
+  }
+
   /** Whether a result of the group could be applied now. */
   canResume(group: Group, room: Room): boolean {
     const lanes = [...(this.#groups.get(group)?.lanes.values() ?? [])];

@@ -4,8 +4,8 @@
  * A `JobView` is synchronous, so it sees a consistent snapshot. If it lacks a record or a part of the dead-letter
  * index, it returns a `Read`. The caller runs the read to load the missing data, and then repeats the lookup.
  */
-import type { JobReport } from "#base";
-import { abortError } from "#base";
+import type { JobReport, JobState, LeasedRecord } from "#base";
+import { firstIndexWhere, ProglogError } from "#base";
 import {
   indexAt,
   isPostponed,
@@ -56,7 +56,14 @@ export interface Job extends Tracked {
   letter?: Tracked | undefined;
 }
 
-export interface Finding extends Omit<JobReport, "partition" | "offset" | "receipt"> {
+export interface Finding extends Pick<
+  JobReport,
+  "state" | "attempts" | "error" | "nextAttemptAtMs" | "progress"
+> {
+  /** Where an unfinished job is queued: at its record, or at its redriven letter. */
+  readonly place?: { readonly source: Source; readonly offset: number; readonly lane?: Lane };
+  /** The letter of a dead job. */
+  readonly letter?: { readonly offset: number; readonly keyHash: number };
   /** Set only if the job is unfinished. Cheaply checks whether the job may have ended since this lookup. */
   readonly mayHaveEnded?: () => boolean;
 }
@@ -64,6 +71,7 @@ export interface Finding extends Omit<JobReport, "partition" | "offset" | "recei
 export type Read = () => Promise<void>;
 
 const UNKNOWN: Finding = { state: "unknown" };
+const CANCELLED: Finding = { state: "cancelled" };
 const FINISHED: Finding = { state: "finished" };
 
 export class JobView {
@@ -75,8 +83,17 @@ export class JobView {
   readonly #letters: PartitionReader | undefined;
   readonly #basis: string;
   readonly #lowest = new Map<Source, number>();
+  /** Whether to read unfinished records, so that an offset without a record is not taken for a job. */
+  readonly #checksGaps: boolean;
 
-  constructor(groups: ActiveGroups, indexes: LetterIndexes, key: ConsumerKey, caller: JobCaller) {
+  constructor(
+    groups: ActiveGroups,
+    indexes: LetterIndexes,
+    key: ConsumerKey,
+    caller: JobCaller,
+    { checksGaps = false }: { readonly checksGaps?: boolean } = {},
+  ) {
+    this.#checksGaps = checksGaps;
     this.#groups = groups;
     this.#indexes = indexes;
     this.#key = key;
@@ -97,7 +114,7 @@ export class JobView {
       job.letter = job.lettersEnd = undefined;
     }
     const unfinished = this.#unlessPassed(source, job);
-    if (unfinished !== undefined) return unfinished;
+    if (unfinished !== undefined) return this.#unlessPresent(job) ?? unfinished;
     // Drop the cached content, because compaction may have removed the record since an earlier lookup read it.
     if (!job.isPassed && log.isCompacted === true) job.content = undefined;
     job.isPassed = true;
@@ -111,6 +128,33 @@ export class JobView {
     if (found === "none") return this.#withoutLetter(source, job);
     if (job.letter?.offset !== found) job.letter = { log: index.log, offset: found };
     return this.#findingOfLetter(source.group, index, job.letter);
+  }
+
+  /** Like `look`, for a record that has been read. Returns undefined if the group has passed it. */
+  lookIfOpen(job: Job): Finding | undefined {
+    const source = this.#group?.partitions[job.log.partition];
+    const found =
+      source === undefined ? this.#beforeFirstPoll(job) : this.#unlessPassed(source, job);
+    return typeof found === "function" ? undefined : found;
+  }
+
+  /**
+   * The state of the job whose dead letter has been read, if it is dead or being redriven. That needs no index, because
+   * a job gets a newer letter only after its redrive has ended.
+   */
+  lookAtLetter(letter: Tracked): Finding | undefined {
+    const group = this.#group;
+    if (group === undefined || this.#letters?.topicId !== letter.log.topicId) return undefined;
+    const found = this.#unlessRedriven(group, letter);
+    return typeof found === "function" ? undefined : found;
+  }
+
+  #unlessPresent(job: Job): Finding | Read | undefined {
+    const { log, offset, content } = job;
+    if (!this.#checksGaps || offset >= log.stableOffset) return undefined;
+    if (log.isCompacted !== true && log.hasHiddenOffsets !== true) return undefined;
+    if (content === undefined) return this.#readOf(job);
+    return content === "gone" ? UNKNOWN : undefined;
   }
 
   /**
@@ -133,9 +177,13 @@ export class JobView {
     const { log, offset, content } = record;
     const { group, lanes } = source;
     const isGone = (): boolean => offset < log.lowestOffset || log.isErased(offset);
+    const isCancelled = (): boolean => source.cancelled?.has(offset) === true;
+    if (isCancelled()) return CANCELLED;
     if (offset >= source.cursor) {
       if (isGone()) return UNKNOWN;
-      return { state: "waiting", mayHaveEnded: () => source.cursor > offset || group.isDeleted };
+      const mayHaveEnded = (): boolean =>
+        source.cursor > offset || group.isDeleted || isCancelled();
+      return { state: "waiting", place: { source, offset }, mayHaveEnded };
     }
     if (offset < this.#lowestOf(source)) return undefined;
     let key = laneKeyOf(group, offset, NO_KEY);
@@ -144,19 +192,23 @@ export class JobView {
       if (content === "gone") return UNKNOWN;
       key = laneKeyOf(group, offset, content.keyHash);
     }
-    const mayHaveEnded = (): boolean => (lanes.get(key)?.from ?? Infinity) > offset;
+    const mayHaveEnded = (): boolean =>
+      (lanes.get(key)?.from ?? Infinity) > offset || isCancelled();
     if (mayHaveEnded()) return undefined;
     const lane = lanes.get(key) as Lane;
-    const isLeased = offset < (lane.lease?.to ?? 0);
+    const isLeased = offset < (lane.lease?.to ?? this.#groups.waitingResults.handledTo(lane));
+    const place = { source, offset, lane };
     if (!isLeased && isGone()) return UNKNOWN;
     if (lane.from < offset) {
       return isLeased
         ? { state: "active", attempts: 1, mayHaveEnded }
-        : { state: "waiting", mayHaveEnded };
+        : { state: "waiting", place, mayHaveEnded };
     }
     const showsError =
       !log.isErased(offset) && (source !== group.dead || this.#caller.mayReadLetters());
-    return { ...findingOfHead(lane, isLeased), error: showsError ? lane.error : "", mayHaveEnded };
+    const error = showsError ? lane.error : "";
+    const progress = log.isErased(offset) ? "" : lane.progress;
+    return { ...findingOfHead(lane, isLeased), error, progress, place, mayHaveEnded };
   }
 
   #withoutLetter({ outcomes }: Source, record: Tracked): Finding | Read {
@@ -170,7 +222,8 @@ export class JobView {
     return content === "gone" ? UNKNOWN : FINISHED;
   }
 
-  #findingOfLetter(group: Group, index: LetterIndex, letter: Tracked): Finding | Read {
+  /** Returns undefined if the letter was redriven, and the group has passed it. */
+  #unlessRedriven(group: Group, letter: Tracked): Finding | Read | undefined {
     const { dead, choice } = group;
     const { log, offset, content } = letter;
     if (offset < log.lowestOffset || log.isErased(offset) || content === "gone") return UNKNOWN;
@@ -178,12 +231,18 @@ export class JobView {
     const isSettled = dead.redriveTopicId === log.topicId && includes(settledOf(group), offset);
     if (!isSettled || includes(dead.outcomes.discarded, offset)) {
       const error = this.#caller.mayReadLetters() ? content.error : "";
-      return { state: "dead", attempts: content.attempts, error };
+      const { attempts, keyHash } = content;
+      return { state: "dead", attempts, error, letter: { offset, keyHash } };
     }
     const isInRedrive = choice === undefined || includes(choice.redriven, offset);
-    const open =
-      (isInRedrive ? this.#unlessPassed(dead, letter) : undefined) ??
-      this.#unlessIndexed(index, letter);
+    if (isInRedrive) return this.#unlessPassed(dead, letter);
+    return dead.cancelled?.has(offset) === true ? CANCELLED : undefined;
+  }
+
+  #findingOfLetter(group: Group, index: LetterIndex, letter: Tracked): Finding | Read {
+    const { dead } = group;
+    const { offset } = letter;
+    const open = this.#unlessRedriven(group, letter) ?? this.#unlessIndexed(index, letter);
     if (open !== undefined) return open;
     // The redriven job may have failed again and produced a newer dead letter. If dead letters after this offset were
     // deleted or erased, the newer one could be among them, so report the outcome as unknown.
@@ -198,13 +257,7 @@ export class JobView {
   #unlessIndexed(index: LetterIndex, record: Tracked): Read | undefined {
     const end = (record.lettersEnd ??= index.log.highWatermark);
     if (index.end >= end) return undefined;
-    return async () => {
-      while (index.end < end) {
-        if (this.#caller.signal?.aborted === true) throw abortError(this.#caller.signal);
-        await index.readMore(this.#groups.cache, this.#caller.subject);
-        this.#indexes.trim(index);
-      }
-    };
+    return () => this.#indexes.extend(index, end, this.#groups.cache, this.#caller);
   }
 
   #readOf(record: Tracked): Read {
@@ -218,7 +271,7 @@ export class JobView {
         return;
       }
       const keyHash = chunk.keys[indexAt(chunk, offset)] as number;
-      record.content = { keyHash, ...failureOfLetter(found.record.headers) };
+      record.content = contentOf(found.record, keyHash);
     };
   }
 
@@ -229,15 +282,28 @@ export class JobView {
   }
 }
 
-function findingOfHead(lane: Lane, isLeased: boolean): Finding {
-  const attempts = lane.failures + lane.expiries;
-  if (isLeased) return { state: "active", attempts: attempts + 1 };
-  // The job stays active until its dead letter is written, which is imminent.
-  if (lane.isDoomed) return { state: "active", attempts };
-  const state = attempts === 0 || isPostponed(lane) ? "waiting" : "retrying";
-  return { state, attempts, nextAttemptAtMs: lane.notBeforeMs };
+export function stateOfHead(lane: Lane): JobState {
+  if (lane.from < (lane.lease?.to ?? 0)) return "active";
+  // A job stays active until its dead letter or its outputs are written.
+  if (lane.isDoomed || lane.list === lane.source.group.deferred) return "active";
+  return lane.failures + lane.expiries === 0 || isPostponed(lane) ? "waiting" : "retrying";
 }
 
-function includes(ranges: Ranges, offset: number): boolean {
-  return ranges.some(({ from, to }) => from <= offset && offset < to);
+function findingOfHead(lane: Lane, isLeased: boolean): Finding {
+  const state = stateOfHead(lane);
+  const attempts = lane.failures + lane.expiries + (isLeased ? 1 : 0);
+  return { state, attempts, nextAttemptAtMs: state === "active" ? 0 : lane.notBeforeMs };
+}
+
+export function contentOf({ headers }: LeasedRecord, keyHash: number): Tracked["content"] {
+  return { keyHash, ...failureOfLetter(headers) };
+}
+
+export function includes(ranges: Ranges, offset: number): boolean {
+  const at = firstIndexWhere(ranges.length, (each) => (ranges[each]?.to ?? 0) > offset);
+  return (ranges[at]?.from ?? Infinity) <= offset;
+}
+
+export function keepsChanging(): ProglogError {
+  return new ProglogError("UNAVAILABLE", "the state of the job keeps changing: try again");
 }

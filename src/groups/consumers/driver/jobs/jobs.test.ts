@@ -2,21 +2,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONSUMERS_TOPIC, encodeBatch } from "#base";
 import type { JobReport, WorkOutcome } from "#base";
+import { CALLER, statesOf } from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
 
-const CALLER = { subject: "", mayReadLetters: () => true };
 const JOBS = { topic: KEY.topic, partition: 0 };
 const LETTERS = { topic: DEAD_TOPIC, partition: 0 };
 
 async function reportOf(rig: Rig, offset: number): Promise<JobReport> {
   return (await rig.consumers.jobs()).stateOf(KEY, { offset }, CALLER);
-}
-
-async function statesOf(rig: Rig): Promise<string> {
-  const length = rig.topics.partition(JOBS)?.highWatermark ?? 0;
-  const reports = await Promise.all(Array.from({ length }, (_, offset) => reportOf(rig, offset)));
-  return reports.map(({ state }) => state).join(" ");
 }
 
 /** Appends a job for each outcome, and ends it that way. */
@@ -60,6 +54,7 @@ test("a job has its attempts, its error and the time of its next attempt", () =>
       state: "dead",
       attempts: 2,
       error: "no mailbox",
+      letterOffset: 0,
     });
   }));
 
@@ -109,7 +104,7 @@ test("a wait ends with its job, its time, its signal or its leader", () =>
     await rig.pass(0);
     await rig.report(resultOf(lease));
     await rig.until(() => ended !== undefined);
-    assert.deepEqual(ended, [{ state: "finished", partition: 0, offset: 0 }]);
+    assert.deepEqual(ended, [{ index: 0, state: "finished", partition: 0, offset: 0 }]);
     await rig.pass(1_000);
     assert.deepEqual(await timed, []);
     over.abort();

@@ -1,23 +1,20 @@
-import {
-  abortError,
-  decodeReceipt,
-  limitError,
-  onAbort,
-  ProglogError,
-  Quota,
-  rejected,
-  reported,
-} from "#base";
-import type { JobPosition, JobReport } from "#base";
-import { findPartition } from "#server/service";
+import { abortError, limitError, onAbort, Quota, rejected, reported, Semaphore } from "#base";
+import type { JobPage, JobPosition, JobReport, ProglogError } from "#base";
+import type { Group } from "#groups/consumers/core";
 import type { ConsumerKey } from "#server/service";
 import type { ActiveGroups } from "../active-groups.ts";
 import * as limits from "../limits.ts";
-import { JobView } from "./job-lookup.ts";
-import type { Finding, Job, JobCaller, Read } from "./job-lookup.ts";
+import { JobChanges } from "./job-changes.ts";
+import type { JobChanger } from "./job-changes.ts";
+import { JobEnds } from "./job-ends.ts";
+import type { JobHost } from "./job-host.ts";
+import { JobList } from "./job-list.ts";
+import type { JobQuery } from "./job-list.ts";
+import { JobView, keepsChanging } from "./job-lookup.ts";
+import type { Finding, JobCaller, Read } from "./job-lookup.ts";
+import { JobReference } from "./job-reference.ts";
 import { LetterIndexes } from "./letter-index.ts";
-
-type WhenCommitted = <T>(read: () => T) => Promise<T>;
+import * as jobLimits from "./limits.ts";
 
 /** A `waitFor` call that is blocked until one of its jobs may have ended. */
 interface Wait {
@@ -25,26 +22,59 @@ interface Wait {
   readonly end: (error?: ProglogError) => void;
 }
 
-/** Reports job states, and waits for jobs to finish. Results reflect everything committed before the call. */
+/** Reports, awaits, lists, cancels and retries jobs. Results reflect everything committed before the call. */
 export class Jobs {
+  readonly ends: JobEnds;
   readonly #groups: ActiveGroups;
-  readonly #whenCommitted: WhenCommitted;
+  readonly #host: JobHost;
+  readonly #changes: JobChanges;
+  readonly #pages = new Semaphore(jobLimits.concurrentPagesMax);
   readonly #indexes = new LetterIndexes();
   readonly #watched = new Quota(limits.watchedJobsMax);
   readonly #waits = new Set<Wait>();
   #cancelCheck: (() => void) | undefined;
   #ended: ProglogError | undefined;
 
-  constructor(groups: ActiveGroups, whenCommitted: WhenCommitted) {
-    this.#groups = groups;
-    this.#whenCommitted = whenCommitted;
+  constructor(host: JobHost) {
+    this.#host = host;
+    this.#groups = host.groups;
+    this.#changes = new JobChanges(host, this.#indexes);
+    this.ends = new JobEnds(host.groups, this.#indexes);
+  }
+
+  groupOf({ group, topic }: ConsumerKey): Group | undefined {
+    return this.#groups.find(group, topic);
   }
 
   stateOf(key: ConsumerKey, position: JobPosition, caller: JobCaller): Promise<JobReport> {
-    return this.#watching(key, [position], caller, async (jobs) => {
-      const [finding] = await this.#find(key, jobs, caller);
-      return reportOf(position, finding as Finding);
+    return this.#watching(key, 1, caller, async () => {
+      const job = new JobReference(this.#host, key.topic, position, caller);
+      const [finding] = await this.#find(key, [job], caller);
+      if (this.#mayHaveIds(key)) await job.readId();
+      return job.report(finding as Finding);
     });
+  }
+
+  /** Resolves with whether it has stopped a delayed, waiting or retrying job. */
+  cancel(key: ConsumerKey, position: JobPosition, caller: JobChanger): Promise<boolean> {
+    return this.#watching(key, 1, caller, () => {
+      const job = new JobReference(this.#host, key.topic, position, caller);
+      return this.#changes.cancel({ key, job, caller });
+    });
+  }
+
+  /** Resolves with whether it has redriven a dead job, or made a retrying one due. */
+  retry(key: ConsumerKey, position: JobPosition, caller: JobChanger): Promise<boolean> {
+    return this.#watching(key, 1, caller, () => {
+      const job = new JobReference(this.#host, key.topic, position, caller);
+      return this.#changes.retry({ key, job, caller });
+    });
+  }
+
+  list(key: ConsumerKey, query: JobQuery, caller: JobCaller): Promise<JobPage> {
+    const page = (): Promise<JobPage> =>
+      new JobList(this.#host, this.#indexes, key, query, caller).page();
+    return this.#watching(key, 1, caller, () => this.#pages.run(page, caller.subject));
   }
 
   /**
@@ -58,13 +88,20 @@ export class Jobs {
     caller: JobCaller,
   ): Promise<JobReport[]> {
     const { clock } = this.#groups.deps;
-    const untilMs = clock.monotonic() + waitMs;
-    return this.#watching(key, positions, caller, async (jobs) => {
+    const waitMsMax = this.groupOf(key) ? Infinity : jobLimits.missingGroupWaitMsMax;
+    const untilMs = clock.monotonic() + Math.min(waitMs, waitMsMax);
+    return this.#watching(key, positions.length, caller, async () => {
+      const jobs = positions.map((each) => new JobReference(this.#host, key.topic, each, caller));
       for (;;) {
         const findings = await this.#find(key, jobs, caller);
-        const ended = findings.flatMap((finding, at) =>
-          finding.mayHaveEnded === undefined ? reportOf(positions[at] as JobPosition, finding) : [],
-        );
+        const ended: JobReport[] = [];
+        const mayHaveIds = this.#mayHaveIds(key);
+        for (const [index, finding] of findings.entries()) {
+          if (finding.mayHaveEnded !== undefined) continue;
+          const job = jobs[index] as JobReference;
+          if (mayHaveIds) await job.readId();
+          ended.push({ index, ...job.report(finding) });
+        }
         const leftMs = untilMs - clock.monotonic();
         if (ended.length > 0 || leftMs <= 0) return ended;
         await this.#changeOf(findings, leftMs, caller.signal);
@@ -91,65 +128,49 @@ export class Jobs {
     for (const { end } of this.#waits) end(error);
   }
 
+  /** Only a topic with a delayed topic can have ids. Other lookups are spared the read of the record. */
+  #mayHaveIds({ topic }: ConsumerKey): boolean {
+    return this.#host.delays.topics.find(topic) !== undefined;
+  }
+
   async #watching<T>(
     key: ConsumerKey,
-    positions: readonly JobPosition[],
+    count: number,
     { subject, signal }: JobCaller,
-    use: (jobs: readonly (Job | "lost")[]) => Promise<T>,
+    use: () => Promise<T>,
   ): Promise<T> {
     const { topics, observer, isKafkaGroup } = this.#groups.deps;
-    if (!this.#watched.admits(subject, positions.length)) {
-      throw reported(observer, tooManyJobs(), subject);
-    }
-    this.#watched.add(subject, positions.length);
+    if (!this.#watched.admits(subject, count)) throw reported(observer, tooManyJobs(), subject);
+    this.#watched.add(subject, count);
     try {
       await topics.readBarrier(signal);
-      const jobs = positions.map((position) => this.#jobAt(key.topic, position));
-      if (
-        this.#groups.find(key.group, key.topic) === undefined &&
-        (await isKafkaGroup(key.group))
-      ) {
+      if (this.groupOf(key) === undefined && (await isKafkaGroup(key.group))) {
         throw rejected(
           `"${key.group}" is a Kafka group, which stores only offsets: run proglog group describe to see them`,
         );
       }
-      return await use(jobs);
+      return await use();
     } finally {
-      this.#watched.add(subject, -positions.length);
+      this.#watched.add(subject, -count);
     }
-  }
-
-  #jobAt(topic: string, { partition, offset, receipt = "" }: JobPosition): Job | "lost" {
-    const { topics } = this.#groups.deps;
-    const hasReceipt = receipt !== "";
-    // Check this first, because the job's topic or partition may have been lost with it.
-    if (hasReceipt) {
-      const entry = decodeReceipt(receipt);
-      // A topic's id is the index of the entry that created it.
-      const isRecreated = (topics.named(topic)?.id ?? 0) > entry.index;
-      if (isRecreated || !topics.hasEntry(entry)) return "lost";
-    }
-    if (partition === undefined && (topics.named(topic)?.partitionCount ?? 1) > 1) {
-      throw rejected(`the topic "${topic}" has several partitions: specify the job's partition`);
-    }
-    return { log: findPartition(topics, { topic, partition: partition ?? 0 }), offset, hasReceipt };
   }
 
   async #find(
     key: ConsumerKey,
-    jobs: readonly (Job | "lost")[],
+    jobs: readonly JobReference[],
     caller: JobCaller,
   ): Promise<Finding[]> {
+    await Promise.all(jobs.filter(({ isStale }) => isStale).map((job) => job.resolve()));
     let found: (Finding | Read)[] = [];
     for (let pass = 0; pass < limits.jobLookupPassesMax; pass++) {
-      found = await this.#whenCommitted(() => {
+      found = await this.#host.whenCommitted(() => {
         const view = new JobView(this.#groups, this.#indexes, key, caller);
-        return jobs.map((job, at) => (typeof found[at] === "object" ? found[at] : view.look(job)));
+        return jobs.map((job, at) => (typeof found[at] === "object" ? found[at] : job.look(view)));
       });
       if (found.every((each) => typeof each === "object")) return found;
       for (const each of found) if (typeof each === "function") await each();
     }
-    throw new ProglogError("UNAVAILABLE", "the state of the job keeps changing: try again");
+    throw keepsChanging();
   }
 
   #changeOf(
@@ -180,22 +201,6 @@ export class Jobs {
 
 function mayHaveEnded(finding: Finding): boolean {
   return finding.mayHaveEnded?.() === true;
-}
-
-function reportOf(
-  { partition = 0, offset, receipt = "" }: JobPosition,
-  finding: Finding,
-): JobReport {
-  const { state, attempts = 0, error = "", nextAttemptAtMs = 0 } = finding;
-  return {
-    state,
-    partition,
-    offset,
-    ...(receipt !== "" && { receipt }),
-    ...(attempts > 0 && { attempts }),
-    ...(error !== "" && { error }),
-    ...(nextAttemptAtMs > 0 && { nextAttemptAtMs }),
-  };
 }
 
 function tooManyJobs(): ProglogError {

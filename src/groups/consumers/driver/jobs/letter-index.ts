@@ -7,10 +7,10 @@
  * its partition. After a gap in the dead-letter topic, the index takes that offset from each partition's next dead
  * letter. Jobs below it that have no dead letter are reported as unknown.
  */
-import { firstIndexWhere, ProglogError } from "#base";
+import { abortError, firstIndexWhere, ProglogError } from "#base";
 import type { RecordHeader } from "#base";
 import type { Group } from "#groups/consumers/core";
-import type { PartitionReader } from "#server/service";
+import type { PartitionReader, ReadCaller } from "#server/service";
 import { originOfLetter, trailOfLetter } from "../dead-letter.ts";
 import * as limits from "../limits.ts";
 import type { RecordCache } from "../record-cache.ts";
@@ -138,6 +138,20 @@ export class LetterIndexes {
     this.#byGroup.delete(group);
     this.#byGroup.set(group, index);
     return index;
+  }
+
+  /** Reads the dead letters below `end` into an index. */
+  async extend(
+    index: LetterIndex,
+    end: number,
+    cache: RecordCache,
+    caller: ReadCaller,
+  ): Promise<void> {
+    while (index.end < end) {
+      if (caller.signal?.aborted === true) throw abortError(caller.signal);
+      await index.readMore(cache, caller.subject);
+      this.trim(index);
+    }
   }
 
   /**

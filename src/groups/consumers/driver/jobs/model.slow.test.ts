@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { below, CONSUMER_ORDERS, seededRandom } from "#base";
-import type { ConsumerOrder, JobState, Lease, Random } from "#base";
+import type { ConsumerOrder, JobReport, JobState, Lease, Random } from "#base";
 import { LANE_LIMITS } from "#groups/consumers/core";
+import { CALLER, listAll } from "../testing/jobs.ts";
 import { bytes, DEAD_TOPIC, KEY, resultOf, textOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
 
 const SEEDS = Number(process.env["JOB_SEEDS"] ?? 12);
 const STEPS = 120;
-const CALLER = { subject: "", mayReadLetters: () => true };
 const LETTERS = { topic: DEAD_TOPIC, partition: 0 };
 
 interface Job {
@@ -41,8 +41,10 @@ class History {
     await this.#rig.work({ settings: { order: this.#order } });
     for (let step = 0; step < STEPS; step++) {
       await this.#rig.consumers.ensureDeadTopic(DEAD_TOPIC);
-      const drawn = this.#below(deletesEvidence ? 22 : 20);
-      if (drawn < 3) await this.#produce();
+      const drawn = this.#below(deletesEvidence ? 27 : 25) - 5;
+      if (drawn < -3) await this.#retry();
+      else if (drawn < 0) await this.#cancel();
+      else if (drawn < 3) await this.#produce();
       else if (drawn < 8) await this.#lease();
       else if (drawn < 15) await this.#report();
       else if (drawn < 18) await this.#settleLetter();
@@ -55,12 +57,53 @@ class History {
 
   async #compare(step: number): Promise<void> {
     const jobs = await this.#rig.consumers.jobs();
+    const reports: JobReport[] = [];
     for (const job of this.#jobs) {
-      const { state } = await jobs.stateOf(KEY, job, CALLER);
+      const report = await jobs.stateOf(KEY, job, CALLER);
+      const { state } = report;
+      reports.push(report);
       this.seen.add(state);
       if (state === "unknown" && job.mayBeUnknown) continue;
       assert.equal(state, job.state, `step ${step}: ${state} for ${JSON.stringify(job)}`);
     }
+    const sorted = (all: JobReport[]) =>
+      all.sort((a, b) => a.partition - b.partition || a.offset - b.offset);
+    if (this.#jobs.some(({ mayBeUnknown }) => mayBeUnknown)) return;
+    for (const state of ["waiting", "active", "retrying", "dead"] as const) {
+      const listed = (await listAll(this.#rig, state, { limit: 3 })).map(({ status }) => status);
+      const isDiscarded = ({ letterOffset }: JobReport) =>
+        letterOffset !== undefined && !this.#letters[letterOffset];
+      assert.deepEqual(
+        sorted(listed),
+        sorted(reports.filter((each) => each.state === state && !isDiscarded(each))),
+      );
+    }
+    const { lagRecords, skippedRecords } = this.#rig.summary;
+    const open = reports.filter(({ state }) => ["waiting", "active", "retrying"].includes(state));
+    assert.deepEqual([lagRecords, skippedRecords], [open.length, 0], `step ${step}`);
+  }
+
+  async #cancel(): Promise<void> {
+    const job = this.#jobs[this.#below(this.#jobs.length || 1)];
+    if (job === undefined) return;
+    const changed = await (await this.#rig.consumers.jobs()).cancel(KEY, job, CALLER);
+    if (changed || !job.mayBeUnknown)
+      assert.equal(changed, ["waiting", "retrying"].includes(job.state));
+    if (changed) job.state = "cancelled";
+  }
+
+  async #retry(): Promise<void> {
+    const job =
+      this.#below(2) === 0 ? this.#letters.find(Boolean) : this.#letters.findLast(Boolean);
+    if (job === undefined) return;
+    const jobs = await this.#rig.consumers.jobs();
+    const changed = await jobs.retry(KEY, job, CALLER).catch((error: unknown) => {
+      assert.match(String(error), /is still processing dead letters/);
+    });
+    assert.ok(changed !== false || job.mayBeUnknown);
+    if (changed !== true) return;
+    job.state = "waiting";
+    this.#letters[this.#letters.indexOf(job)] = undefined;
   }
 
   async #produce(): Promise<void> {
@@ -75,20 +118,32 @@ class History {
   }
 
   async #lease(): Promise<void> {
-    for (const lease of await this.#rig.lease({ maxLeases: 3, settings: { attempts: 100 } })) {
+    const runRecords = this.#order === "none" ? 1 : 1 + this.#below(4);
+    for (const lease of await this.#rig.lease({
+      maxLeases: 3,
+      runRecords,
+      settings: { attempts: 100 },
+    })) {
       this.#leases.push(lease);
-      this.#jobOf(lease).state = "active";
+      for (const job of this.#jobsOf(lease)) {
+        assert.notEqual(job.state, "cancelled");
+        job.state = "active";
+      }
     }
   }
 
+  /** Reports the first record of a lease. */
   async #report(): Promise<void> {
     const rig = this.#rig;
-    const [lease] = this.#leases.splice(this.#below(this.#leases.length || 1), 1);
-    if (lease === undefined) return;
-    const job = this.#jobOf(lease);
+    const [run] = this.#leases.splice(this.#below(this.#leases.length || 1), 1);
+    if (run === undefined) return;
+    const lease = { ...run, records: run.records.slice(0, 1) };
+    const [job = assert.fail(), ...rest] = this.#jobsOf(run);
     job.state =
       (["finished", "finished", "dead", "dead", "retrying"] as const)[this.#below(5)] ?? "dead";
+    if (job.state !== "finished") for (const each of rest) each.state = "waiting";
     if (job.state === "finished") {
+      if (rest.length > 0) this.#leases.push({ ...run, records: run.records.slice(1) });
       await rig.report(resultOf(lease));
     } else if (job.state === "retrying") {
       await rig.report(resultOf(lease, "fail", { delayMs: 0 }));
@@ -164,7 +219,7 @@ class History {
     await table.reset({ ...KEY, offsets: [{ partition, offset }] });
     for (const job of this.#jobsIn(partition)) {
       if (job.offset >= offset) job.state = "waiting";
-      else if (job.state !== "finished" && job.state !== "dead") job.state = "unknown";
+      else if (!["finished", "dead", "cancelled"].includes(job.state)) job.state = "unknown";
     }
   }
 
@@ -172,8 +227,8 @@ class History {
     return this.#jobs.filter((job) => job.partition === partition);
   }
 
-  #jobOf({ records }: Lease): Job {
-    return this.#jobs[Number(textOf(records[0]?.value))] ?? assert.fail();
+  #jobsOf({ records }: Lease): Job[] {
+    return records.map(({ value }) => this.#jobs[Number(textOf(value))] ?? assert.fail());
   }
 
   #below(end: number): number {

@@ -1,0 +1,79 @@
+/** The steps that operators' commands share with the calls that change single jobs. */
+import { CONSUMERS_TOPIC, CONTROLS_SETTINGS, ProglogError, reported } from "#base";
+import type { ChangeGroupResponse } from "#base";
+import { chooseLetters, redriveBehind, settledOf, within } from "#groups/consumers/core";
+import type { Group } from "#groups/consumers/core";
+import { findPartition } from "#server/service";
+import type { ConsumerChange, ConsumerKey, PartitionReader } from "#server/service";
+import type { ActiveGroups } from "./active-groups.ts";
+import type { JobHost } from "./jobs/job-host.ts";
+import { countLetters, lettersOf } from "./progress.ts";
+import { attempt } from "./round.ts";
+
+/** Throws `UNKNOWN_GROUP`. */
+export function findGroup(groups: ActiveGroups, { group: name, topic }: ConsumerKey): Group {
+  const group = groups.find(name, topic);
+  if (group !== undefined) return group;
+  const message = `there is no consumer group "${name}" for the topic "${topic}"`;
+  throw new ProglogError("UNKNOWN_GROUP", message, { details: { group: name, topic } });
+}
+
+/** Raises the log to `CONTROLS_LEVEL`. */
+export async function allowControls(host: Pick<JobHost, "groups" | "command">): Promise<void> {
+  const { changeTopic } = host.groups.deps;
+  if (host.groups.hasControls) return;
+  // The consumer state topic must exist before its settings can change. The log entry that stores the first group
+  // creates that topic, and may not be committed yet. Run an empty command to wait for that entry.
+  await host.command(() => undefined);
+  await changeTopic({ kind: "set", name: CONSUMERS_TOPIC, settings: CONTROLS_SETTINGS });
+}
+
+export function settleLetters(
+  groups: ActiveGroups,
+  group: Group,
+  { redrive = [], discard = [] }: Pick<ConsumerChange, "redrive" | "discard">,
+): Pick<ChangeGroupResponse, "redriven" | "discarded"> {
+  const letters = redrive.length + discard.length === 0 ? undefined : ownLetters(groups, group);
+  if (letters === undefined) return { redriven: 0, discarded: 0 };
+  const { topics, observer } = groups.deps;
+  const { topicId, lowestOffset: lowest, stableOffset: end } = letters;
+  const chosen = attempt(() =>
+    chooseLetters(group, { topicId, lowest, end }, { redrive, discard }),
+  );
+  if (chosen instanceof ProglogError) throw reported(observer, chosen, group.owner);
+  if (chosen.redrive.length > 0) markEnds(groups, group);
+  return {
+    redriven: countLetters(topics, letters, chosen.redrive),
+    discarded: countLetters(topics, letters, chosen.discard),
+  };
+}
+
+/** Redrives a dead letter that exists. Returns false if it is already redriven or discarded. */
+export function redriveLetter(
+  groups: ActiveGroups,
+  group: Group,
+  { offset, keyHash }: { readonly offset: number; readonly keyHash: number },
+): boolean {
+  if (ownLetters(groups, group) === undefined) return false;
+  if (within(settledOf(group), offset, offset + 1).length > 0) return false;
+  if (!redriveBehind(group, offset, keyHash)) {
+    return (
+      settleLetters(groups, group, { redrive: [{ from: offset, to: offset + 1 }] }).redriven > 0
+    );
+  }
+  markEnds(groups, group);
+  return true;
+}
+
+/** The group's dead letters. Throws if a topic with that name exists, but is not the group's. */
+export function ownLetters(groups: ActiveGroups, group: Group): PartitionReader | undefined {
+  const rejection = groups.deadTopics.rejection(group);
+  if (rejection !== undefined) throw rejection;
+  return lettersOf(groups.deps.topics, group);
+}
+
+export function markEnds({ deps }: ActiveGroups, { topic, partitions }: Group): void {
+  for (const [partition, source] of partitions.entries()) {
+    source.endAtRedrive = findPartition(deps.topics, { topic, partition }).stableOffset;
+  }
+}

@@ -1,0 +1,190 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { CONSUMER_ORDERS, CONSUMERS_TOPIC, hashBytes, ProglogError } from "#base";
+import type { JobReport } from "#base";
+import { CALLER, cancelAll, statesOf } from "../testing/jobs.ts";
+import { bytes, DEAD_TOPIC, KEY, offsetsOf, resultOf, withRig } from "../testing/rig.ts";
+
+const OUTPUTS = { outputs: [{ topic: "mail", record: { value: bytes("x") } }] };
+
+for (const order of CONSUMER_ORDERS) {
+  test(`order ${order}: cancelled jobs free their key, and run only after a reset`, () =>
+    withRig(async (rig) => {
+      await rig.produce(["a", "a", "a", "a", "a"]);
+      await assert.rejects(cancelAll(rig, 0), { code: "UNKNOWN_GROUP" });
+      const runRecords = order === "none" ? 1 : 10;
+      const lease = await rig.leaseOne({ settings: { order }, runRecords });
+      assert.deepEqual(await cancelAll(rig, 0, 9), [false, false]);
+      await rig.report(resultOf(lease, "fail", { offset: 0, delayMs: 60_000 }));
+      assert.deepEqual(await cancelAll(rig, 4, 2, 0, 2), [true, true, true, false]);
+      assert.equal(rig.summary.lagRecords, 2);
+      assert.ok(await rig.consumers.rewrite());
+      await rig.failOver();
+      const leases = await rig.lease({ runRecords });
+      const ran = offsetsOf(leases);
+      await rig.report(...leases.map((each) => resultOf(each)));
+      for (const each of await rig.lease({ runRecords })) {
+        ran.push(...offsetsOf([each]));
+        await rig.report(resultOf(each));
+      }
+      assert.deepEqual(ran, [1, 3]);
+      assert.equal(await statesOf(rig), "cancelled finished cancelled finished cancelled");
+      const { lagRecords, skippedRecords, deadRecords } = rig.summary;
+      assert.deepEqual([lagRecords, skippedRecords, deadRecords], [0, 0, 0]);
+      await rig.consumers.table?.reset({ ...KEY, offsets: [{ partition: 0, offset: 2 }] });
+      await rig.failOver();
+      assert.equal(await statesOf(rig), "unknown unknown waiting waiting waiting");
+    }));
+}
+
+test("without workers, cancelled jobs hold no retention and count in no backlog", () =>
+  withRig(async (rig) => {
+    await rig.work();
+    await rig.produce(["a", "b", "c", "d", "e"]);
+    const before = (await rig.read(CONSUMERS_TOPIC)).length;
+    await cancelAll(rig, 0, 1, 3);
+    assert.equal((await rig.read(CONSUMERS_TOPIC)).length, before + 1);
+    assert.deepEqual(
+      rig.consumers.table?.progressIn(rig.topics.named(KEY.topic) ?? assert.fail(), 0),
+      [{ group: KEY.group, offset: 2, cursor: 4, pendingRecords: 1 }],
+    );
+    await rig.replica.retention.removeBefore({ topic: KEY.topic, partition: 0 }, 2);
+    assert.equal(rig.summary.skippedRecords, 0);
+    const { leases, waits } = await rig.work({ maxLeases: 10 });
+    assert.deepEqual(
+      [offsetsOf(leases), waits, rig.summary.skippedRecords],
+      [[2, 4], undefined, 0],
+    );
+  }));
+
+test("a reset to the current position brings cancelled jobs back, and a new order does not", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "b", "c", "d"]);
+    await rig.work();
+    await cancelAll(rig, 0, 3);
+    await rig.report(resultOf(await rig.leaseOne()));
+    await rig.consumers.table?.reset({ ...KEY, offsets: [], order: "none" });
+    await rig.failOver();
+    assert.equal(await statesOf(rig), "cancelled finished waiting cancelled");
+    await rig.consumers.table?.reset({ ...KEY, offsets: [{ partition: 0, offset: 2 }] });
+    assert.equal(await statesOf(rig), "cancelled finished waiting waiting");
+  }));
+
+test("the late result of a cancelled job appends no outputs", () =>
+  withRig(async (rig) => {
+    await rig.createTopic("mail");
+    await rig.produce(["a", "a"]);
+    const lease = await rig.leaseOne({ runRecords: 2 });
+    await rig.pass(30_000);
+    assert.deepEqual(await cancelAll(rig, 1), [true]);
+    await rig.failOver();
+    assert.equal((await rig.report(resultOf(lease, "done", OUTPUTS))).length, 1);
+    assert.equal(rig.topics.partition({ topic: "mail", partition: 0 })?.highWatermark, 0);
+    assert.equal(await statesOf(rig), "retrying cancelled");
+  }));
+
+test("a job is not cancelled without the feature level, or if it is leased while the level rises", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a"]);
+    await rig.work();
+    await rig.failOver({
+      allowCancellations: () => Promise.reject(new ProglogError("UNAVAILABLE", "upgrade")),
+    });
+    await assert.rejects(cancelAll(rig, 0), /upgrade/);
+    assert.deepEqual(await cancelAll(rig, 1), [false]);
+    await rig.failOver({ allowCancellations: async () => void (await rig.leaseOne()) });
+    assert.deepEqual([await cancelAll(rig, 0), await statesOf(rig)], [[false], "active"]);
+  }));
+
+test("a job whose result waits for room is active", (t) =>
+  withRig(async (rig) => {
+    await rig.createTopic("mail");
+    await rig.produce(["a", "a", "a"]);
+    const lease = await rig.leaseOne({ runRecords: 3 });
+    t.mock.method(rig.topics, "room", () => ({
+      diskRejection: () => undefined,
+      backlogRejection: () => new ProglogError("RESOURCE_EXHAUSTED", "full"),
+      take: () => undefined,
+    }));
+    const results = [0, 1].map((offset) => resultOf(lease, "done", { offset, ...OUTPUTS }));
+    assert.deepEqual(await rig.report(...results), ["RESOURCE_EXHAUSTED"]);
+    assert.equal(await statesOf(rig), "active active waiting");
+    assert.deepEqual(await cancelAll(rig, 0, 1, 2), [false, false, true]);
+    t.mock.restoreAll();
+    await rig.until(() => rig.summary.lagRecords === 0, 100);
+    assert.equal(await statesOf(rig), "finished finished cancelled");
+  }));
+
+test("a cancellation ends the waits for its job", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "a"]);
+    await rig.lease();
+    await rig.produce(["b"]);
+    const jobs = await rig.consumers.jobs();
+    for (const offset of [1, 2]) {
+      let ended: JobReport[] | undefined;
+      void jobs
+        .waitFor(KEY, [{ offset: 0 }, { offset }], 9_000, CALLER)
+        .then((all) => (ended = all));
+      await rig.pass(0);
+      await cancelAll(rig, offset);
+      await rig.until(() => ended !== undefined);
+      assert.deepEqual(ended, [{ index: 1, state: "cancelled", partition: 0, offset }]);
+    }
+  }));
+
+test("dead jobs are retried in any order, and have not ended until their redrive has", () =>
+  withRig(async (rig) => {
+    const keys = ["ok", "a", "b", "c"];
+    await rig.produce(keys);
+    const leases = await rig.lease();
+    await rig.consumers.ensureDeadTopic(DEAD_TOPIC);
+    await rig.report(...leases.map((lease, at) => resultOf(lease, at === 0 ? "done" : "reject")));
+    await rig.until(() => rig.summary.deadRecords === 3);
+    let jobs = await rig.consumers.jobs();
+    const retry = (offset: number) => jobs.retry(KEY, { offset }, CALLER);
+    assert.equal((await jobs.stateOf(KEY, { offset: 3 }, CALLER)).letterOffset, 2);
+    assert.deepEqual([await retry(0), await retry(3), await retry(3)], [false, true, false]);
+    await rig.report(resultOf(await rig.leaseOne(), "fail", { delayMs: 60_000 }));
+    assert.equal(await retry(1), true);
+    await rig.failOver();
+    jobs = await rig.consumers.jobs();
+    const group = jobs.groupOf(KEY) ?? assert.fail();
+    const ended = () =>
+      keys.map((key, offset) =>
+        jobs.ends.hasEnded(group, 0, offset, hashBytes(bytes(key), 0, key.length)),
+      );
+    await ended()[0];
+    assert.deepEqual(ended(), [true, false, true, false]);
+    assert.equal(await statesOf(rig), "finished waiting dead retrying");
+    assert.deepEqual([await cancelAll(rig, 1, 2), await retry(3)], [[true, false], true]);
+    assert.deepEqual(ended(), [true, true, true, false]);
+    await rig.report(resultOf(await rig.leaseOne()));
+    assert.equal(await statesOf(rig), "finished cancelled dead finished");
+  }));
+
+test("progress belongs to one attempt of one job, and is not stored", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "a"]);
+    const lease = await rig.leaseOne({ runRecords: 2 });
+    const jobs = await rig.consumers.jobs();
+    const report = (offset: number, progress: string) =>
+      rig.report(resultOf(lease, "extend", { offset, progress }));
+    const progressOf = async (offset: number) =>
+      (await jobs.stateOf(KEY, { offset }, CALLER)).progress;
+    const stored = (await rig.read(CONSUMERS_TOPIC)).length;
+    await report(0, "50");
+    await rig.report(resultOf(lease, "extend", { offset: 0 }));
+    assert.deepEqual([await progressOf(0), await progressOf(1)], ["50", undefined]);
+    assert.equal((await rig.read(CONSUMERS_TOPIC)).length, stored);
+    await assert.rejects(report(0, "{"), /must be JSON/);
+    await assert.rejects(report(0, JSON.stringify("é".repeat(512))), /at most 1024 bytes/);
+    await rig.report(resultOf(lease, "done", { offset: 0 }));
+    assert.equal(await progressOf(1), undefined);
+    await report(1, "70");
+    await rig.report(resultOf(lease, "fail", { delayMs: 0 }));
+    await rig.leaseOne();
+    await report(1, "80");
+    assert.equal(await progressOf(1), undefined);
+    assert.equal(jobs.groupOf(KEY)?.context.progressChars.total, 0);
+  }));

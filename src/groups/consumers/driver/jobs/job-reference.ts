@@ -1,0 +1,139 @@
+/** Finds the job that a client refers to, and reports its state. */
+import { decodeReceipt, JOB_ID_HEADER, rejected } from "#base";
+import type { JobPosition, JobReport, RecordHeader } from "#base";
+import { failureOf, findPartition } from "#server/service";
+import type { ReadCaller } from "#server/service";
+import { textOf } from "../dead-letter.ts";
+import type { Resolved } from "../delays/references.ts";
+import { isDelayReceipt } from "../delays/tickets.ts";
+import * as limits from "../limits.ts";
+import type { JobHost } from "./job-host.ts";
+import type { Finding, Job, JobView, Read } from "./job-lookup.ts";
+import { readChunk } from "./read-chunk.ts";
+
+interface Position {
+  readonly partition: number;
+  readonly offset: number;
+}
+
+/** Follows one job during a call, from its delay to its record. It stays with that job even if its id is reused. */
+export class JobReference {
+  readonly #host: JobHost;
+  readonly #topic: string;
+  readonly #given: JobPosition;
+  readonly #caller: ReadCaller;
+  #resolved: Resolved | undefined;
+  #position: Position | undefined;
+  #job: Job | "lost" | undefined;
+  #jobId: string | undefined;
+
+  constructor(host: JobHost, topic: string, given: JobPosition, caller: ReadCaller) {
+    this.#host = host;
+    this.#topic = topic;
+    this.#given = given;
+    this.#caller = caller;
+    const { partition, offset, receipt = "" } = given;
+    if (offset !== undefined && !isDelayReceipt(receipt)) this.#place(partition, offset, receipt);
+  }
+
+  /** The job's receipt, if it was still delayed at the latest lookup. */
+  get pendingReceipt(): string | undefined {
+    return this.#resolved?.kind === "pending" ? this.#resolved.receipt : undefined;
+  }
+
+  get hasPosition(): boolean {
+    return this.#position !== undefined;
+  }
+
+  /** Whether `resolve` must run before the next lookup. */
+  get isStale(): boolean {
+    const resolved = this.#resolved;
+    if (this.#job !== undefined) return false;
+    return resolved === undefined || (resolved.kind === "pending" && resolved.mayHaveChanged());
+  }
+
+  async resolve(): Promise<void> {
+    const receipt = this.pendingReceipt ?? this.#given.receipt;
+    const { jobId = "" } = this.#given;
+    const { references } = this.#host.delays;
+    const asked = receipt ? { receipt } : { jobId };
+    const found = await references.resolve(this.#topic, asked, this.#caller);
+    this.#resolved = found;
+    if (!receipt) this.#jobId = jobId;
+    if (found.kind === "pending") this.#jobId ??= found.jobId;
+    if (found.kind === "position") this.#place(found.partition, found.offset, found.receipt);
+  }
+
+  look(view: JobView): Finding | Read {
+    if (this.#job !== undefined) return view.look(this.#job);
+    const found = this.#resolved;
+    if (found?.kind !== "pending") {
+      return { state: found?.kind === "cancelled" ? "cancelled" : "unknown" };
+    }
+    const mayHaveEnded = (): boolean => found.mayHaveChanged();
+    return { state: "waiting", nextAttemptAtMs: found.atMs, mayHaveEnded };
+  }
+
+  /** Reads the job's id from its record, unless it is known. The id stays unknown if the record cannot be read. */
+  async readId(): Promise<void> {
+    const job = this.#job;
+    if (this.#jobId !== undefined || typeof job !== "object") return;
+    const { log, offset } = job.letter ?? job;
+    if (offset >= log.stableOffset) return;
+    const options = { readBytes: limits.headReadBytes, subject: this.#caller.subject };
+    const chunk = await readChunk(this.#host.groups.cache, log, offset, options).catch(failureOf);
+    const found = chunk instanceof Error ? undefined : chunk?.recordAt(offset);
+    if (found?.kind === "record") this.#jobId = jobIdIn(found.record.headers);
+  }
+
+  report(finding: Finding): JobReport {
+    const jobId = finding.state === "unknown" ? undefined : this.#jobId;
+    return reportOf(finding, this.#position, jobId, this.#given.receipt);
+  }
+
+  #place(partition: number | undefined, offset: number, receipt: string): void {
+    const { topics } = this.#host.groups.deps;
+    const topic = this.#topic;
+    const hasReceipt = receipt !== "";
+    this.#position = { partition: partition ?? 0, offset };
+    this.#job = "lost";
+    // Check this first, because the job's topic or partition may have been lost with it.
+    if (hasReceipt) {
+      const entry = decodeReceipt(receipt);
+      // A topic's id is the index of the entry that created it.
+      const isRecreated = (topics.named(topic)?.id ?? 0) > entry.index;
+      if (isRecreated || !topics.hasEntry(entry)) return;
+    }
+    if (partition === undefined && (topics.named(topic)?.partitionCount ?? 1) > 1) {
+      throw rejected(`the topic "${topic}" has several partitions: specify the job's partition`);
+    }
+    const log = findPartition(topics, { topic, partition: partition ?? 0 });
+    this.#job = { log, offset, hasReceipt };
+  }
+}
+
+export function jobIdIn(headers: readonly RecordHeader[]): string {
+  return textOf(headers, JOB_ID_HEADER);
+}
+
+export function reportOf(
+  finding: Finding,
+  position: Position | undefined,
+  jobId = "",
+  receipt = "",
+): JobReport {
+  const { state, attempts = 0, error = "", nextAttemptAtMs = 0, progress = "", letter } = finding;
+  return {
+    state,
+    partition: position?.partition ?? 0,
+    offset: position?.offset ?? 0,
+    ...(position === undefined && { noPosition: true }),
+    ...(receipt !== "" && { receipt }),
+    ...(jobId !== "" && { jobId }),
+    ...(attempts > 0 && { attempts }),
+    ...(error !== "" && { error }),
+    ...(nextAttemptAtMs > 0 && { nextAttemptAtMs }),
+    ...(letter !== undefined && { letterOffset: letter.offset }),
+    ...(progress !== "" && { progress }),
+  };
+}

@@ -1,0 +1,19 @@
+const KiB = 1024;
+
+/** A wait for the jobs of a missing group ends after this time, so that the client can warn about it. */
+export const missingGroupWaitMsMax = 5_000;
+/** The maximum number of cancellations and retries that share one entry. */
+export const changesPerEntryMax = 128;
+
+/** The number of pages that are built at a time. Clients take turns. */
+export const concurrentPagesMax = 4;
+export const pageJobsDefault = 100;
+/** A page ends once the chunks that it has read have this size in memory, which includes an overhead per record. */
+export const pageReadBytesMax: number = 2_048 * KiB;
+/** A page ends once its jobs have this size. */
+export const pageBytesMax: number = 512 * KiB;
+/** A larger record is listed without its content, so that a page always fits into a response. */
+export const listedRecordBytesMax: number = 1_088 * KiB;
+/** The size that each listed job, and each of its headers, adds to a page besides its content. */
+export const listedJobBytes = 128;
+export const listedHeaderBytes = 16;

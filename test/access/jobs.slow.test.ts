@@ -1,0 +1,91 @@
+/** The calls about jobs need permissions that depend on the job's state. All calls go to a follower. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
+
+const POLICY = `
+${["produce", "consume", "administer"].map((action) => `p, root, *, ${action}, allow`).join("\n")}
+p, writer, mail, produce, allow
+p, reader, mail*, consume, allow
+p, limited, *, consume, allow
+p, limited, mail.mailer.dead, consume, deny
+p, barred, *, consume, allow
+p, barred, mail, consume, deny
+p, ops, default, administer, allow
+p, watcher, default, monitor, allow
+`;
+
+test("cancelling, retrying and listing jobs", async (t) => {
+  const { as, events } = await startGuarded(t, POLICY, { servers: 2, model: DENY_MODEL });
+  const root = await as("root");
+  const names = ["writer", "reader", "limited", "barred", "ops", "watcher"];
+  const clients = new Map(
+    await Promise.all(names.map(async (name) => [name, await as(name)] as const)),
+  );
+  const group = "mailer";
+  const ok = async (route: string, body?: object): Promise<string> => {
+    const { status, text } = await root.http(route, body);
+    assert.ok(status < 300, text);
+    return text;
+  };
+  /** The clients whose call succeeds with a response that matches. All others must be denied. */
+  const allowed = async (route: string, pattern: RegExp, bodyOf?: (at: number) => object) => {
+    const found: string[] = [];
+    for (const [name, client] of clients) {
+      const { status, text } = await client.http(route, bodyOf?.(names.indexOf(name)));
+      if (status === 403) continue;
+      assert.match(text, pattern);
+      found.push(name);
+    }
+    return found.join();
+  };
+  const LIST = "GET /v1/jobs?topic=mail&group=mailer&state=";
+  const STATE = "GET /v1/jobs/state?topic=mail&group=mailer";
+  const WORK = "POST /v1/work?topic=mail&group=mailer";
+  const CANCEL = "POST /v1/jobs/cancel?topic=mail";
+  const CHANGED = /"changed":true/;
+
+  await root.control("CreateTopic", { name: "mail", settings: {} });
+  const records = Array.from({ length: 12 }, (_, at) => ({ value: `secret ${at}` }));
+  await ok("POST /v1/records?topic=mail", { records });
+  assert.match(await ok(`${STATE}&offset=0`), /"waiting".*"group_missing":true/);
+  for (const route of [STATE, `${LIST}finished`, `${LIST}dead&limit=1001`]) {
+    assert.equal((await root.http(route)).status, 400);
+  }
+  const { leases } = JSON.parse(await ok(WORK, { max_leases: 6, wait_ms: 20_000 })) as {
+    leases: { lease: string }[];
+  };
+  await ok(WORK, {
+    max_leases: 0,
+    results: leases.map(({ lease }, offset) => ({ lease, offset, outcome: "reject" })),
+  });
+  await ok("POST /v1/jobs/wait?topic=mail", { group, jobs: [{ offset: 5 }], wait_ms: 30_000 });
+
+  assert.equal(await allowed(`${LIST}waiting`, /secret 6/), "reader,limited");
+  assert.equal(await allowed(`${LIST}dead`, /secret 0/), "reader");
+  assert.equal(
+    await allowed(CANCEL, CHANGED, (at) => ({ group, offset: 6 + at })),
+    "reader,limited,ops",
+  );
+  assert.ok(
+    events.some((each) => each.event === "log.level-raised" && each["feature_level"] === 8),
+  );
+  assert.equal(
+    await allowed("POST /v1/jobs/retry?topic=mail", CHANGED, (offset) => ({ group, offset })),
+    "reader,ops",
+  );
+  assert.match(await ok(`${LIST}waiting&search=secret%204`), /"offset":4/);
+  const hidden = await clients.get("limited")?.http(`${LIST}waiting&search=secret%204`);
+  assert.match(hidden?.text ?? "", /"jobs":\[\]/);
+
+  const changes = names.map((name) => ({
+    record: { value: "x" },
+    job_id: name,
+    delay_ms: 3_600_000,
+  }));
+  await ok("POST /v1/schedule?topic=mail", { changes });
+  assert.equal(await allowed(CANCEL, CHANGED, (at) => ({ group, job_id: names[at] })), "writer");
+  assert.match(await ok(`${STATE}&job_id=writer`), /"cancelled".*"no_position":true/);
+  assert.match(await ok(`${LIST}waiting&search=WATCH`), /"next_attempt_at_ms".*"job_id":"watcher"/);
+  assert.match(await ok(`${STATE}&job_id=other`), /"unknown"/);
+});
