@@ -1089,6 +1089,8 @@ export interface ListJobsRequest {
   readonly limit?: number | undefined;
   /** Lists only the jobs whose id, key or value contains this text, ignoring case. */
   readonly search?: string | undefined;
+  /** Also lists the dead letters that no longer belong to a job, such as those from before a reset, which have no position. Redriven jobs then have a `letter_offset` too. */
+  readonly allLetters?: boolean | undefined;
 }
 
 export interface ListedJob {

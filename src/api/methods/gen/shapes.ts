@@ -668,6 +668,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [3, "after", "string"],
     [4, "limit", "uint32"],
     [5, "search", "string"],
+    [6, "all_letters", "bool"],
     [10, "log", "string"],
   ],
   "ListedJob": [

@@ -422,6 +422,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "ListJobsRequest.after": "The `next` of the previous page.",
   "ListJobsRequest.limit": "The maximum number of jobs, up to 1,000. Default: 100.",
   "ListJobsRequest.search": "Lists only the jobs whose id, key or value contains this text, ignoring case.",
+  "ListJobsRequest.all_letters": "Also lists the dead letters that no longer belong to a job, such as those from before a reset, which have no position. Redriven jobs then have a `letter_offset` too.",
   "ListedJob.status": "The job's state. A dead or redriven job has the position of its original record.",
   "ListedJob.key": "The record key, if it has one.",
   "ListedJob.value": "The record value, if it has one.",
