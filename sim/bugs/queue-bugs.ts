@@ -1,6 +1,6 @@
 import type { Mistake } from "./bug.ts";
 
-/** Mistakes in the retention of topics that keep unfinished records. */
+/** Mistakes that lose, misreport or block the jobs of topics that keep unfinished records. */
 export const QUEUE_BUGS: readonly Mistake[] = [
   {
     name: "retention-ignores-lanes",
@@ -12,7 +12,7 @@ export const QUEUE_BUGS: readonly Mistake[] = [
   {
     name: "removal-trusts-estimate",
     file: "src/cluster/replica/unfinished/guarded-removals.ts",
-    find: "removal.offset <= slowestOf(progressOf, partition).offset",
+    find: "removal.offset <= end",
     replace: "true",
     why: "a group that is reset or created during a pass of retention loses records",
   },
@@ -22,5 +22,40 @@ export const QUEUE_BUGS: readonly Mistake[] = [
     find: "await this.#removal.ended;",
     replace: "void 0;",
     why: "a reset or a new group begins at an offset that a removal in flight deletes",
+  },
+  {
+    name: "batch-acknowledges-skipped",
+    file: "src/clients/core/worker/batch.ts",
+    find: "if (held === repeatedLease) repeated.add(handling);",
+    replace: "",
+    why: "a job that the handler skipped after postponing its key in another lease never runs",
+  },
+  {
+    name: "total-limit-deletes-letters",
+    file: "src/storage/log/retention/unfinished.ts",
+    find: "partition !== 0 || !isDerivedName(topic.name)",
+    replace: "true",
+    why: "the total size limit deletes the only copy of a failed job",
+  },
+  {
+    name: "hold-needs-commit",
+    file: "src/groups/admin/retention-guard.ts",
+    find: "for (const group of table.readersOf(topic))",
+    replace: "for (const group of table.groupIdsIn(topic.id))",
+    why: "a Kafka consumer loses its jobs before its first commit",
+  },
+  {
+    name: "hold-ends-with-member",
+    file: "src/groups/kafka/core/table.ts",
+    find: "if (!row.offsets.has(topicId))",
+    replace: "if (false)",
+    why: "a Kafka consumer without a commit loses its jobs while it restarts",
+  },
+  {
+    name: "lookup-ignores-restore",
+    file: "src/groups/consumers/driver/jobs/jobs.ts",
+    find: "!topics.hasEntry(entry)",
+    replace: "false",
+    why: "a job that a restore lost has the state of the job that got its offset",
   },
 ];

@@ -72,6 +72,8 @@
  *
  * Sparse segments: Y1 to Y6, see `sim/years/run.ts`.
  *
+ * Queues: U1 to U11, see `sim/queues/run.ts`.
+ *
  * The chaos run uses a code only for the same rule. Its own rules have names, such as `stale-end`.
  */
 export interface Violation {

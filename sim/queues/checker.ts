@@ -1,9 +1,10 @@
 /**
- * Follows the committed entries, and checks the topics with `retention.unfinished=keep`. No client deletes records
- * explicitly, so each removal is one of retention.
+ * Follows the committed entries, and checks the topics with `retention.unfinished=keep`. The rules exempt records
+ * that the operator has deleted. `ledger.ts` has U4 and U5.
  *
  * - U1: a removal deletes no record that a stored group has not finished, and none of a topic without groups.
  * - U2: no reset, redrive or new group begins at a deleted record, and no group skips one.
+ * - U6: a removal deletes no record that is assigned to a Kafka group without a commit, even if its member is gone.
  */
 import { CONSUMERS_TOPIC, decodeBatch, ENTRY_TYPE, GROUPS_TOPIC } from "../../src/base/index.ts";
 import type { Entry } from "../../src/base/index.ts";
@@ -14,6 +15,8 @@ import { decodeRemovals, TopicTable } from "../../src/storage/log/index.ts";
 import type { Partition } from "../../src/storage/log/index.ts";
 import type { Report } from "../checkers/index.ts";
 import { partsOf } from "../replica/content.ts";
+import { type ClientHistory, DEAD_ORDERS, MAILS, ORDERS } from "./jobs.ts";
+import { JobLedger } from "./ledger.ts";
 
 /** Marks the commits of Kafka clients. Unlike a reset, they may name a deleted offset, as in Kafka. */
 export const OF_CLIENT = "client";
@@ -27,14 +30,26 @@ interface Position {
 
 export class QueueChecker {
   readonly topics: TopicTable = new TopicTable();
+  readonly jobs: JobLedger;
   readonly #workers: StoredGroups = new Map();
   readonly #kafka = new GroupTable();
   readonly #report: Report;
-  readonly #onRemoval: (from: Partition) => void;
+  readonly #history: ClientHistory;
+  readonly #count: (event: string) => void;
+  /** The last entry that this log shares with the log that the clients use. */
+  readonly #sharedIndex: number;
 
-  constructor(report: Report, onRemoval: (from: Partition) => void) {
+  constructor(
+    history: ClientHistory,
+    report: Report,
+    count: (event: string) => void,
+    sharedIndex: number = Infinity,
+  ) {
+    this.jobs = new JobLedger(history, report, count);
+    this.#history = history;
     this.#report = report;
-    this.#onRemoval = onRemoval;
+    this.#count = count;
+    this.#sharedIndex = sharedIndex;
   }
 
   get kept(): Partition[] {
@@ -47,11 +62,17 @@ export class QueueChecker {
     const { type, payload } = entry;
     for (const removal of type === ENTRY_TYPE.removal ? decodeRemovals(payload).removals : []) {
       const from = this.topics.partition(removal);
-      if (from !== undefined && this.kept.includes(from)) this.#checkRemoval(from, removal.offset);
+      if (from === undefined || removal.offset <= from.lowestOffset) continue;
+      if (this.kept.includes(from)) this.#checkRemoval(from, removal.offset);
+      this.#checkAssignments(from, Math.min(entry.index - 1, this.#sharedIndex));
+      this.jobs.removed(from, removal.offset, entry.appendedAt);
     }
     this.topics.apply(entry);
-    for (const { topicId, batch } of partsOf(type, payload)) {
-      const name = this.topics.withId(topicId)?.name;
+    for (const { batch, ...id } of partsOf(type, payload)) {
+      const to = this.topics.partition(id);
+      if (to === undefined) continue;
+      this.jobs.appended(to, batch, entry.appendedAt);
+      const { name } = to.topic;
       if (name !== CONSUMERS_TOPIC && name !== GROUPS_TOPIC) continue;
       for (const { offset, key, value } of decodeBatch(batch)) {
         if (value === null) continue;
@@ -62,9 +83,32 @@ export class QueueChecker {
     }
   }
 
+  #checkAssignments(from: Partition, index: number): void {
+    for (const { group, fromIndex, toIndex } of this.#history.assignments) {
+      if (index < fromIndex || index > toIndex) continue;
+      if (from.topic.name === MAILS) {
+        this.#report("U6", `records of ${nameOf(from)} are deleted, but are assigned to ${group}`);
+      } else if (this.#hasFinishedMails) {
+        this.#count("holdsWithoutCommit");
+      }
+    }
+  }
+
+  /** Whether retention could delete from `MAILS` if only committed progress counted. */
+  get #hasFinishedMails(): boolean {
+    const { partitions = [] } = this.topics.named(MAILS) ?? {};
+    return partitions.some((each) =>
+      this.#positionsIn(each).every(({ offset }) => offset > each.lowestOffset),
+    );
+  }
+
+  #deletedBefore(topic: string, partition: number): number {
+    return topic === ORDERS ? (this.#history.deletedBefore.get(partition) ?? 0) : 0;
+  }
+
   #checkRemoval(from: Partition, to: number): void {
-    if (to <= from.lowestOffset) return;
-    this.#onRemoval(from);
+    if (to <= this.#deletedBefore(from.topic.name, from.partition)) return;
+    this.#count(`removals.${from.topic.name}`);
     const positions = this.#positionsIn(from);
     const what = `the records below ${to} of ${nameOf(from)} are deleted`;
     if (positions.length === 0) this.#report("U1", `${what}, but it has no group`);
@@ -77,11 +121,18 @@ export class QueueChecker {
     for (const partition of this.kept) {
       for (const { group, offset, mayBeDeleted = false } of this.#positionsIn(partition)) {
         if (offset >= partition.lowestOffset || mayBeDeleted) continue;
+        if (offset < this.#deletedBefore(partition.topic.name, partition.partition)) continue;
         this.#report("U2", `${group} is at the deleted offset ${offset} of ${nameOf(partition)}`);
       }
     }
     for (const { value, sources } of this.#workers.values()) {
-      if ([...sources.values()].some((source) => source.value.skipped > 0)) {
+      for (const [partition, source] of sources) {
+        if (source.value.skipped === 0 || this.#deletedBefore(value.topic, partition) > 0) continue;
+        const mayExpire =
+          value.topic === ORDERS &&
+          partition === DEAD_LETTERS &&
+          Number(this.topics.named(DEAD_ORDERS)?.settings["retention.ms"]) > 0;
+        if (mayExpire) continue;
         this.#report("U2", `${value.name} has skipped records of ${value.topic}`);
       }
     }

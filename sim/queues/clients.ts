@@ -15,7 +15,7 @@ export const BY_AGE = "age";
 export const TOPICS = [BY_AGE, "size", "total"] as const;
 export type Topic = (typeof TOPICS)[number];
 const PARTITIONS = 2;
-const KEEP = { "retention.unfinished": "keep" };
+export const KEEP: TopicSettings = { "retention.unfinished": "keep" };
 const LIMITS: Readonly<Record<Topic, TopicSettings>> = {
   age: { "retention.ms": "100" },
   size: { "retention.bytes": "200" },
@@ -158,7 +158,7 @@ export class Clients {
   }
 }
 
-function requestOf(group: string, topic: Topic): WorkRequest {
+export function requestOf(group: string, topic: string): WorkRequest {
   const settings = { leaseMs: 1_000, order: topic === BY_AGE ? "key" : "none" } as const;
   return {
     group,

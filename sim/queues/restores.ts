@@ -1,6 +1,10 @@
-/** Restores a copy of the archive, and checks what the retention of the new cluster deletes. */
-import { ProglogError } from "../../src/base/index.ts";
-import type { Entry } from "../../src/base/index.ts";
+/**
+ * Restores a copy of the archive, and checks what the retention of the new cluster deletes.
+ *
+ * - U7: a job that the restore lost is `unknown`, even if another job has its offset. Earlier jobs keep their state.
+ */
+import { encodeBatch, ProglogError } from "../../src/base/index.ts";
+import type { Entry, JobPosition } from "../../src/base/index.ts";
 import { ProducerTable, recoverAlone, Replica } from "../../src/cluster/replica/index.ts";
 import {
   abortOpenTransactions,
@@ -10,14 +14,19 @@ import {
 } from "../../src/storage/archive/index.ts";
 import { Log } from "../../src/storage/log/index.ts";
 import { Bucket, NO_STORE_FAULTS } from "../archive/bucket.ts";
+import { worldsError } from "../compaction/stage.ts";
 import { FaultDisk } from "../disk/index.ts";
 import { Process } from "../world/index.ts";
 import { QueueChecker } from "./checker.ts";
-import { serve, TOTAL_LIMIT } from "./server.ts";
+import { GROUP_OF, jobName, MAILS, valueOf } from "./jobs.ts";
+import { serve, type Served, TOTAL_LIMIT } from "./server.ts";
 import type { Stage } from "./stage.ts";
 
 const DIRECTORY = "/log";
 const REPLICA_ID = 7;
+const LINEAGE = { clusterId: "restored", formerIds: ["c"] };
+/** How many jobs are looked up on each side of the restored moment. */
+const JOBS_CHECKED = 8;
 const QUIET = { scrubBytesPerSecond: 0, reclaimBytesPerSecond: 0, freeBytesMin: 0 };
 
 export async function restoreRecent(stage: Stage): Promise<void> {
@@ -45,7 +54,7 @@ export async function restoreRecent(stage: Stage): Promise<void> {
     await restoreLog({ ...ports, plan, log: filled });
     const checker = checkerAt(stage, index);
     follow(filled, checker);
-    await recoverAlone(filled, { name: "one", replicaId: REPLICA_ID }, clock.now());
+    await recoverAlone(filled, { name: "one", replicaId: REPLICA_ID }, clock.now(), LINEAGE);
     await abortOpenTransactions(filled, clock.now());
     await filled.close();
     const producers = new ProducerTable();
@@ -55,7 +64,7 @@ export async function restoreRecent(stage: Stage): Promise<void> {
     const replica = await Replica.start({
       replicaId: REPLICA_ID,
       describe: () => ({
-        clusterId: "c",
+        clusterId: LINEAGE.clusterId,
         id: "one",
         rpcAddress: "",
         httpAddress: "",
@@ -70,10 +79,12 @@ export async function restoreRecent(stage: Stage): Promise<void> {
     });
     // Retention runs before the groups have started, while they load, and afterwards.
     await replica.retention.look();
-    const { consumers, coordinator } = serve(replica, clock, random);
+    const served = serve(replica, clock, random);
+    const { consumers, coordinator } = served;
     await Promise.all([replica.retention.look(), consumers.loaded(), coordinator.loaded()]);
     await stage.sleep(1_500);
     await replica.retention.look();
+    await checkJobs(stage, served, checker);
     stage.count("restores");
   } catch (error) {
     // The archive no longer has that moment.
@@ -83,12 +94,54 @@ export async function restoreRecent(stage: Stage): Promise<void> {
   }
 }
 
+async function checkJobs(stage: Stage, served: Served, checker: QueueChecker): Promise<void> {
+  const { acknowledged, handled } = stage.history;
+  const kept = acknowledged.filter(({ topic, id }) => checker.jobs.has(topic, id));
+  const lost = acknowledged.filter(({ topic, id }) => !checker.jobs.has(topic, id));
+  const jobs = await served.consumers.jobs();
+  for (const job of [...lost.slice(0, JOBS_CHECKED), ...kept.slice(-JOBS_CHECKED)]) {
+    const { topic, id, position } = job;
+    const { partition = 0, offset } = position;
+    const stateAt = async (at: JobPosition): Promise<string> => {
+      const caller = { subject: "", mayReadLetters: () => true };
+      return (await jobs.stateOf({ group: GROUP_OF[topic], topic }, at, caller)).state;
+    };
+    const expect = (holds: boolean, what: string): void => {
+      if (!holds) stage.cluster.report("U7", `after a restore, ${jobName(topic, id)} ${what}`);
+    };
+    if (lost.includes(job)) {
+      // The restore can also have lost the partition.
+      if (partition < (checker.topics.named(topic)?.partitions.length ?? 0)) {
+        const batch = encodeBatch([{ value: valueOf(0) }], { nowMs: stage.world.clock().now() });
+        const to = { topic, partition };
+        const other = await served.replica.appends.appendBatch(batch, { to }).catch(worldsError);
+        if ("baseOffset" in other && other.baseOffset >= offset) stage.count("replacedJobs");
+      }
+      const state = await stateAt(position);
+      expect(state === "unknown", `is lost, but reads ${state}`);
+    } else {
+      const before = await stateAt({ partition, offset });
+      const state = await stateAt(position);
+      // A lease can expire between the lookups.
+      const isSame = state === before || before !== (await stateAt({ partition, offset }));
+      expect(isSame, `reads ${state}, but its offset reads ${before}`);
+      // No command or dead letter obscures the outcome of a mail.
+      const hasRun = handled.has(jobName(topic, id));
+      const isTrue = state !== "unknown" && (state !== "finished" || hasRun);
+      expect(topic !== MAILS || isTrue, `reads ${state}`);
+      if (state === "finished") stage.count("finishedAfterRestores");
+    }
+  }
+}
+
 function checkerAt(stage: Stage, index: number): QueueChecker {
   const { fullLog, report } = stage.cluster;
   let isRestored = false;
   const checker = new QueueChecker(
+    stage.history,
     (rule, message) => report(rule, `after a restore to index ${index}, ${message}`),
-    () => isRestored && stage.count("removalsAfterRestores"),
+    (event) => isRestored && event.startsWith("removals.") && stage.count("removalsAfterRestores"),
+    index,
   );
   for (let at = 1; at <= index; at++) checker.committed(fullLog.entryAt(at) as Entry);
   isRestored = true;

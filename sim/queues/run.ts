@@ -1,20 +1,24 @@
 /**
  * The subject `queues`: topics with `retention.unfinished=keep` under an age limit, a size limit and the total limit,
- * with both kinds of groups, transactions and restores. `checker.ts` has the rules U1 and U2.
+ * with both kinds of groups, transactions and restores. A pipeline of real workers runs beside them, and stalls after
+ * the storm. The other rules are in `checker.ts` (U1, U2, U6), `ledger.ts` (U4, U5), `restores.ts` (U7) and
+ * `stalls.ts` (U8 to U11).
  *
  * - U3: after the faults, retention deletes the expired records that all groups have finished.
  */
-import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
+import { collectRejections, Nemesis, worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { finale } from "../replica/finale.ts";
 import { startStorageFaults } from "../replica/storage-faults.ts";
 import { BY_AGE, Clients, MAILER, type Topic, TOPICS, VISITOR } from "./clients.ts";
+import { runKafkaMembers } from "./kafka-members.ts";
+import { Pipeline } from "./pipeline.ts";
 import { restoreRecent } from "./restores.ts";
+import { Script } from "./script.ts";
 import type { Served } from "./server.ts";
 import { Stage } from "./stage.ts";
+import { STALL_SIZES, Stalls } from "./stalls.ts";
 
-const SETTLE_MS = 90_000;
-const LOOK_MS = 100;
 const LINES_SHOWN = 120;
 
 export async function runQueues(options: RunOptions): Promise<RunResult> {
@@ -22,31 +26,32 @@ export async function runQueues(options: RunOptions): Promise<RunResult> {
   const stage = new Stage(world, options.replicas);
   const { cluster } = stage;
   const clients = new Clients(stage);
-  // The archive and Kafka's coordinator yield to the event loop, so it runs after every event.
-  const play = new Play(cluster, true);
-  const repeat = async (
-    rule: string,
-    what: string,
-    attempt: (served: Served) => Promise<boolean>,
-  ): Promise<void> => {
-    const endMs = world.nowMs + SETTLE_MS;
-    while (play.violations.length === 0 && (await play.answer(stage.atLeader(attempt))) !== true) {
-      play.expect(rule, world.nowMs < endMs, `not reached without faults: ${what}`);
-      await play.run(LOOK_MS);
-    }
-  };
+  const pipeline = new Pipeline(stage);
+  const script = new Script(stage);
+  const { play } = script;
   const restore = collectRejections((error) => play.violations.push(violationOf(error)));
   try {
-    await repeat("I11", "the topics are created", (served) => clients.createTopics(served));
+    await script.repeat("I11", "the topics are created", (served) => clients.createTopics(served));
+    await script.repeat("I11", "the pipeline is created", (served) =>
+      pipeline.createTopics(served),
+    );
     const nemesis = new Nemesis(cluster);
     startStorageFaults(cluster);
     startClients(stage, clients);
+    pipeline.startStorm();
+    void runKafkaMembers(stage);
     await play.run(60_000 * options.minutes);
     stage.isStormy = false;
     cluster.endFaults();
     nemesis.stop();
-    await repeat("U3", "finished records are deleted", (served) => drain(served, clients));
+    await script.repeat("U3", "finished records are deleted", (served) => drain(served, clients));
+    await script.runJobs("U4", pipeline.workers);
+    // The storm has almost no reserve, so that its writes also fail with ENOSPC. The finale restarts all servers.
+    stage.resize(STALL_SIZES);
     await finale(play);
+    const stalls = new Stalls(stage, script, pipeline);
+    if (play.violations.length === 0) await stalls.onBacklog();
+    if (play.violations.length === 0) await stalls.onFullDisk();
   } catch (error) {
     play.violations.push(violationOf(error));
   }

@@ -1,4 +1,9 @@
-import { CONSUMERS_TOPIC, GROUPS_TOPIC, silentObserver } from "../../src/base/index.ts";
+import {
+  CONSUMERS_TOPIC,
+  GROUPS_TOPIC,
+  MODERN_GROUPS_SETTINGS,
+  silentObserver,
+} from "../../src/base/index.ts";
 import type { Clock, Random } from "../../src/base/index.ts";
 import { ClusterLog } from "../../src/cluster/replica/index.ts";
 import type { Replica, TotalRetentionOptions } from "../../src/cluster/replica/index.ts";
@@ -15,6 +20,8 @@ export const TOTAL_LIMIT: TotalRetentionOptions = {
   bytesMax: 16_384,
   rewriteGroups: () => Promise.resolve(false),
 };
+
+export type DiskSizes = Required<NonNullable<Companion["sizes"]>>;
 
 /** What one life of a process serves. */
 export interface Served {
@@ -60,7 +67,14 @@ export function serve(replica: Replica, clock: Clock, random: Random): Served {
         ...storedIn(GROUPS_TOPIC),
         transactions: topics.transactions,
         consumers,
-        allowModernGroups: () => Promise.reject(new Error("these clients have no members")),
+        allowModernGroups: () =>
+          replica.appends.changeTopic({
+            isOfServer: true,
+            kind: "set",
+            name: GROUPS_TOPIC,
+            settings: MODERN_GROUPS_SETTINGS,
+          }),
+        raiseLevel: (level, reason) => replica.levels.raise(level, reason),
         initialDelayMs: 0,
       }),
   );
@@ -80,6 +94,7 @@ export function serve(replica: Replica, clock: Clock, random: Random): Served {
 
 export class Server implements Companion {
   readonly totalRetention: TotalRetentionOptions = TOTAL_LIMIT;
+  sizes: DiskSizes | undefined;
   /** Writes the archive. */
   readonly #tier: Tier;
   #served: Served | undefined;

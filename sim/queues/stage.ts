@@ -1,4 +1,4 @@
-import { below, chance, type Random } from "../../src/base/index.ts";
+import { below, chance, ProglogError, type Random } from "../../src/base/index.ts";
 import { Bucket, NO_STORE_FAULTS } from "../archive/bucket.ts";
 import { drawMixture } from "../compaction/mixture.ts";
 import { worldsError } from "../compaction/stage.ts";
@@ -7,7 +7,8 @@ import { Objects } from "../tiering/objects.ts";
 import { Tier } from "../tiering/tier.ts";
 import type { World } from "../world/index.ts";
 import { QueueChecker } from "./checker.ts";
-import { type Served, Server } from "./server.ts";
+import { ClientHistory } from "./jobs.ts";
+import { type DiskSizes, type Served, Server } from "./server.ts";
 
 const CALL_TIMEOUT_MS = 1_500;
 const ARCHIVE_RETENTION_MS = 5_000;
@@ -18,6 +19,7 @@ export class Stage {
   readonly cluster: ReplicaCluster;
   readonly objects: Objects;
   readonly checker: QueueChecker;
+  readonly history: ClientHistory = new ClientHistory();
   readonly counts: Record<string, number> = {};
   isStormy = false;
   readonly #servers: Server[] = [];
@@ -41,8 +43,8 @@ export class Stage {
       return (this.#servers[machine.number - 1] = new Server(new Tier(machine, archive)));
     });
     this.cluster.logStart.ordered(Infinity);
-    this.checker = new QueueChecker(this.cluster.report, ({ topic }) =>
-      this.count(`removals.${topic.name}`),
+    this.checker = new QueueChecker(this.history, this.cluster.report, (event) =>
+      this.count(event),
     );
     const { fullLog } = this.cluster;
     const { onCommitted } = fullLog;
@@ -54,17 +56,30 @@ export class Stage {
 
   /** Undefined after an error that a client must expect, or without a response in time. */
   atLeader<T>(work: (served: Served) => Promise<T>): Promise<T | undefined> {
-    const machine = this.cluster.leader();
-    if (machine === undefined) return Promise.resolve(undefined);
-    return new Promise((resolve) => {
-      const cancel = this.world.after(CALL_TIMEOUT_MS, () => resolve(undefined));
-      const call = async (): Promise<T | undefined> => {
+    return this.call(work).catch((error: unknown) => void worldsError(error));
+  }
+
+  /** Calls the leader. `waitMs` extends the timeout for a long poll. */
+  call<T>(work: (served: Served) => Promise<T>, waitMs = 0): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const fail = (): void => reject(new ProglogError("NOT_LEADER", "no leader has responded"));
+      const machine = this.cluster.leader();
+      if (machine === undefined) return fail();
+      const cancel = this.world.after(waitMs + CALL_TIMEOUT_MS, fail);
+      const respond = async (): Promise<void> => {
         const served = this.#servers[machine.number - 1]?.served;
-        return served && work(served);
+        if (served === undefined) fail();
+        else resolve(await work(served));
       };
-      const failed = (error: unknown): undefined => void worldsError(error);
-      machine.run(() => void call().catch(failed).then(resolve).finally(cancel), true);
+      // An unexpected error fails the run, even after the timeout or if the caller would retry it.
+      const failed = (error: unknown): void => reject(worldsError(error));
+      machine.run(() => void respond().catch(failed).finally(cancel), true);
     });
+  }
+
+  /** Takes effect at each server's next start. */
+  resize(sizes: DiskSizes): void {
+    for (const server of this.#servers) server.sizes = sizes;
   }
 
   /** At a mean rate per minute, until the storm ends. */

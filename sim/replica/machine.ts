@@ -298,6 +298,8 @@ export interface Companion {
   /** Without this, the replica runs no rounds. */
   readonly compaction?: CompactionOptions;
   readonly totalRetention?: TotalRetentionOptions;
+  /** Replaces the default sizes. It is read at each start. */
+  readonly sizes?: Pick<LogOptions, "freeBytesMin" | "segmentBytesMax"> | undefined;
   /** The archive as a source of repairs. It is read after `opened`. */
   readonly lastSource?: EntrySource | undefined;
   /** The replica starts when this resolves. */
@@ -397,6 +399,7 @@ export class ReplicaMachine extends DiskMachine {
       scrubBytesPerSecond: 256 * 1024,
       freeBytesMin: 0,
       segmentBytesMax: this.segmentBytesMax,
+      ...this.companion?.sizes,
       ...this.sorting,
       // Most reads of topics then need the indexes on the disk.
       ...(this.site.swarm.topics && {
