@@ -392,10 +392,12 @@ export class Dispatcher {
   }
 }
 
-/** Returns an offset below which all of the source's records are finished. */
+/** Returns an offset below which all of the source's records are finished, according to the stored lanes. */
 export function lowestOf({ cursor, lanes }: Source): number {
   let lowest = cursor;
-  for (const { count, from } of lanes.values()) if (count > 0) lowest = Math.min(lowest, from);
+  for (const { count, from, storedFrom = from } of lanes.values()) {
+    if (count > 0) lowest = Math.min(lowest, storedFrom);
+  }
   return lowest;
 }
 

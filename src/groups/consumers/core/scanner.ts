@@ -61,6 +61,8 @@ function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: num
     if (lane === undefined || lane.known >= lane.count || offset < lane.scanFrom) continue;
     if (!isServed(lane) || full.has(lane)) continue;
     const hadHead = lane.hasHead;
+    // One range can have the heads of more lanes than fit into an entry, so each is stored with its lane's next change.
+    if (!hadHead && lane.changedBytes === 0) lane.storedFrom = lane.from;
     if (!remember(lane, offset)) {
       lane.scanFrom = offset;
       full.add(lane);

@@ -62,6 +62,8 @@ export class Lane implements LaneValue {
   readonly key: number;
   from: number;
   hasHead = true;
+  /** The stored value of `from`, if a scan has raised `from` since. The next leader would scan from there again. */
+  storedFrom: number | undefined;
   count = 1;
   leasedTo: number;
   suspectTo = 0;
@@ -322,6 +324,7 @@ export class Changes {
   }
 
   lane(lane: Lane): void {
+    lane.storedFrom = undefined;
     if (lane.changedBytes === 0) this.source(lane.source).lanes.push(lane);
     const more = laneBytesMax(lane) - lane.changedBytes;
     if (more <= 0) return;
