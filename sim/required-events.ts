@@ -29,6 +29,13 @@ const REQUIRED: Readonly<Record<Subject, readonly string[]>> = {
     "newGroups",
     "transactions",
     "restores",
+    "deadLetters",
+    "skips",
+    "holdsWithoutCommit",
+    "replacedJobs",
+    "finishedAfterRestores",
+    "stalls.backlog",
+    "stalls.disk",
   ],
 };
 

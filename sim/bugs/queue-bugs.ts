@@ -58,4 +58,25 @@ export const QUEUE_BUGS: readonly Mistake[] = [
     replace: "false",
     why: "a job that a restore lost has the state of the job that got its offset",
   },
+  {
+    name: "outputs-use-whole-reserve",
+    file: "src/cluster/replica/limits.ts",
+    find: "outputs: 0.75",
+    replace: "outputs: 0",
+    why: "a stalled pipeline fills the disk, and no worker can lease a job",
+  },
+  {
+    name: "waiting-result-fails",
+    file: "src/groups/consumers/driver/round.ts",
+    find: "this.#defer(group, call, result, full)",
+    replace: "false",
+    why: "a job uses an attempt because its output does not fit",
+  },
+  {
+    name: "outputs-ignore-backlog",
+    file: "src/groups/consumers/driver/waiting-results.ts",
+    find: "room.backlogRejection(topic)",
+    replace: "undefined",
+    why: "outputs grow a backlog beyond its limit",
+  },
 ];

@@ -46,13 +46,21 @@ export async function runKafkaMembers(stage: Stage): Promise<void> {
       assignment.toIndex = stage.cluster.fullLog.index;
     }
     // A group that remained would hold the records for all later ones, and hide their losses.
-    while (stage.isStormy && (await stage.atLeader((at) => remove(at, group, member))) !== true) {
-      await stage.sleep(RETRY_MS);
-    }
+    await deleteGroup(stage, group, member);
   }
 }
 
-async function remove(served: Served, group: string, member: Member | undefined): Promise<boolean> {
+async function deleteGroup(stage: Stage, group: string, member: Member | undefined): Promise<void> {
+  while (stage.isStormy && (await stage.atLeader((at) => tryDelete(at, group, member))) !== true) {
+    await stage.sleep(RETRY_MS);
+  }
+}
+
+async function tryDelete(
+  served: Served,
+  group: string,
+  member: Member | undefined,
+): Promise<boolean> {
   await (member?.leave(served) ?? heartbeat(served, group, EPOCH.leave));
   const reply = await served.coordinator.handle<"delete">(group, { kind: "delete" }, CLIENT);
   return reply.errorCode === GROUP_ERROR.none || reply.errorCode === GROUP_ERROR.groupNotFound;

@@ -33,7 +33,7 @@ export class Pipeline {
       const settings = { order: this.workers.order };
       await consumers.work({ ...requestOf(GROUP_OF[name], name), settings }, { subject: "" });
     }
-    const settings = stage.pick<TopicSettings>({}, {}, KEEP, { "retention.ms": "4000" });
+    const settings = stage.pick<TopicSettings>({}, { "retention.ms": "2000" }, KEEP);
     if (Object.keys(settings).length === 0) return true;
     await consumers.ensureDeadTopic(DEAD_ORDERS);
     await replica.appends.changeTopic({ kind: "set", name: DEAD_ORDERS, settings });

@@ -104,7 +104,11 @@ async function checkJobs(stage: Stage, served: Served, checker: QueueChecker): P
     const { partition = 0, offset } = position;
     const stateAt = async (at: JobPosition): Promise<string> => {
       const caller = { subject: "", mayReadLetters: () => true };
-      return (await jobs.stateOf({ group: GROUP_OF[topic], topic }, at, caller)).state;
+      const report = await jobs
+        .stateOf({ group: GROUP_OF[topic], topic }, at, caller)
+        .catch(worldsError);
+      if (report instanceof Error) expect(false, `cannot be looked up: ${report.message}`);
+      return report instanceof Error ? report.code : report.state;
     };
     const expect = (holds: boolean, what: string): void => {
       if (!holds) stage.cluster.report("U7", `after a restore, ${jobName(topic, id)} ${what}`);

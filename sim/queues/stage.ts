@@ -64,7 +64,10 @@ export class Stage {
     return new Promise((resolve, reject) => {
       const fail = (): void => reject(new ProglogError("NOT_LEADER", "no leader has responded"));
       const machine = this.cluster.leader();
-      if (machine === undefined) return fail();
+      if (machine === undefined) {
+        fail();
+        return;
+      }
       const cancel = this.world.after(waitMs + CALL_TIMEOUT_MS, fail);
       const respond = async (): Promise<void> => {
         const served = this.#servers[machine.number - 1]?.served;

@@ -19,10 +19,10 @@ import type { Stage } from "./stage.ts";
 const KiB = 1024;
 /** The reserve is much larger than the results of a batch, and a segment much larger than its side files, as on a real disk. */
 export const STALL_SIZES: DiskSizes = { freeBytesMin: 2_048 * KiB, segmentBytesMax: 512 * KiB };
-const OUTPUT_BYTES = 16 * KiB;
-const DISK_ORDERS = 160;
+const OUTPUT_BYTES = 24 * KiB;
+const DISK_ORDERS = 140;
 const BALLAST = "ballast";
-const BALLAST_RECORDS = 4;
+const BALLAST_RECORDS = 6;
 const BALLAST_BYTES = 768 * KiB;
 const BACKLOG_BYTES_MAX = 2 * KiB;
 /** Longer than a lease, so that a waiting result would use an attempt if its lease expired. */
@@ -153,11 +153,16 @@ export class Stalls {
     const record = { key: Buffer.from(BALLAST), value: Buffer.alloc(BALLAST_BYTES) };
     const batch = encodeBatch([record], { nowMs: this.#stage.world.clock().now() });
     const to = { topic: BALLAST, partition: 0 };
-    for (let at = 0; at < BALLAST_RECORDS; at++) await replica.appends.appendBatch(batch.slice(), { to });
+    for (let at = 0; at < BALLAST_RECORDS; at++) {
+      await replica.appends.appendBatch(new Uint8Array(batch), { to });
+    }
   }
 
   #order(count: number, outputBytes: number, rejectedShare = 0): Promise<void> {
-    const plans = Array.from({ length: count }, () => ({ isRejected: this.#stage.chance(rejectedShare), outputBytes }));
+    const plans = Array.from({ length: count }, () => ({
+      isRejected: this.#stage.chance(rejectedShare),
+      outputBytes,
+    }));
     return this.#expect("U10", "stage one accepts jobs", (served) =>
       Promise.all(plans.map((plan) => this.#pipeline.produce(served, ORDERS, plan))),
     );

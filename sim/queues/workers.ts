@@ -88,7 +88,7 @@ export class Workers {
         continue;
       }
       if (plan?.isRejected ?? (stage.isStormy && stage.chance(0.1))) {
-        record.reject();
+        record.reject("the order is invalid");
       } else if (stage.isStormy && stage.chance(0.15)) {
         record.postpone(stage.below(300));
       } else {
