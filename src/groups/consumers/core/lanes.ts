@@ -33,10 +33,12 @@ export function hasFinished(
   return [...source.lanes.values()].every((lane) => lane.from < from || lane.from >= to);
 }
 
-/** Returns an offset below which all of the source's records are finished or cancelled. */
-export function lowestOf({ cursor, lanes, cancelled }: Source): number {
-  let lowest = cancelled?.skip(cursor) ?? cursor;
-  for (const { count, from } of lanes.values()) if (count > 0) lowest = Math.min(lowest, from);
+/** Returns an offset below which all of the source's records are finished, according to the stored lanes. */
+export function lowestOf({ cursor, lanes }: Source): number {
+  let lowest = cursor;
+  for (const { count, from, storedFrom = from } of lanes.values()) {
+    if (count > 0) lowest = Math.min(lowest, storedFrom);
+  }
   return lowest;
 }
 
