@@ -37,6 +37,11 @@ const post = operation("schedule", {
   parameters: [
     { ...inQuery("topic", "The topic, other than `default`.", { type: "string" }), required: true },
     inQuery("create", "Create the topic if it does not exist.", { type: "boolean" }),
+    inQuery(
+      "priority",
+      "The priority of the records. If the topic has no priorities, it is ignored, and the response has `warnings`.",
+      { type: "string", enum: ["high", "normal", "low"] },
+    ),
   ],
   requestBody: { required: true, content: json("ScheduleRequest") },
   content: json("ScheduleResponse"),
