@@ -8,6 +8,7 @@ import type { Entry, JobPosition } from "../../src/base/index.ts";
 import { ProducerTable, recoverAlone, Replica } from "../../src/cluster/replica/index.ts";
 import {
   abortOpenTransactions,
+  appendLaterErasures,
   Downloads,
   planRestore,
   restoreLog,
@@ -29,10 +30,27 @@ const LINEAGE = { clusterId: "restored", formerIds: ["c"] };
 const JOBS_CHECKED = 8;
 const QUIET = { scrubBytesPerSecond: 0, reclaimBytesPerSecond: 0, freeBytesMin: 0 };
 
+export interface RestoreCheck {
+  readonly hasErasures?: boolean;
+  /** Gets the entries after the restored ones. */
+  readonly committed: (entry: Entry) => void;
+  readonly check: (served: Served) => Promise<void>;
+}
+
 export async function restoreRecent(stage: Stage): Promise<void> {
-  const { world, objects, cluster } = stage;
+  const { objects, cluster } = stage;
   const index = (objects.head?.packsEnd ?? 0) - 1 - stage.below(20);
   if (cluster.fullLog.entryAt(index) === undefined) return;
+  const checker = checkerAt(stage, index);
+  await restoreTo(stage, index, {
+    committed: (entry) => checker.committed(entry),
+    check: (served) => checkJobs(stage, served, checker),
+  });
+}
+
+/** Runs a single server on the restored log, beside the cluster. */
+export async function restoreTo(stage: Stage, index: number, checker: RestoreCheck): Promise<void> {
+  const { world, objects } = stage;
   const name = `restore at ${world.nowMs}`;
   const random = world.random(name);
   const process = new Process(world, random, 0);
@@ -52,9 +70,11 @@ export async function restoreRecent(stage: Stage): Promise<void> {
       Log.open({ ...QUIET, directory: DIRECTORY, disk, clock, random, state });
     const filled = await open(new ProducerTable());
     await restoreLog({ ...ports, plan, log: filled });
-    const checker = checkerAt(stage, index);
     follow(filled, checker);
     await recoverAlone(filled, { name: "one", replicaId: REPLICA_ID }, clock.now(), LINEAGE);
+    if (checker.hasErasures === true) {
+      await appendLaterErasures({ ...ports, plan, log: filled, nowMs: clock.now() });
+    }
     await abortOpenTransactions(filled, clock.now());
     await filled.close();
     const producers = new ProducerTable();
@@ -84,7 +104,7 @@ export async function restoreRecent(stage: Stage): Promise<void> {
     await Promise.all([replica.retention.look(), consumers.loaded(), coordinator.loaded()]);
     await stage.sleep(1_500);
     await replica.retention.look();
-    await checkJobs(stage, served, checker);
+    await checker.check(served);
     stage.count("restores");
   } catch (error) {
     // The archive no longer has that moment.
@@ -153,7 +173,7 @@ function checkerAt(stage: Stage, index: number): QueueChecker {
 }
 
 /** A sole voter without faults commits all that it appends. */
-function follow(log: Log, checker: QueueChecker): void {
+function follow(log: Log, checker: RestoreCheck): void {
   const append = log.append.bind(log);
   log.append = (entry) => {
     checker.committed(entry);

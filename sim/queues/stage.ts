@@ -1,4 +1,4 @@
-import { below, chance, ProglogError, type Random } from "../../src/base/index.ts";
+import { below, chance, type Entry, ProglogError, type Random } from "../../src/base/index.ts";
 import { Bucket, NO_STORE_FAULTS } from "../archive/bucket.ts";
 import { drawMixture } from "../compaction/mixture.ts";
 import { worldsError } from "../compaction/stage.ts";
@@ -25,7 +25,8 @@ export class Stage {
   readonly #servers: Server[] = [];
   readonly #random: Random;
 
-  constructor(world: World, replicas: number) {
+  /** Another subject passes `follow`, which gets the committed entries in place of the checker. */
+  constructor(world: World, replicas: number, follow?: (entry: Entry) => void) {
     this.world = world;
     this.#random = world.random("queues");
     this.objects = new Objects(world.random("objects"));
@@ -50,7 +51,8 @@ export class Stage {
     const { onCommitted } = fullLog;
     fullLog.onCommitted = (entry) => {
       onCommitted?.(entry);
-      this.checker.committed(entry);
+      if (follow === undefined) this.checker.committed(entry);
+      else follow(entry);
     };
   }
 
@@ -70,7 +72,7 @@ export class Stage {
       }
       const cancel = this.world.after(waitMs + CALL_TIMEOUT_MS, fail);
       const respond = async (): Promise<void> => {
-        const served = this.#servers[machine.number - 1]?.served;
+        const served = this.servedBy(machine);
         if (served === undefined) fail();
         else resolve(await work(served));
       };
@@ -78,6 +80,10 @@ export class Stage {
       const failed = (error: unknown): void => reject(worldsError(error));
       machine.run(() => void respond().catch(failed).finally(cancel), true);
     });
+  }
+
+  servedBy({ number }: { readonly number: number }): Served | undefined {
+    return this.#servers[number - 1]?.served;
   }
 
   /** Takes effect at each server's next start. */
