@@ -1,6 +1,6 @@
 /** Delays, schedules and deduplication in `produce`. */
 import { type Command, Option } from "commander";
-import { invalid, printable, ProglogError, recordBytes } from "#base";
+import { DEFAULT_TOPIC, invalid, printable, ProglogError, recordBytes } from "#base";
 import type { RecordInput, ScheduleOptions, Topic, WholeTopic } from "#clients/node";
 import { moment } from "./client-options.ts";
 import * as baseLimits from "../base/limits.ts";
@@ -37,6 +37,11 @@ export function addDelayOptions(command: Command): void {
     "for --cron: skip an occurrence while a group has not finished the previous one",
   ).choices(["skip"]);
   add("--id <text>", "id for proglog topic cancel; replaces any pending record with the same id");
+  add(
+    "--job-id <text>",
+    "id for proglog job; drop the record while a job with this id is unfinished",
+    ["id", "cron"],
+  );
   add("--dedupe-id <text>", "drop the record if this id was used within --dedupe-window");
   add("--dedupe-window <duration>", "deduplication window for --dedupe-id (default: 1h)").argParser(
     withUnit,
@@ -51,13 +56,13 @@ export function scheduleOf(choice: DelayChoice): ScheduleOptions | undefined {
     throw invalid("--id requires --delay, --at or --cron");
   }
   if (timeZone !== undefined && cron === undefined) throw invalid("--time-zone requires --cron");
-  const { overlap } = choice;
+  const { overlap, jobId } = choice;
   if (overlap !== undefined && cron === undefined) throw invalid("--overlap requires --cron");
   if (dedupeMs !== undefined && dedupeId === undefined) {
     throw invalid("--dedupe-window requires --dedupe-id");
   }
-  if ((time ?? dedupeId) === undefined) return undefined;
-  return { delayMs, at, cron, timeZone, overlap, id, dedupeId, dedupeMs };
+  if ((time ?? dedupeId ?? jobId) === undefined) return undefined;
+  return { delayMs, at, cron, timeZone, overlap, id, dedupeId, dedupeMs, jobId };
 }
 
 /**
@@ -72,13 +77,18 @@ export async function produceScheduled(
   failed: AbortController,
 ): Promise<void> {
   const { signal, out } = context;
-  const isSingle = (schedule.id ?? schedule.dedupeId) !== undefined;
+  if (schedule.jobId !== undefined && topic.name === DEFAULT_TOPIC) {
+    throw invalid(`the topic "${DEFAULT_TOPIC}" does not support --job-id: use another topic`);
+  }
+  const isSingle = (schedule.id ?? schedule.dedupeId ?? schedule.jobId) !== undefined;
   const failedNumbers: number[] = [];
   const send = async (record: RecordInput, number: number): Promise<void> => {
     try {
       const result = await topic.produce(record, { ...schedule, signal });
       for (const each of failedNumbers.splice(0)) notice(context, `record ${each} has failed`);
-      const due = result.id && `${printable(result.id)} is due at ${result.at.toISOString()}`;
+      const due =
+        result.id &&
+        `${printable(String(schedule.jobId ?? result.id))} is due at ${result.at.toISOString()}`;
       context.print(result, result.duplicate ? DROPPED : due || "the record was appended");
     } catch (caught) {
       failedNumbers.push(number);
@@ -114,7 +124,7 @@ async function atMostOne(records: AsyncIterable<RecordInput>): Promise<RecordInp
   for await (const record of records) {
     if (all.push(record) === 1) continue;
     throw invalid(
-      "--id and --dedupe-id apply to a single record, but the input contains several: nothing was sent",
+      "--job-id, --id and --dedupe-id apply to a single record, but the input contains several: nothing was sent",
     );
   }
   return all;

@@ -1,63 +1,94 @@
-/** `proglog group job`. */
-import type { Command } from "commander";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, printable, UINT32_MAX } from "#base";
+/** What `proglog job` and `proglog group job` share. */
+import { type Command, Option } from "commander";
+import { ALL_PARTITIONS, printable, UINT32_MAX } from "#base";
+import type { JobReference, JobStatus } from "#clients/node";
 import { type ClientOptions, connectTo, topicOption, wholeNumber } from "./client-options.ts";
 import { type OperatorContext, subcommandsOf } from "./operator.ts";
 import type { Run } from "./run.ts";
 
-interface JobOptions extends ClientOptions {
-  readonly topic?: string;
-  readonly partition?: number;
-  readonly offset: number;
-  readonly receipt?: string;
+export interface JobOptions extends ClientOptions, JobReference {
+  readonly topic: string;
   readonly wait?: boolean;
 }
 
-export function addJobCommand(command: Command, run: Run): void {
-  subcommandsOf<JobOptions>(command, run)(
-    "job",
-    "show the state of a record in a proglog consumer group",
-    showJob,
-  )
+export const WAIT_HELP =
+  "wait up to --timeout for the job to be finished, dead, cancelled or unknown";
+
+export function addJobCommand(command: Command, run: Run, name = "job"): void {
+  const add = subcommandsOf<JobOptions>(command, run);
+  withJob(add(name, "show the state of a job in a proglog consumer group", showJob))
+    .option("--wait", WAIT_HELP)
+    .addHelpText(
+      "after",
+      "\nThe state is waiting, active, retrying, finished, dead, cancelled or unknown. The exit code is 0 for all of them.",
+    );
+}
+
+export function withGroup(command: Command): Command {
+  return command
     .argument("<group>", "name of the group")
-    .addOption(topicOption("topic of the record").makeOptionMandatory())
+    .addOption(topicOption("topic of the group").makeOptionMandatory());
+}
+
+/** Adds the arguments that name one job. */
+export function withJob(command: Command): Command {
+  return withGroup(command)
+    .addOption(
+      new Option("--job-id <text>", "the newest job with this id").conflicts(["offset", "receipt"]),
+    )
     .option(
       "-p, --partition <number>",
       "partition of the record (optional if the topic has only one)",
       wholeNumber(0, UINT32_MAX),
     )
-    .requiredOption("--offset <offset>", "offset of the record", wholeNumber(0))
-    .option("--receipt <receipt>", "receipt that the append returned; detects a reused offset")
+    .option("--offset <offset>", "offset of the record", wholeNumber(0))
     .option(
-      "--wait",
-      "wait up to --timeout for the job's state to become finished, dead or unknown",
+      "--receipt <receipt>",
+      "receipt that the append returned; detects a reused offset, and alone names a delayed job",
     )
-    .addHelpText(
-      "after",
-      "\nThe state is waiting, active, retrying, finished, dead or unknown. The exit code is 0 for all of them.",
-    );
+    .hook("preAction", () => {
+      const { jobId, offset, receipt } = command.opts<JobOptions>();
+      if ((jobId ?? offset ?? receipt) === undefined) {
+        command.error("error: name the job with --job-id, --offset or --receipt");
+      }
+    });
 }
 
-async function showJob(
+export async function showJob(
   context: OperatorContext,
   options: JobOptions,
   group: string,
 ): Promise<void> {
-  const { topic: name = DEFAULT_TOPIC, partition, offset, receipt, wait = false } = options;
   await using client = connectTo(context, options);
-  const topic = client.topic(name, { partition: ALL_PARTITIONS });
+  const topic = client.topic(options.topic, { partition: ALL_PARTITIONS });
   const { signal } = context;
-  const position = { partition, offset, receipt };
-  const status = wait
-    ? await topic.waitForJob(group, position, { signal, timeoutMs: 1_000 * options.timeout })
-    : await topic.jobState(group, position, { signal });
-  const { state, attempts, error, nextAttemptAt } = status;
+  const status =
+    options.wait === true
+      ? await topic.waitForJob(group, options, { signal, timeoutMs: 1_000 * options.timeout })
+      : await topic.jobState(group, options, { signal });
+  const {
+    state,
+    jobId,
+    partition,
+    offset,
+    attempts,
+    error,
+    nextAttemptAt,
+    letterOffset,
+    progress,
+  } = status;
   const lines: string[] = [state];
+  if (jobId !== undefined) lines.push(`job id: ${jobId}`);
+  if (offset !== undefined && options.offset === undefined)
+    lines.push(`partition: ${partition}`, `offset: ${offset}`);
   if (attempts !== undefined) lines.push(`attempts: ${attempts}`);
+  if (progress !== undefined) lines.push(`progress: ${JSON.stringify(progress)}`);
   if (nextAttemptAt !== undefined) lines.push(`next attempt: ${nextAttemptAt.toISOString()}`);
-  if (error !== undefined) lines.push(`last error: ${printable(error)}`);
-  context.print(
-    { state, attempts, error, nextAttemptAtMs: nextAttemptAt?.getTime() },
-    lines.join("\n"),
-  );
+  if (error !== undefined) lines.push(`last error: ${error}`);
+  if (letterOffset !== undefined) lines.push(`letter offset: ${letterOffset}`);
+  context.print(statusToJson(status), lines.map(printable).join("\n"));
+}
+
+export function statusToJson({ nextAttemptAt, ...status }: JobStatus): object {
+  return { ...status, nextAttemptAtMs: nextAttemptAt?.getTime() };
 }

@@ -71,7 +71,7 @@ test("several topic settings in one value get a hint", () => {
 
 test("options of BullMQ and kafkajs get a hint that fits the call", () => {
   const messageOf = (call: string, name: string) => unknownOptions(call, { [name]: 1 }, {}) ?? "";
-  assert.match(messageOf("produce()", "jobId"), /dedupeId/);
+  assert.match(messageOf("send()", "jobId"), /produce\(record, \{ jobId/);
   assert.match(messageOf("produce()", "deduplication"), /dedupeMs/);
   assert.match(messageOf("produce()", "attempts"), /use consumer/);
   assert.doesNotMatch(messageOf("connect()", "attempts"), /use consumer/);

@@ -13,7 +13,7 @@ const OPTION_HINTS: ReadonlyMap<string, OptionHint> = new Map(
   Object.entries({
     jobId: {
       calls: APPENDS,
-      hint: "use topic.produce(record, { dedupeId }) to deduplicate, or { id } to identify a delayed record",
+      hint: "use topic.produce(record, { jobId }), which batches concurrent calls",
     },
     deduplication: { calls: APPENDS, hint: "use topic.produce(record, { dedupeId, dedupeMs })" },
     repeat: { calls: APPENDS, hint: "use topic.produce(record, { id, cron })" },

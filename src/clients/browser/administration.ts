@@ -1,18 +1,30 @@
 /** The HTTP transport for `Admin`, and `describeTopic`. */
 import { checkTopicName, reading, type TopicInfo } from "#base";
-import { type AdminPorts, JobCalls } from "#clients/core";
+import { type AdminPorts, JobCalls, type ReadJob } from "#clients/core";
 import { fromJson, httpRequestOf, METHODS, responseFromJson } from "#api/methods";
 import { work } from "./consumer.ts";
 import { bodyOf, type Endpoint } from "./endpoint.ts";
 import { prioritiesOf } from "./priorities.ts";
+import { readRecord } from "./read-record.ts";
 
 const jobCalls = new WeakMap<Endpoint, JobCalls>();
 
 /** Returns one `JobCalls` per client, so that waits from all its topic handles can share long polls. */
 export function jobsOf(endpoint: Endpoint): JobCalls {
-  const jobs = jobCalls.get(endpoint) ?? new JobCalls(adminPorts(endpoint));
+  const jobs = jobCalls.get(endpoint) ?? new JobCalls(adminPorts(endpoint), readerOf(endpoint));
   jobCalls.set(endpoint, jobs);
   return jobs;
+}
+
+function readerOf(endpoint: Endpoint): ReadJob {
+  return (from, offset, signal) =>
+    readRecord(
+      endpoint,
+      from,
+      offset,
+      `&topic=${from.topic}&partition=${from.partition}&min_offset=${offset}`,
+      signal,
+    );
 }
 
 export function adminPorts(endpoint: Endpoint): AdminPorts {

@@ -20,7 +20,7 @@ import {
 import { type Endpoint, warn } from "./endpoint.ts";
 import { errorOfBody } from "./http-error.ts";
 import { asObject, recordFromJson, unreadable } from "./record-json.ts";
-import { changeWriters } from "./schedule.ts";
+import { changeWriters, rejectsField } from "./schedule.ts";
 import { prioritiesOf } from "./priorities.ts";
 
 /**
@@ -69,7 +69,16 @@ export async function work(
   const epoch = topicEpoch === undefined ? "" : `&topic_epoch=${topicEpoch}`;
   const body = toJson("WorkRequest", request, writersOf(endpoint));
   const path = `/v1/work?topic=${topic}&group=${group}${epoch}`;
-  return fromJson("WorkResponse", await endpoint.postOnce(path, body, signal), READERS);
+  try {
+    return fromJson("WorkResponse", await endpoint.postOnce(path, body, signal), READERS);
+  } catch (caught) {
+    const error = endpoint.errorOf(caught, signal);
+    const hasProgress = request.results.some(({ progress }) => progress !== undefined);
+    if (!hasProgress || !rejectsField(error, "progress")) throw caught;
+    // Servers up to 0.7.0 cannot show progress, but must still get the results.
+    const results = request.results.map((result) => ({ ...result, progress: undefined }));
+    return work(endpoint, { ...request, results }, signal);
+  }
 }
 
 function writersOf(endpoint: Endpoint): JsonWriters {

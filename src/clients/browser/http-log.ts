@@ -7,8 +7,6 @@ import {
   DEFAULT_TOPIC,
   endByError,
   invalid,
-  type JobPosition,
-  offsetOutOfRange,
   ProglogError,
   reportIncomplete,
   type SearchOptions,
@@ -26,8 +24,13 @@ import {
   type DecodingTableOptions,
   isBeyondEnd,
   isScheduled,
-  type JobStatus,
+  type Job,
+  type JobIdOptions,
+  type JobInfo,
+  type JobReference,
+  type JobsOptions,
   type KnownOffsets,
+  type ListedState,
   neededEnd,
   type OwnEnd,
   PendingCalls,
@@ -63,15 +66,13 @@ import {
   epochParameter,
   warn,
 } from "./endpoint.ts";
-import { errorOfBody } from "./http-error.ts";
 import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
+import { readRecord } from "./read-record.ts";
 import { Reconnects } from "./reconnects.ts";
 import {
-  asObject,
   asObjects,
   type HttpRecordInput,
   type Json,
-  parseJson,
   type ReadRecord,
   receiptIn,
   recordFromJson,
@@ -253,6 +254,11 @@ export class HttpLog extends Admin {
 
   /** Appends a record after a delay, on a cron schedule, or unless it is a duplicate. */
   produce(record: HttpRecordInput, options: ScheduleOptions): Promise<ScheduleAnswer>;
+  /** Appends a job, unless an unfinished one has its id: see {@link JobIdOptions}. Retries never add a second job. */
+  produce(
+    record: HttpRecordInput,
+    options: SignalOptions & PriorityOptions & { readonly jobId: string | number },
+  ): Promise<ProduceAnswer & { readonly duplicate: boolean }>;
   /**
    * Appends one record, and resolves once it is durable. If the call fails and `error.notAppended` is
    * false, the record may have been appended.
@@ -267,7 +273,9 @@ export class HttpLog extends Admin {
    */
   produce(
     record: HttpRecordInput,
-    options?: SignalOptions & PriorityOptions & { readonly expectedOffset?: number | undefined },
+    options?: SignalOptions &
+      JobIdOptions &
+      PriorityOptions & { readonly expectedOffset?: number | undefined },
   ): Promise<ProduceAnswer>;
   async produce(
     record: HttpRecordInput,
@@ -283,7 +291,7 @@ export class HttpLog extends Admin {
         (partition) => this.#at(partition),
       );
     }
-    if (isScheduled(options, this.#partition.topic)) {
+    if (isScheduled(options, this.#partition.topic, this.#endpoint.warnings)) {
       const target = { ...this.#partition, create: this.#create };
       return produceScheduled(this.#endpoint, target, record, options);
     }
@@ -319,21 +327,40 @@ export class HttpLog extends Admin {
     return this.#pending().tryCancel(id, options);
   }
 
-  /**
-   * Returns the state of a record in a worker group, given the position that `produce()` returned. Delayed and
-   * deduplicated appends return no position.
-   */
-  jobState(group: string, position: JobPosition, options: SignalOptions = {}): Promise<JobStatus> {
-    return jobsOf(this.#endpoint).state(this.#partition, group, position, options);
+  /** Returns the state of a job in a worker group. `job` is a result of `produce()`, or `{ jobId }`. */
+  jobState(group: string, job: JobReference, options: SignalOptions = {}): Promise<JobInfo> {
+    return jobsOf(this.#endpoint).state(this.#partition, group, job, options);
   }
 
-  /** Like `jobState`, but waits until the job is `finished`, `dead` or `unknown`. */
-  waitForJob(
+  /** Like `jobState`, but waits until the job is `finished`, `dead`, `cancelled` or `unknown`. */
+  waitForJob(group: string, job: JobReference, options: WaitForJobOptions = {}): Promise<JobInfo> {
+    return jobsOf(this.#endpoint).wait(this.#partition, group, job, options);
+  }
+
+  /**
+   * Stops a delayed, waiting or retrying job, and resolves with whether it did. An active job is not cancelled. A
+   * delayed one is cancelled for all groups.
+   *
+   * @throws `UNKNOWN_GROUP` if the group does not exist, unless the job is delayed.
+   */
+  cancelJob(group: string, job: JobReference, options: SignalOptions = {}): Promise<boolean> {
+    return jobsOf(this.#endpoint).change("CancelJob", this.#partition, group, job, options);
+  }
+
+  /** Redrives a dead job, or runs a retrying one now. Resolves with whether it did. */
+  retryJob(group: string, job: JobReference, options: SignalOptions = {}): Promise<boolean> {
+    return jobsOf(this.#endpoint).change("RetryJob", this.#partition, group, job, options);
+  }
+
+  /**
+   * Lists the group's jobs in one state, from all partitions. It reads in pages, so a job whose state changes meanwhile
+   * can be missed or repeated.
+   */
+  jobs<State extends ListedState>(
     group: string,
-    position: JobPosition,
-    options: WaitForJobOptions = {},
-  ): Promise<JobStatus> {
-    return jobsOf(this.#endpoint).wait(this.#partition, group, position, options);
+    options: JobsOptions<State>,
+  ): ClosableStream<Job<State>> {
+    return jobsOf(this.#endpoint).list(this.#partition.topic, group, options);
   }
 
   /**
@@ -366,15 +393,8 @@ export class HttpLog extends Admin {
    */
   async read(offset: number, options: ReadOptions = {}): Promise<ReadRecord> {
     checkScalar("an offset", "a number", offset);
-    const path = `/v1/records?offset=${offset}&limit=1${this.#topic}${this.#readQuery(options)}`;
-    return this.#endpoint.get(path, options.signal, async (response) => {
-      const text = await response.text();
-      if (text === "") throw offsetOutOfRange(offset);
-      const json = asObject(parseJson(text));
-      // If the read failed after the server had sent a success status, the error is in the response body.
-      if ("error" in json) throw errorOfBody(json);
-      return recordFromJson(json, this.#partition);
-    });
+    const parameters = this.#topic + this.#readQuery(options);
+    return readRecord(this.#endpoint, this.#partition, offset, parameters, options.signal);
   }
 
   /**

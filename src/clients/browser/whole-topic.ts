@@ -5,7 +5,6 @@ import {
   DEFAULT_TOPIC,
   heldRange,
   isDate,
-  type JobPosition,
   limits,
   type PartitionEnds,
   ProglogError,
@@ -19,7 +18,12 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isScheduled,
-  type JobStatus,
+  type Job,
+  type JobIdOptions,
+  type JobInfo,
+  type JobReference,
+  type JobsOptions,
+  type ListedState,
   openTable,
   PendingCalls,
   type PendingRecord,
@@ -116,13 +120,18 @@ export class HttpWholeTopic {
 
   /** Appends a record after a delay, on a cron schedule, or unless it is a duplicate. */
   produce(record: HttpRecordInput, options: ScheduleOptions): Promise<ScheduleAnswer>;
+  /** Appends a job, unless an unfinished one has its id: see {@link JobIdOptions}. Retries never add a second job. */
+  produce(
+    record: HttpRecordInput,
+    options: SignalOptions & PriorityOptions & { readonly jobId: string | number },
+  ): Promise<PartitionAnswer & { readonly duplicate: boolean }>;
   /**
    * Appends one record to the partition of its key; resolves when it is durable. If the call fails and
    * `error.notAppended` is false, the record may have been appended.
    */
   produce(
     record: HttpRecordInput,
-    options?: SignalOptions & PriorityOptions,
+    options?: SignalOptions & JobIdOptions & PriorityOptions,
   ): Promise<PartitionAnswer>;
   async produce(
     record: HttpRecordInput,
@@ -136,7 +145,7 @@ export class HttpWholeTopic {
         (partition) => (partition === undefined ? this : this.#partitionAt(partition)),
       ) as Promise<PartitionAnswer>;
     }
-    if (isScheduled(options, this.#name)) {
+    if (isScheduled(options, this.#name, this.#endpoint.warnings)) {
       const target = { topic: this.#name, create: this.#create };
       return produceScheduled(this.#endpoint, target, record, options);
     }
@@ -165,21 +174,32 @@ export class HttpWholeTopic {
     return this.#pending().tryCancel(id, options);
   }
 
-  /**
-   * Returns the state of a record in a worker group, given the position that `produce()` returned. Delayed and
-   * deduplicated appends return no position.
-   */
-  jobState(group: string, position: JobPosition, options: SignalOptions = {}): Promise<JobStatus> {
-    return jobsOf(this.#endpoint).state({ topic: this.#name }, group, position, options);
+  /** The same as {@link HttpLog.jobState}. */
+  jobState(group: string, job: JobReference, options: SignalOptions = {}): Promise<JobInfo> {
+    return jobsOf(this.#endpoint).state({ topic: this.#name }, group, job, options);
   }
 
-  /** Like `jobState`, but waits until the job is `finished`, `dead` or `unknown`. */
-  waitForJob(
+  /** The same as {@link HttpLog.waitForJob}. */
+  waitForJob(group: string, job: JobReference, options: WaitForJobOptions = {}): Promise<JobInfo> {
+    return jobsOf(this.#endpoint).wait({ topic: this.#name }, group, job, options);
+  }
+
+  /** The same as {@link HttpLog.cancelJob}. */
+  cancelJob(group: string, job: JobReference, options: SignalOptions = {}): Promise<boolean> {
+    return jobsOf(this.#endpoint).change("CancelJob", { topic: this.#name }, group, job, options);
+  }
+
+  /** The same as {@link HttpLog.retryJob}. */
+  retryJob(group: string, job: JobReference, options: SignalOptions = {}): Promise<boolean> {
+    return jobsOf(this.#endpoint).change("RetryJob", { topic: this.#name }, group, job, options);
+  }
+
+  /** The same as {@link HttpLog.jobs}. */
+  jobs<State extends ListedState>(
     group: string,
-    position: JobPosition,
-    options: WaitForJobOptions = {},
-  ): Promise<JobStatus> {
-    return jobsOf(this.#endpoint).wait({ topic: this.#name }, group, position, options);
+    options: JobsOptions<State>,
+  ): ClosableStream<Job<State>> {
+    return jobsOf(this.#endpoint).list(this.#name, group, options);
   }
 
   /** Appends all records or none. The results are in the order of the records. */

@@ -9,7 +9,10 @@
 export { Admin, type AdminPorts } from "./admin/admin.ts";
 export { checkName } from "./admin/options.ts";
 export type * from "./admin/options.ts";
+export * from "./change-groups.ts";
+export type * from "./jobs/job-types.ts";
 export * from "./jobs/jobs.ts";
+export { jobIdUnsupported } from "./jobs/references.ts";
 export * from "./pending.ts";
 export { PriorityTopics } from "./priorities.ts";
 export * from "./read-plan.ts";

@@ -8,11 +8,12 @@ import type {
   ScheduleResult,
   Warnings,
 } from "#base";
-import type { DelayOptions, PriorityOptions } from "./worker/consumer-types.ts";
+import { jobIdOf } from "./jobs/references.ts";
+import type { DelayOptions, JobIdOptions, PriorityOptions } from "./worker/consumer-types.ts";
 import { checkNames } from "./worker/options.ts";
 
 /** The fields of {@link ScheduleOptions}. */
-interface AnyScheduleOptions extends DelayOptions, PriorityOptions {
+interface AnyScheduleOptions extends DelayOptions, JobIdOptions, PriorityOptions {
   /**
    * A five-field cron expression, such as `0 9 * * MON`. The record is appended at each matching time. Requires `id`.
    */
@@ -47,17 +48,33 @@ export type ScheduleOptions = AnyScheduleOptions &
     | { readonly dedupeId: string }
   );
 
+/** Except for a schedule, this result identifies its job in calls such as `jobState`. */
 export interface ScheduleAnswer {
   /** The id to pass to `cancel`. Empty if the record has no delay. */
   readonly id: string;
   /** When the record is due. For a duplicate, the due time of the original record. */
   readonly at: Date;
-  /** True if the record was dropped because its `dedupeId` had already been used within the deduplication window. */
+  /** True if the record was dropped because of its `dedupeId` or `jobId`. The result then describes the original. */
   readonly duplicate: boolean;
+  /** Absent for a schedule, and below feature level 8. */
+  readonly receipt?: string;
+  /** Absent for a delayed record, and below feature level 8. So are `offset`, `term` and `timestampMs`. */
+  readonly partition?: number;
+  readonly offset?: number;
+  readonly term?: number;
+  readonly timestampMs?: number;
+  /** The expression of a schedule. */
+  readonly cron?: string;
 }
 
 /** The options that `isScheduled` looks for. The other schedule options have no effect without one of these. */
-export const SCHEDULING_OPTIONS = { delayMs: true, at: true, cron: true, dedupeId: true } as const;
+export const SCHEDULING_OPTIONS = {
+  delayMs: true,
+  at: true,
+  cron: true,
+  dedupeId: true,
+  jobId: true,
+} as const;
 
 const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
   ...SCHEDULING_OPTIONS,
@@ -71,15 +88,24 @@ const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
 
 /**
  * Whether `produce` must send a `Schedule` request instead of a plain append. It must if any of `SCHEDULING_OPTIONS` is
- * set, or if `id` is a non-empty string. `id` does not count for the `default` topic, which cannot have delayed
- * records. A plain append treats `id` as an unknown option.
+ * set, or if `id` is a non-empty string. `id` and `jobId` do not count for the `default` topic, which supports
+ * neither. There they only cause a warning, as in earlier releases.
  */
-export function isScheduled(options: object, topic: string): options is ScheduleOptions {
-  const { id }: AnyScheduleOptions = options;
-  return (
-    (typeof id === "string" && id !== "" && topic !== DEFAULT_TOPIC) ||
-    hasSchedulingOptions(options)
-  );
+export function isScheduled(
+  options: object,
+  topic: string,
+  warnings?: Warnings,
+): options is ScheduleOptions {
+  if (hasSchedulingOptions(options)) return true;
+  const { id, jobId }: AnyScheduleOptions = options;
+  const hasJobId = (jobId ?? undefined) !== undefined;
+  if (topic !== DEFAULT_TOPIC) return hasJobId || (typeof id === "string" && id !== "");
+  if (hasJobId) {
+    warnings?.once(
+      `the topic "${DEFAULT_TOPIC}" does not support "jobId", so the option is ignored: use another topic`,
+    );
+  }
+  return false;
 }
 
 function hasSchedulingOptions({ delayMs, at, cron, dedupeId }: AnyScheduleOptions): boolean {
@@ -132,6 +158,7 @@ export function delayOf(options: AnyScheduleOptions): Delay {
     id,
     delayMs: typeof delayMs === "number" ? Math.ceil(delayMs) : delayMs,
     atMs: at === undefined ? undefined : Math.ceil(Number(at)),
+    ...(options.jobId !== undefined && { jobId: jobIdOf(options.jobId) }),
   };
 }
 
@@ -140,19 +167,36 @@ export function changeOf(
   partition: number | undefined,
   options: ScheduleOptions,
   warnings: Warnings,
+  newToken: () => string,
 ): ScheduleChange {
-  // Unknown options are normally rejected. If `id` is the only scheduling option, just warn about them, to avoid
+  // Unknown options are normally rejected. With only `id` or `jobId`, just warn about them, to avoid
   // breaking existing applications. Always reject `expectedOffset`, because ignoring it would make a conditional append
   // unconditional.
   if (hasSchedulingOptions(options) || "expectedOffset" in options) {
-    checkNames("produce() with a delay, an id or a dedupeId", options, OPTIONS);
+    const kind = options.jobId === undefined ? "a delay, an id or a dedupeId" : "a jobId";
+    checkNames(`produce() with ${kind}`, options, OPTIONS);
   } else {
     warnings.ofAppendOptions("produce()", options, OPTIONS);
   }
-  const { id, delayMs, atMs } = delayOf(options);
+  const { id, delayMs, atMs, jobId } = delayOf(options);
   const { cron, timeZone, overlap, dedupeId, dedupeMs } = options;
   warnOfAbbreviation(timeZone, warnings);
-  return { record, partition, id, delayMs, atMs, cron, timeZone, overlap, dedupeId, dedupeMs };
+  // The token lets a retry recognise its own job, even if that has ended meanwhile.
+  const callToken = jobId === undefined ? undefined : newToken();
+  return {
+    record,
+    partition,
+    id,
+    delayMs,
+    atMs,
+    cron,
+    timeZone,
+    overlap,
+    dedupeId,
+    dedupeMs,
+    jobId,
+    callToken,
+  };
 }
 
 /** Abbreviations that need no warning, because each is also the unambiguous name of an IANA time zone. */
@@ -175,6 +219,11 @@ function warnOfAbbreviation(timeZone: unknown, warnings: Warnings): void {
   }
 }
 
-export function scheduleAnswerOf({ id, atMs, duplicate }: ScheduleResult): ScheduleAnswer {
-  return { id, at: new Date(atMs), duplicate };
+export function scheduleAnswerOf(result: ScheduleResult, { cron }: ScheduleChange): ScheduleAnswer {
+  const { id, duplicate, receipt = "", partition = 0, offset, term = 0, timestampMs = 0 } = result;
+  const at = new Date(result.atMs);
+  if (cron !== undefined) return { id, at, duplicate, cron };
+  if (offset !== undefined)
+    return { id, at, duplicate, partition, offset, term, timestampMs, receipt };
+  return receipt === "" ? { id, at, duplicate } : { id, at, duplicate, receipt };
 }

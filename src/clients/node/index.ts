@@ -90,8 +90,8 @@ export type {
   TruncatedTopic,
   DelayedRecord,
   DelayedRecords,
-  JobPosition,
   JobState,
+  Priority,
   PendingPage,
   RetentionHold,
   Refusal,
@@ -109,7 +109,16 @@ export type {
   DecodingTableOptions,
   Delivery,
   OutputOptions,
+  Job,
+  JobIdOptions,
+  JobInfo,
+  JobPosition,
+  JobRecord,
+  JobReference,
+  JobsOptions,
   JobStatus,
+  ListedState,
+  PriorityOptions,
   WaitForJobOptions,
   PendingPageOptions,
   PendingRecord,
@@ -175,7 +184,7 @@ export type {
   StandardSchema,
   Validation,
 } from "./typed/standard-schema.ts";
-export type { TypedPending } from "./typed/typed-pending.ts";
+export type { TypedJobRecord, TypedPending } from "./typed/typed-pending.ts";
 export type { InvalidRecord, TypedRecord, ValidRecord } from "./typed/typed-reader.ts";
 export { Topic } from "./topic.ts";
 export {

@@ -1,6 +1,6 @@
 import type { ChannelCredentials } from "@grpc/grpc-js";
 import type { PasswordOptions } from "#base";
-import type { Position, StreamOptions, WholeTopicsDefault } from "#clients/core";
+import type { JobIdOptions, Position, StreamOptions, WholeTopicsDefault } from "#clients/core";
 import type { CallOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
 import type { RetrySettings } from "./retry.ts";
@@ -60,7 +60,7 @@ export interface WholeTopicConnectOptions
 
 export type AnyConnectOptions = ConnectOptions & Partial<WholeTopicsDefault>;
 
-export interface ProduceOptions extends CallOptions, PriorityOptions {
+export interface ProduceOptions extends CallOptions, JobIdOptions, PriorityOptions {
   /** Append at exactly this offset; otherwise fail with `OFFSET_MISMATCH`. */
   readonly expectedOffset?: number | undefined;
 }
@@ -72,7 +72,7 @@ export interface ProduceAnswer {
   /** The Raft term of the leader that accepted the record. */
   readonly term: number;
   readonly timestampMs: number;
-  /** Whether an earlier attempt had already appended the record. */
+  /** With `jobId`, whether the job already existed. Otherwise, whether an earlier attempt had appended the record. */
   readonly duplicate: boolean;
   /**
    * Lets `jobState` and `waitForJob` distinguish this record from others that get its offset after a restore, or in a

@@ -5,10 +5,10 @@ import {
   checkSignal,
   type ClosableStream,
   DEFAULT_TOPIC,
-  type JobPosition,
   type ProducerRecord,
   rejectionForCaller,
   type SearchOptions,
+  type TopicPartition,
   withFields,
 } from "#base";
 import {
@@ -16,7 +16,11 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isScheduled,
-  type JobStatus,
+  type Job,
+  type JobInfo,
+  type JobReference,
+  type JobsOptions,
+  type ListedState,
   PendingCalls,
   type PendingRecord,
   type RescheduleOptions,
@@ -135,6 +139,7 @@ export class Topic {
    * ```ts
    * const orders = client.topic("orders");
    * const { offset } = await orders.produce({ key: "ada", value: "a book", headers: { via: "web" } });
+   * const { duplicate } = await orders.produce({ value: "a pen" }, { jobId: "order-7" });
    * ```
    */
   produce(input: ProducerRecord, options?: ProduceOptions): Promise<ProduceAnswer>;
@@ -151,7 +156,7 @@ export class Topic {
       );
     }
     const result = new Promise<ProduceAnswer | ScheduleAnswer>((resolve) => {
-      if (isScheduled(options, this.name)) {
+      if (isScheduled(options, this.name, warnings)) {
         this.#calls.unnamed.used(this.#target);
         resolve(
           this.#calls.schedules.produce(this.#target, this.#target.partition ?? 0, input, options),
@@ -233,31 +238,40 @@ export class Topic {
     return this.#pending().tryCancel(id, options);
   }
 
-  /**
-   * Returns the state of a record in a worker group, by the position that `produce()` returned. Delayed and
-   * deduplicated appends return no position.
-   */
-  jobState(group: string, position: JobPosition, options: CallOptions = {}): Promise<JobStatus> {
-    return jobsOf(this.#calls).state(
-      { topic: this.name, partition: this.#target.partition ?? 0 },
-      group,
-      position,
-      options,
-    );
+  /** Returns the state of a job in a worker group. `job` is a result of `produce()`, or `{ jobId }`. */
+  jobState(group: string, job: JobReference, options: CallOptions = {}): Promise<JobInfo> {
+    return jobsOf(this.#calls).state(this.#jobTopic, group, job, options);
   }
 
-  /** Like `jobState`, but waits until the job is `finished`, `dead` or `unknown`. */
-  waitForJob(
+  /** Like `jobState`, but waits until the job is `finished`, `dead`, `cancelled` or `unknown`. */
+  waitForJob(group: string, job: JobReference, options: WaitForJobOptions = {}): Promise<JobInfo> {
+    return jobsOf(this.#calls).wait(this.#jobTopic, group, job, options);
+  }
+
+  /**
+   * Stops a delayed, waiting or retrying job, and resolves with whether it did. An active job is not cancelled. A
+   * delayed one is cancelled for all groups.
+   *
+   * @throws `UNKNOWN_GROUP` if the group does not exist, unless the job is delayed.
+   */
+  cancelJob(group: string, job: JobReference, options: CallOptions = {}): Promise<boolean> {
+    return jobsOf(this.#calls).change("CancelJob", this.#jobTopic, group, job, options);
+  }
+
+  /** Redrives a dead job, or runs a retrying one now. Resolves with whether it did. */
+  retryJob(group: string, job: JobReference, options: CallOptions = {}): Promise<boolean> {
+    return jobsOf(this.#calls).change("RetryJob", this.#jobTopic, group, job, options);
+  }
+
+  /**
+   * Lists the group's jobs in one state, from all partitions. It reads in pages, so a job whose state changes meanwhile
+   * can be missed or repeated.
+   */
+  jobs<State extends ListedState>(
     group: string,
-    position: JobPosition,
-    options: WaitForJobOptions = {},
-  ): Promise<JobStatus> {
-    return jobsOf(this.#calls).wait(
-      { topic: this.name, partition: this.#target.partition ?? 0 },
-      group,
-      position,
-      options,
-    );
+    options: JobsOptions<State>,
+  ): ClosableStream<Job<State>> {
+    return jobsOf(this.#calls).list(this.name, group, options);
   }
 
   /** @private For `proglog mirror`: appends RecordBatches to a topic, at exactly `firstOffset` or not at all. */
@@ -443,6 +457,10 @@ export class Topic {
     const { topic, partition } = reader;
     const progress = { topic, partition, position: range.from, end: range.end };
     for await (const batches of reader.batches(range)) yield [{ progress, batches }];
+  }
+
+  get #jobTopic(): TopicPartition {
+    return { topic: this.name, partition: this.#target.partition ?? 0 };
   }
 
   #reader(): PartitionReader {

@@ -1,4 +1,4 @@
-import { limits, ProglogError } from "#base";
+import { hasCode, limits, ProglogError } from "#base";
 import type { JobPosition, JobReport } from "#base";
 
 /** One long poll: it resolves with the jobs that have ended. */
@@ -62,7 +62,9 @@ export class JobWaits {
     this.#isCollecting = false;
     // Sort by offset, so that adjacent jobs share a long poll. They tend to finish together, so only that poll returns
     // and the other polls can stay open.
-    const waits = [...this.#unsent].sort((a, b) => a.position.offset - b.position.offset);
+    const waits = [...this.#unsent].sort(
+      (a, b) => (a.position.offset ?? 0) - (b.position.offset ?? 0),
+    );
     this.#unsent.clear();
     while (waits.length > 0) void this.#send(waits.splice(0, limits.waitedJobsPerCallMax));
   }
@@ -80,10 +82,22 @@ export class JobWaits {
       Math.min(longestMs, limits.jobWaitMs),
       call.over.signal,
     ).then(
-      (jobs) => new Map(jobs.map((job) => [keyOf(job), job])),
+      (jobs) => new Map(jobs.map((job) => [keyOf(positions[job.index ?? -1] ?? job), job])),
       (caught: unknown) => ProglogError.from(caught),
     );
     this.#openCalls -= 1;
+    if (
+      hasCode(ended, "INVALID_ARGUMENT") &&
+      waits.length > 1 &&
+      positions[0]?.offset === undefined
+    ) {
+      // Only the server can validate the receipt of a delayed job. Isolate the wait whose receipt it has rejected.
+      const open = [...call.waits];
+      for (const half of [open.splice(0, open.length >> 1), open]) {
+        if (half.length > 0) void this.#send(half);
+      }
+      return;
+    }
     for (const wait of call.waits) {
       this.#sent.delete(wait);
       const outcome = ended instanceof Map ? reportFor(wait.position, ended) : ended;
@@ -94,8 +108,8 @@ export class JobWaits {
 }
 
 /** A lost job and its replacement have the same offset. */
-function keyOf({ offset, receipt = "" }: JobPosition): string {
-  return `${offset} ${receipt}`;
+function keyOf({ offset, receipt = "", jobId }: JobPosition): string {
+  return `${offset} ${JSON.stringify(jobId)} ${receipt}`;
 }
 
 function reportFor(

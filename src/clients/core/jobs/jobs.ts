@@ -1,45 +1,53 @@
-/** The topic methods that report the state of a record in a worker group. */
+/** The topic methods that report, list, cancel and retry the jobs of a worker group. */
 import {
   abortError,
   checkConsumerName,
   checkSignal,
-  decodeReceipt,
   describeValue,
   hasCode,
   invalid,
   limits,
   onAbort,
   ProglogError,
+  readable,
 } from "#base";
-import type { JobPosition, JobReport, JobState } from "#base";
+import type {
+  ClosableStream,
+  JobPage,
+  JobPosition as Reference,
+  JobReport,
+  ListedJob,
+  TopicPartition,
+} from "#base";
 import type { AdminPorts } from "../admin/admin.ts";
 import { checkOptions } from "../admin/options.ts";
 import type { SignalOptions } from "../admin/options.ts";
+import { streamOf } from "../reads.ts";
+import type {
+  Job,
+  JobInfo,
+  JobRecord,
+  JobReference,
+  JobsOptions,
+  JobStatus,
+  ListedState,
+  WaitForJobOptions,
+} from "./job-types.ts";
 import { JobWaits } from "./job-waits.ts";
 import type { Poll } from "./job-waits.ts";
+import { MissingGroups } from "./missing-groups.ts";
+import { describeJob, referenceOf, withFallback } from "./references.ts";
 
-/** The state of a record in a worker group. */
-export interface JobStatus {
-  /**
-   * `unknown` if there is no such record, if the group has skipped it, or if the data that would show its outcome has
-   * been deleted.
-   */
-  readonly state: JobState;
-  /** The attempts so far, including a running one. Absent for a finished job. */
-  readonly attempts?: number;
-  /** The last error. To see a dead letter's error, you need the permission `consume` for the dead-letter queue. */
-  readonly error?: string;
-  /** For a retrying or postponed job: when its next attempt is due. */
-  readonly nextAttemptAt?: Date;
-}
+const LISTED_STATES: readonly ListedState[] = ["waiting", "active", "retrying", "dead"];
 
-export interface WaitForJobOptions extends SignalOptions {
-  /**
-   * After this time, the call rejects with `DEADLINE_EXCEEDED`. The job continues.
-   * @defaultValue no limit
-   */
-  readonly timeoutMs?: number | undefined;
-}
+type Content = Pick<ListedJob, "key" | "value" | "headers" | "timestampMs">;
+
+/** Reads the record at an offset, or the next one. It must wait for a server that lags. */
+export type ReadJob = (
+  from: TopicPartition,
+  offset: number,
+  signal: AbortSignal,
+) => Promise<Content & { readonly offset: number }>;
 
 /** `partition` is the topic handle's partition. It is the default for a position that names no partition. */
 interface JobTopic {
@@ -47,40 +55,134 @@ interface JobTopic {
   readonly partition?: number | undefined;
 }
 
-/** Implements `jobState` and `waitForJob`. One instance serves all topics of a client. */
+/** One instance serves all topics of a client. */
 export class JobCalls {
   readonly #ports: AdminPorts;
+  readonly #read: ReadJob;
+  readonly #missing: MissingGroups;
   readonly #waits = new Map<string, JobWaits>();
 
-  constructor(ports: AdminPorts) {
+  constructor(ports: AdminPorts, read: ReadJob) {
     this.#ports = ports;
+    this.#read = read;
+    this.#missing = new MissingGroups(ports.warnings);
   }
 
   async state(
     of: JobTopic,
     group: string,
-    given: JobPosition,
+    given: JobReference,
     options: SignalOptions,
-  ): Promise<JobStatus> {
+  ): Promise<JobInfo> {
     checkOptions("jobState()", options, { signal: true });
     checkConsumerName(group);
-    const report = await withFallback([checkedPosition(given, of)], ([position]) => {
-      const request = { log: of.topic, group, ...(position as JobPosition) };
-      return this.#ports.call("GetJobState", request, options.signal);
+    const reference = referenceOf(given, of.partition);
+    if (reference === undefined) return { state: "unknown" };
+    const report = await withFallback([reference], ([job]) => {
+      const request = { log: of.topic, group, ...job };
+      return this.#missing.watch(request, this.#ports.call("GetJobState", request, options.signal));
     });
     return statusOf(report);
+  }
+
+  async change(
+    method: "CancelJob" | "RetryJob",
+    of: JobTopic,
+    group: string,
+    given: JobReference,
+    options: SignalOptions,
+  ): Promise<boolean> {
+    checkOptions(method === "CancelJob" ? "cancelJob()" : "retryJob()", options, { signal: true });
+    checkConsumerName(group);
+    const job = referenceOf(given, of.partition);
+    if (job === undefined) return false;
+    return (await this.#ports.call(method, { log: of.topic, group, ...job }, options.signal))
+      .changed;
+  }
+
+  list<State extends ListedState>(
+    log: string,
+    group: string,
+    options: JobsOptions<State>,
+  ): ClosableStream<Job<State>> {
+    const jobs = streamOf({ ...options }, (signal) => this.#listed(log, group, options, signal));
+    return jobs as ClosableStream<Job<State>>;
+  }
+
+  async *#listed(
+    log: string,
+    group: string,
+    options: JobsOptions,
+    signal: AbortSignal,
+  ): AsyncGenerator<JobStatus & { readonly record: JobRecord }, void, undefined> {
+    checkOptions("jobs()", options, { state: true, search: true, signal: true });
+    checkConsumerName(group);
+    const { state, search } = options;
+    if (!LISTED_STATES.includes(state)) {
+      throw invalid(
+        `state must be one of ${LISTED_STATES.join(", ")}, not ${describeValue(state)}`,
+      );
+    }
+    if (search !== undefined && typeof search !== "string") {
+      throw invalid(`search must be a string, not ${describeValue(search)}`);
+    }
+    let after: string | undefined;
+    while (after !== "") {
+      const request = { log, group, state, search, after };
+      const page: JobPage = await this.#missing.watch(
+        request,
+        this.#ports.call("ListJobs", request, signal),
+      );
+      for (const job of page.jobs) {
+        if (signal.aborted) throw abortError(signal);
+        const { key, value, headers, timestampMs } =
+          job.omitted === true ? await this.#contentOf(log, group, job, signal) : job;
+        const record = {
+          key,
+          value,
+          headers,
+          ...(timestampMs !== 0 && { timestampMs }),
+          ...namesOf(job.status),
+        };
+        yield { ...statusOf(job.status), record: readable(record) };
+      }
+      after = page.next;
+    }
+  }
+
+  /** Reads a record that was too large for a page. If it has been deleted, the job is listed without its content. */
+  async #contentOf(
+    log: string,
+    group: string,
+    job: ListedJob,
+    signal: AbortSignal,
+  ): Promise<Content> {
+    const { partition, letterOffset, noPosition } = job.status;
+    if (noPosition === true) return job;
+    const offset = letterOffset ?? job.status.offset;
+    const from =
+      letterOffset === undefined
+        ? { topic: log, partition }
+        : { topic: `${log}.${group}.dead`, partition: 0 };
+    try {
+      const record = await this.#read(from, offset, signal);
+      return record.offset === offset ? record : job;
+    } catch (error) {
+      if (hasCode(error, "OFFSET_OUT_OF_RANGE")) return job;
+      throw error;
+    }
   }
 
   wait(
     of: JobTopic,
     group: string,
-    given: JobPosition,
+    given: JobReference,
     options: WaitForJobOptions,
-  ): Promise<JobStatus> {
+  ): Promise<JobInfo> {
     return new Promise((resolve, reject) => {
       checkOptions("waitForJob()", options, { timeoutMs: true, signal: true });
       checkConsumerName(group);
-      const position = checkedPosition(given, of);
+      const position = referenceOf(given, of.partition);
       const { timeoutMs = Infinity, signal } = options;
       if (typeof timeoutMs !== "number" || !(timeoutMs >= 0)) {
         throw invalid(
@@ -89,6 +191,10 @@ export class JobCalls {
       }
       checkSignal(signal);
       if (signal?.aborted === true) throw abortError(signal);
+      if (position === undefined) {
+        resolve({ state: "unknown" });
+        return;
+      }
       const waits = this.#waitsFor(of.topic, group, position);
       const end = (outcome: JobReport | ProglogError): void => {
         waits.remove(wait);
@@ -98,7 +204,7 @@ export class JobCalls {
         else resolve(statusOf(outcome));
       };
       const timeOut = (): void => {
-        const message = `no outcome for offset ${position.offset} of "${of.topic}" arrived within ${timeoutMs} ms: check that the server is reachable and that the group "${group}" has a worker, or increase the timeout`;
+        const message = `no outcome for ${describeJob(position)} of "${of.topic}" arrived within ${timeoutMs} ms: check that the server is reachable and that the group "${group}" has a worker, or increase the timeout`;
         end(new ProglogError("DEADLINE_EXCEEDED", message));
       };
       const wait = { position, timeoutMs, end };
@@ -110,14 +216,17 @@ export class JobCalls {
 
   /**
    * Returns the `JobWaits` for a group and partition. Partitions do not share long polls, because one invalid partition
-   * number would then fail the `waitForJob` calls for the valid partitions too.
+   * number would then fail the `waitForJob` calls for the valid partitions too. The same goes for jobs without an
+   * offset, which older servers reject.
    */
-  #waitsFor(log: string, group: string, { partition }: JobPosition): JobWaits {
-    const key = `${log} ${group} ${partition}`;
+  #waitsFor(log: string, group: string, { partition, offset }: Reference): JobWaits {
+    const key = `${log} ${group} ${partition} ${offset === undefined}`;
     const poll: Poll = (positions, waitMs, signal) =>
       withFallback(positions, async (jobs) => {
         const request = { log, group, jobs, waitMs };
-        return (await this.#ports.call("WaitForJobs", request, signal)).jobs;
+        return (
+          await this.#missing.watch(request, this.#ports.call("WaitForJobs", request, signal))
+        ).jobs;
       });
     const waits = this.#waits.get(key) ?? new JobWaits(poll, () => this.#waits.delete(key));
     this.#waits.set(key, waits);
@@ -125,45 +234,38 @@ export class JobCalls {
   }
 }
 
-/**
- * Repeats a rejected lookup without receipts, because the HTTP API of release 0.7.0 rejects unknown fields. If the
- * request was invalid for another reason, it is rejected again.
- */
-async function withFallback<T>(
-  positions: readonly JobPosition[],
-  lookUp: (positions: readonly JobPosition[]) => Promise<T>,
-): Promise<T> {
-  try {
-    return await lookUp(positions);
-  } catch (error) {
-    const hasReceipts = positions.some(({ receipt }) => receipt !== undefined);
-    if (!hasReceipts || !hasCode(error, "INVALID_ARGUMENT")) throw error;
-    return lookUp(positions.map(({ partition, offset }) => ({ partition, offset })));
-  }
-}
-
-function checkedPosition(given: Partial<JobPosition> | undefined, of: JobTopic): JobPosition {
-  const { partition = of.partition, offset } = given ?? {};
-  const isWhole = (value: unknown): value is number =>
-    Number.isSafeInteger(value) && Number(value) >= 0;
-  if (isWhole(offset) && (partition === undefined || isWhole(partition))) {
-    // A database returns null for a position that was stored without a receipt.
-    const receipt = given?.receipt ?? "";
-    if (receipt === "") return { partition, offset };
-    // Validate it here, because the server would reject the whole long poll, which other waits share.
-    decodeReceipt(receipt);
-    return { partition, offset, receipt };
-  }
-  throw invalid(
-    "a job's position must be the result of produce(), or an object with an integer offset and an optional integer partition. Delayed and deduplicated appends do not return a position",
-  );
-}
-
-function statusOf({ state, attempts, error, nextAttemptAtMs }: JobReport): JobStatus {
+function namesOf({
+  jobId,
+  partition,
+  offset,
+  noPosition,
+}: JobReport): Pick<JobStatus, "jobId" | "partition" | "offset"> {
   return {
+    ...(jobId !== undefined && { jobId }),
+    ...(noPosition !== true && { partition, offset }),
+  };
+}
+
+function statusOf(report: JobReport): JobInfo {
+  const { state, attempts, error, nextAttemptAtMs, letterOffset, progress, receipt } = report;
+  const status: JobStatus = {
     state,
+    ...namesOf(report),
+    ...(report.noPosition === true && receipt !== undefined && { receipt }),
     ...(attempts !== undefined && { attempts }),
     ...(error !== undefined && { error }),
     ...(nextAttemptAtMs !== undefined && { nextAttemptAt: new Date(nextAttemptAtMs) }),
+    ...(letterOffset !== undefined && { letterOffset }),
+    ...(progress !== undefined && { progress: parseProgress(progress) }),
   };
+  return status as JobInfo;
+}
+
+/** A worker with another client can report text that is not JSON, which must not hide the job's state. */
+function parseProgress(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text;
+  }
 }

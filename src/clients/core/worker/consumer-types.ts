@@ -129,6 +129,15 @@ export interface PriorityOptions {
   readonly priority?: Priority | undefined;
 }
 
+export interface JobIdOptions {
+  /**
+   * An id of up to 256 bytes, which is unique while its job is delayed or some group has not ended it. Until then, a
+   * call with the same id appends nothing, and returns that job with `duplicate: true`; if that job is delayed, the
+   * result has no offset. A number becomes a string. Cannot be combined with `id`, `cron` or `expectedOffset`.
+   */
+  readonly jobId?: string | number | undefined;
+}
+
 export interface DelayOptions {
   /** The delay before the record is appended. The maximum is 366 days. */
   readonly delayMs?: number | undefined;
@@ -141,7 +150,7 @@ export interface DelayOptions {
   readonly id?: string | undefined;
 }
 
-export interface OutputOptions extends DelayOptions, PriorityOptions {
+export interface OutputOptions extends DelayOptions, JobIdOptions, PriorityOptions {
   readonly partition?: number | undefined;
 }
 
@@ -155,8 +164,17 @@ export interface Delivery extends LeasedRecord, ValueReader {
    * only for the first unfinished record of that lease.
    */
   readonly attempt: number;
+  /** The `jobId` that the record was produced with. */
+  readonly jobId?: string | undefined;
   /** Aborted when the lease is lost, or the handler or `close` times out. Another worker may then get the record. */
   readonly signal: AbortSignal;
+  /**
+   * Reports a value, which `jobState` returns as `progress` within a second, while the job is active. It is not
+   * stored. A call after the handler has returned has no effect.
+   *
+   * @throws `INVALID_ARGUMENT` unless the value is at most 1 KiB as JSON.
+   */
+  progress(value: unknown): void;
   /**
    * Redelivers the record after this delay, without counting an attempt. Later records with the same key
    * wait.

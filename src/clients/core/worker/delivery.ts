@@ -7,6 +7,7 @@ import {
   checkTopicName,
   DEFAULT_TOPIC,
   isPriority,
+  JOB_ID_HEADER,
   type Lease,
   type LeasedRecord,
   limits,
@@ -33,6 +34,7 @@ const PRODUCE_OPTIONS = {
   partition: true,
   priority: true,
   id: true,
+  jobId: true,
   delayMs: true,
   at: true,
 } as const;
@@ -63,6 +65,10 @@ export class Handling {
   isDecided = false;
   cancelTimeLimit: (() => void) | undefined;
   isReportedAsSlow = false;
+  /** The JSON text of the handler's last `progress()` call. */
+  progress: string | undefined;
+  sentProgress: string | undefined;
+  onProgress: (() => void) | undefined;
   /** Created lazily, because an `AbortController` costs more than all other work for a record. */
   #controller: AbortController | undefined;
   #abortReason: ProglogError | undefined;
@@ -151,6 +157,18 @@ class DeliveredRecord implements Delivery {
     return this.#handling.signal;
   }
 
+  get jobId(): string | undefined {
+    return this.headerText(JOB_ID_HEADER);
+  }
+
+  progress(value: unknown): void {
+    const handling = this.#handling;
+    // Unlike the other methods, this one loses nothing if it is late, and throwing in a timer would end the process.
+    if (handling.hasReturned || handling.isDecided) return;
+    handling.progress = progressText(value);
+    handling.onProgress?.();
+  }
+
   postpone(delayMs: number): void {
     const handling = this.#running("postpone");
     if (typeof delayMs !== "number" || !(delayMs >= 0 && delayMs <= limits.laneDelayMsMax)) {
@@ -232,6 +250,22 @@ readable(DeliveredRecord.prototype);
  */
 export function failDelivery(record: Delivery, reason: unknown): void {
   DeliveredRecord.fail(record as DeliveredRecord, reason);
+}
+
+function progressText(value: unknown): string {
+  let text: string | undefined;
+  try {
+    text = JSON.stringify(value);
+  } catch {
+    // The value is circular, or contains a bigint.
+  }
+  if (text === undefined)
+    throw mustBe("the value passed to progress()", "convertible to JSON", value);
+  const bytes = utf8Length(text);
+  if (bytes <= limits.jobProgressBytesMax) return text;
+  throw rejected(
+    `progress() takes at most ${limits.jobProgressBytesMax} bytes of JSON, but this value has ${bytes}`,
+  );
 }
 
 function checkOutputTopic(topic: string, method = "produce"): void {

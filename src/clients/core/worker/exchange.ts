@@ -6,6 +6,7 @@ import {
   type WorkResponse,
   type WorkResult,
 } from "#base";
+import { jobIdUnsupported } from "../jobs/references.ts";
 import type { WorkerSettings } from "./options.ts";
 import { nextTurn, type WorkerPorts } from "./ports.ts";
 import type { Problems } from "./problems.ts";
@@ -51,7 +52,7 @@ export interface WorkExchangeListener {
 
 interface Queued {
   readonly result: WorkResult;
-  /** The size of the result's outputs or error text. Both count against the same per-call limit. */
+  /** The size of the result's outputs, error text or progress. All count against the same per-call limit. */
   readonly bytes: number;
 }
 
@@ -62,6 +63,8 @@ const ERROR_BYTES_PER_CHAR = 4;
  */
 export const OLD_SERVER: RegExp =
   /order is 100|an output has no record|needs the order "partition"|"(max_records|rate_per_second|group_concurrency)"|outputs.* has the unknown field/;
+/** How servers up to 0.7.0 reject an output's `jobId`. Over gRPC, it comes with a `cron`, which no output has otherwise. */
+const JOB_ID_REJECTION = /cron requires an id|cron are mutually exclusive|unknown field "job_id"/;
 const NO_RESULTS: readonly WorkResult[] = [];
 
 /**
@@ -134,7 +137,8 @@ export class WorkExchange {
   /** Queues the result, so that all results from this event loop turn are sent together. */
   add(result: WorkResult, outputsBytes = 0): void {
     if (this.#state === "stopped") return;
-    const bytes = outputsBytes + ERROR_BYTES_PER_CHAR * (result.error?.length ?? 0);
+    const bytes =
+      outputsBytes + ERROR_BYTES_PER_CHAR * ((result.error ?? result.progress)?.length ?? 0);
     this.#queue.push({ result, bytes });
     this.#queuedBytes += bytes;
     this.schedule();
@@ -408,6 +412,8 @@ export class WorkExchange {
       const message = `the server does not support consumers, which require a proglog version newer than 0.2.0: upgrade all servers`;
       return reworded(error, message);
     }
+    if (error.code === "INVALID_ARGUMENT" && JOB_ID_REJECTION.test(error.message))
+      return jobIdUnsupported(error);
     if (error.code === "INVALID_ARGUMENT" && OLD_SERVER.test(error.message)) {
       const message = `delayed outputs, runBatch, perKey, ratePerSecond and groupConcurrency require a proglog version newer than 0.3.0: upgrade all servers`;
       return reworded(error, message);

@@ -87,6 +87,19 @@ export class Worker {
   #isYielding = false;
   #cancelExtension: (() => void) | undefined;
   #cancelProgress: (() => void) | undefined;
+  #cancelJobProgress: (() => void) | undefined;
+  /** Sends changed values of `record.progress()` soon, because regular extensions are seconds apart. */
+  readonly #onJobProgress = (): void => {
+    if (this.#state === "ended") return;
+    this.#cancelJobProgress ??= this.#ports.clock.after(limits.jobProgressMs, () => {
+      this.#cancelJobProgress = undefined;
+      for (const held of this.#held.values()) {
+        if (held.isLost || held.handling?.progress === held.handling?.sentProgress) continue;
+        if (held.isExtending) this.#onJobProgress();
+        else this.#extend(held);
+      }
+    });
+  };
   #cancelTimeout: (() => void) | undefined;
   #timeoutAtMs = Infinity;
   /** Set when `close` has aborted the handlers. */
@@ -305,6 +318,7 @@ export class Worker {
       this.#extend(held);
     } else {
       held.handling = new Handling(this.#ports, held.lease, held.next, nowMs);
+      held.handling.onProgress = this.#onJobProgress;
       const { timeoutMs } = this.#options;
       if (timeoutMs !== undefined) this.#limitTime(held, held.handling, timeoutMs);
       void this.#handle(held, held.handling);
@@ -336,6 +350,7 @@ export class Worker {
     }
     const call = batch.canStart ? batch.begin(this.#ports, nowMs) : undefined;
     if (call === undefined) return;
+    for (const each of call) each.onProgress = this.#onJobProgress;
     const { timeoutMs } = this.#options;
     if (timeoutMs !== undefined) {
       call[0].cancelTimeLimit = this.#ports.clock.after(timeoutMs, () => {
@@ -574,7 +589,15 @@ export class Worker {
     held.isExtending = true;
     this.#reportDone(held);
     const offset = held.offsetAt(held.next);
-    this.#exchange.add({ lease: held.lease.lease, offset, outcome: "extend" });
+    // Every extension repeats the progress, because a new leader does not know it.
+    const progress = held.handling?.progress;
+    if (held.handling !== undefined) held.handling.sentProgress = progress;
+    this.#exchange.add({
+      lease: held.lease.lease,
+      offset,
+      outcome: "extend",
+      ...(progress !== undefined && { progress }),
+    });
   }
 
   /**
@@ -708,6 +731,7 @@ export class Worker {
     this.#exchange.stop();
     this.#cancelExtension?.();
     this.#cancelProgress?.();
+    this.#cancelJobProgress?.();
     this.#cancelTimeout?.();
     this.#resolveEnded(this.#failure);
   }

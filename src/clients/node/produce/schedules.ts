@@ -4,9 +4,10 @@ import {
   decodeScheduleResponse,
   encodeChange,
   encodeScheduleRequest,
+  explainJobId,
   explainOverlap,
 } from "#api/codecs";
-import type { RequestedTarget } from "#api/codecs";
+import type { BatchResponse, RequestedTarget } from "#api/codecs";
 import {
   checkSchedule,
   checkSignal,
@@ -26,7 +27,13 @@ import type {
   ScheduleResult,
   Semaphore,
 } from "#base";
-import { changeOf, scheduleAnswerOf, withoutRepeatedDelay } from "#clients/core";
+import {
+  changeOf,
+  lacksRoom,
+  mayBeCausedByOneChange,
+  scheduleAnswerOf,
+  withoutRepeatedDelay,
+} from "#clients/core";
 import type { ScheduleAnswer, ScheduleOptions } from "#clients/core";
 import { inBytes } from "../arguments.ts";
 import { type AttemptOptions, timedOutInQueue } from "../call-limit.ts";
@@ -49,6 +56,10 @@ interface Calls {
   readonly connection: Connection;
   readonly timeoutMs: number;
   readonly appends: Semaphore;
+  acknowledged(
+    target: RequestedTarget,
+    response: Pick<BatchResponse, "baseOffset" | "recordCount" | "topicEpoch">,
+  ): void;
   traceHeaders(): readonly RecordHeader[] | undefined;
   attempts<T>(options: AttemptOptions, call: (timeoutMs: number) => Promise<T>): Promise<T>;
 }
@@ -63,8 +74,8 @@ interface Waiting {
    * change to the same id, but so can a slow first attempt.
    */
   readonly isIdempotent: boolean;
-  /** Set once an attempt has failed in a way that leaves it unknown whether the server applied the change. */
-  mayBeApplied?: true;
+  /** When the first attempt was sent whose failure left it unknown whether the server applied the change. */
+  maybeAppliedMs?: number;
   readonly result: Deferred<ScheduleResult>;
 }
 
@@ -75,6 +86,12 @@ interface Waiting {
 export class Schedules {
   readonly #calls: Calls;
   readonly #queues = new Map<string, Deque<Waiting>>();
+  /** Random bytes are costly, so the tokens of one RPC share theirs. */
+  #tokenPrefix: string | undefined;
+  #tokenCount = 0;
+  readonly #newToken = (): string =>
+    (this.#tokenPrefix ??= randomBytes(ID_BYTES).toString("base64url")) +
+    (this.#tokenCount++).toString(36);
 
   constructor(calls: Calls) {
     this.#calls = calls;
@@ -88,13 +105,20 @@ export class Schedules {
   ): Promise<ScheduleAnswer> {
     const bytes = inBytes(withoutRepeatedDelay(input, options));
     const record = withTrace(bytes, this.#calls.traceHeaders());
-    const given = changeOf(record, partition, options, warnings);
+    const given = changeOf(record, partition, options, warnings, this.#newToken);
     // Generate the id here, because the server would generate a different id for each attempt.
-    const needsId = (given.id ?? given.dedupeId) === undefined && this.#outlastsCall(given);
+    const needsId =
+      (given.id ?? given.dedupeId ?? given.jobId) === undefined && this.#outlastsCall(given);
     const change = needsId
       ? withFields(given, { id: randomBytes(ID_BYTES).toString("hex") })
       : given;
-    return scheduleAnswerOf(await this.change(target, change, options.signal));
+    const result = await this.change(target, change, options.signal);
+    const { offset: baseOffset, topicEpoch = 0 } = result;
+    if (baseOffset !== undefined) {
+      const to = { log: target.log, partition: result.partition };
+      this.#calls.acknowledged(to, { baseOffset, recordCount: 1, topicEpoch });
+    }
+    return scheduleAnswerOf(result, change);
   }
 
   change(
@@ -111,7 +135,7 @@ export class Schedules {
     const result = new Deferred<ScheduleResult>();
     const deadlineMs = performance.now() + this.#calls.timeoutMs;
     const isIdempotent =
-      (change.dedupeId ?? change.cron) !== undefined ||
+      (change.jobId ?? change.dedupeId ?? change.cron) !== undefined ||
       change.cancel === true ||
       this.#outlastsCall(change);
     queue.push({ change, isIdempotent, bytes: encodeChange(change), deadlineMs, signal, result });
@@ -130,6 +154,7 @@ export class Schedules {
     this.#queues.set(key, queue);
     await nextTurn();
     while (queue.length > 0) {
+      this.#tokenPrefix = undefined;
       await this.#send(target, takeGroup(queue));
       // Yield, so that the callers that just got their results can queue their next changes.
       await nextTurn();
@@ -141,13 +166,14 @@ export class Schedules {
   async #send(target: Target, group: readonly Waiting[], full?: ProglogError): Promise<void> {
     const calls = this.#calls;
     let open = group;
+    let sentMs = performance.now();
     const drop = (error: ProglogError, isOver: (each: Waiting) => boolean): void => {
       for (const each of open) if (isOver(each)) fail(each, error);
       open = open.filter((each) => !isOver(each));
     };
     const isRepeatable = (error: ProglogError): boolean => {
       if (!error.notAppended) {
-        for (const each of open) each.mayBeApplied = true;
+        for (const each of open) each.maybeAppliedMs ??= sentMs;
         // If a change cannot safely be retried, also fail the other changes to the same id. Retrying an earlier change
         // on its own could overwrite a later change that the server has already applied.
         const ids = new Set(
@@ -155,16 +181,29 @@ export class Schedules {
             .filter((each) => !each.isIdempotent || each.change.dedupeId !== undefined)
             .map(({ change }) => change.id),
         );
-        drop(error, ({ change }) => change.dedupeId === undefined && ids.has(change.id));
+        drop(
+          error,
+          ({ change }) => (change.jobId ?? change.dedupeId) === undefined && ids.has(change.id),
+        );
       }
-      if (full !== undefined && lacksRoom(error)) return false;
+      if (lacksRoom(error)) {
+        // Keep half of the time for finding the changes that need no room.
+        const leftMs = (open[0]?.deadlineMs ?? 0) - performance.now();
+        const mustSplit =
+          open.length > 1 && leftMs < calls.timeoutMs / 2 && open.some(mayNeedNoRoom);
+        if (full !== undefined || mustSplit) return false;
+      }
       return error.retryable && open.length > 0 && !mayBeCausedByOneChange(error);
     };
     const attempt = async (timeoutMs: number): Promise<ScheduleResult[]> => {
       open = open.filter(({ signal }) => signal?.aborted !== true);
       if (open.length === 0) return [];
       const changes = open.map(({ bytes }) => bytes);
-      const request = encodeScheduleRequest(target, changes);
+      const request = encodeScheduleRequest(
+        withFields(target, { retryAgeMs: retryAgeOf(open) }),
+        changes,
+      );
+      sentMs = performance.now();
       return calls.connection.unary("Schedule", request, decodeScheduleResponse, { timeoutMs });
     };
     const nowMs = performance.now();
@@ -176,12 +215,15 @@ export class Schedules {
       const results = await calls.attempts(options, attempt);
       open.forEach(({ result }, at) => result.resolve(results[at] as ScheduleResult));
     } catch (caught) {
-      const error = explainOverlap(ProglogError.from(caught));
+      const cause = explainOverlap(ProglogError.from(caught));
+      const error = open.some(({ change }) => change.jobId !== undefined)
+        ? explainJobId(cause)
+        : cause;
       const mayPartlyFit = lacksRoom(error) && open.some(mayNeedNoRoom);
       if (open.length > 1 && (mayPartlyFit || mayBeCausedByOneChange(error))) {
-        const cause = mayPartlyFit ? error : full;
-        await this.#send(target, open.slice(0, open.length >> 1), cause);
-        await this.#send(target, open.slice(open.length >> 1), cause);
+        const noRoom = mayPartlyFit ? error : full;
+        await this.#send(target, open.slice(0, open.length >> 1), noRoom);
+        await this.#send(target, open.slice(open.length >> 1), noRoom);
       } else {
         for (const each of open) fail(each, error);
       }
@@ -204,29 +246,25 @@ function takeGroup(queue: Deque<Waiting>): Waiting[] {
   return group;
 }
 
-/**
- * Whether the error may be due to just one of the changes in the RPC. The server rejects the whole RPC in that case, so
- * the client must not report the error for the valid changes.
- */
-function mayBeCausedByOneChange({ code, details, notAppended }: ProglogError): boolean {
-  const isInvalid = code === "INVALID_ARGUMENT" || code.endsWith("_TOO_LARGE");
-  return notAppended && (isInvalid || "partition" in details || details["limit"] === "dedupe_ids");
-}
-
-/** Whether a topic's backlog or a nearly full disk has rejected the RPC. */
-function lacksRoom({ details, notAppended }: ProglogError): boolean {
-  const { limit } = details;
-  return (
-    notAppended && (limit === "backlog_bytes" || limit === "kept_bytes" || "free_bytes" in details)
-  );
+/** How long ago the first attempt was sent that may have added one of these jobs. */
+function retryAgeOf(group: readonly Waiting[]): number | undefined {
+  let sinceMs = Infinity;
+  for (const { change, maybeAppliedMs = Infinity } of group) {
+    if (change.jobId !== undefined) sinceMs = Math.min(sinceMs, maybeAppliedMs);
+  }
+  return sinceMs === Infinity ? undefined : Math.ceil(performance.now() - sinceMs);
 }
 
 /** Cancellations, duplicates and schedules add nothing to a backlog, so the server may accept them on their own. */
 function mayNeedNoRoom({ change }: Waiting): boolean {
-  return change.cancel === true || (change.dedupeId ?? change.cron) !== undefined;
+  return change.cancel === true || (change.jobId ?? change.dedupeId ?? change.cron) !== undefined;
 }
 
-function fail({ result, mayBeApplied }: Waiting, error: ProglogError): void {
+function fail({ result, maybeAppliedMs }: Waiting, error: ProglogError): void {
   const { code, message, details, notAppended } = error;
-  result.reject(mayBeApplied && notAppended ? new ProglogError(code, message, { details }) : error);
+  result.reject(
+    maybeAppliedMs !== undefined && notAppended
+      ? new ProglogError(code, message, { details })
+      : error,
+  );
 }

@@ -17,7 +17,7 @@ import {
   reading,
   type TopicInfo,
 } from "#base";
-import { type AdminPorts, JobCalls } from "#clients/core";
+import { type AdminPorts, JobCalls, type ReadJob } from "#clients/core";
 import {
   type ControlMethodName,
   type ControlRequest,
@@ -28,6 +28,7 @@ import { jobWaitMs } from "../../../base/limits.ts";
 import { checkTarget } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
+import { PartitionReader } from "../consume/partition-reader.ts";
 import { attemptTimeoutMs } from "../limits.ts";
 import { isNotAppended, retrying } from "../retry.ts";
 import { warnings } from "../warnings.ts";
@@ -37,9 +38,14 @@ const jobCalls = new WeakMap<Calls, JobCalls>();
 
 /** Returns the one `JobCalls` that all topics of a client use, so that concurrent waits share requests. */
 export function jobsOf(calls: Calls): JobCalls {
-  const jobs = jobCalls.get(calls) ?? new JobCalls(adminPorts(calls));
+  const jobs = jobCalls.get(calls) ?? new JobCalls(adminPorts(calls), readerOf(calls));
   jobCalls.set(calls, jobs);
   return jobs;
+}
+
+function readerOf(calls: Calls): ReadJob {
+  return ({ topic: log, partition }, offset, signal) =>
+    new PartitionReader(calls, { log, partition }).read(offset, { minOffset: offset, signal });
 }
 
 export function adminPorts(calls: Calls): AdminPorts {

@@ -1,7 +1,7 @@
 import type { Offsets, RequestedTarget } from "#api/codecs";
 import {
   ALL_PARTITIONS,
-  type JobPosition,
+  type ClosableStream,
   partitionOfKey,
   type ProducerRecord,
   rejected,
@@ -14,7 +14,12 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isScheduled,
-  type JobStatus,
+  type Job,
+  type JobIdOptions,
+  type JobInfo,
+  type JobReference,
+  type JobsOptions,
+  type ListedState,
   PendingCalls,
   type PendingRecord,
   type PriorityOptions,
@@ -89,7 +94,7 @@ export class WholeTopic {
   /** Like {@link Topic.produce}. Records without a key go to the partitions round robin. */
   produce(
     input: ProducerRecord,
-    options?: CallOptions & PriorityOptions,
+    options?: CallOptions & JobIdOptions & PriorityOptions,
   ): Promise<TopicProduceAnswer>;
   async produce(
     input: ProducerRecord,
@@ -102,7 +107,7 @@ export class WholeTopic {
           : new Topic(this.#calls, withFields(this.#target, { partition })),
       ) as Promise<TopicProduceAnswer>;
     }
-    if (isScheduled(options, this.name)) {
+    if (isScheduled(options, this.name, warnings)) {
       return this.#calls.schedules.produce(this.#target, undefined, input, options);
     }
     if ((options as ProduceOptions).expectedOffset !== undefined) {
@@ -150,21 +155,32 @@ export class WholeTopic {
     return this.#pending().tryCancel(id, options);
   }
 
-  /**
-   * Returns the state of a record in a worker group, by the position that `produce()` returned. Delayed and
-   * deduplicated appends return no position.
-   */
-  jobState(group: string, position: JobPosition, options: CallOptions = {}): Promise<JobStatus> {
-    return jobsOf(this.#calls).state({ topic: this.name }, group, position, options);
+  /** The same as {@link Topic.jobState}. */
+  jobState(group: string, job: JobReference, options: CallOptions = {}): Promise<JobInfo> {
+    return jobsOf(this.#calls).state({ topic: this.name }, group, job, options);
   }
 
-  /** Like `jobState`, but waits until the job is `finished`, `dead` or `unknown`. */
-  waitForJob(
+  /** The same as {@link Topic.waitForJob}. */
+  waitForJob(group: string, job: JobReference, options: WaitForJobOptions = {}): Promise<JobInfo> {
+    return jobsOf(this.#calls).wait({ topic: this.name }, group, job, options);
+  }
+
+  /** The same as {@link Topic.cancelJob}. */
+  cancelJob(group: string, job: JobReference, options: CallOptions = {}): Promise<boolean> {
+    return jobsOf(this.#calls).change("CancelJob", { topic: this.name }, group, job, options);
+  }
+
+  /** The same as {@link Topic.retryJob}. */
+  retryJob(group: string, job: JobReference, options: CallOptions = {}): Promise<boolean> {
+    return jobsOf(this.#calls).change("RetryJob", { topic: this.name }, group, job, options);
+  }
+
+  /** The same as {@link Topic.jobs}. */
+  jobs<State extends ListedState>(
     group: string,
-    position: JobPosition,
-    options: WaitForJobOptions = {},
-  ): Promise<JobStatus> {
-    return jobsOf(this.#calls).wait({ topic: this.name }, group, position, options);
+    options: JobsOptions<State>,
+  ): ClosableStream<Job<State>> {
+    return jobsOf(this.#calls).list(this.name, group, options);
   }
 
   /**

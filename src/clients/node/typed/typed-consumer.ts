@@ -125,6 +125,14 @@ class DeliveredValue<T> implements TypedDelivery<T> {
     return this.#record.signal;
   }
 
+  get jobId(): string | undefined {
+    return this.#record.jobId;
+  }
+
+  progress(value: unknown): void {
+    this.#record.progress(value);
+  }
+
   keyText(): string {
     return this.#record.keyText();
   }

@@ -2,7 +2,6 @@ import {
   type ClosableStream,
   describeValue,
   invalid,
-  type JobPosition,
   type ProducerRecord,
   ProglogError,
   type RecordInput,
@@ -15,7 +14,12 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isTemporary,
-  type JobStatus,
+  type Job,
+  type JobIdOptions,
+  type JobInfo,
+  type JobReference,
+  type JobsOptions,
+  type ListedState,
   type PendingRecord,
   type PriorityOptions,
   type RescheduleOptions,
@@ -45,7 +49,12 @@ import { warnings } from "../warnings.ts";
 import { acceptsAnyValue, type Codec } from "./codec.ts";
 import { headersOf } from "./registered-codec.ts";
 import { TypedConsumer, type TypedDelivery } from "./typed-consumer.ts";
-import { type TypedPending, typedPending } from "./typed-pending.ts";
+import {
+  type TypedJobRecord,
+  typedJobs,
+  type TypedPending,
+  typedPending,
+} from "./typed-pending.ts";
 import {
   type OnlyValid,
   type RetryPolicies,
@@ -74,8 +83,14 @@ interface BytesMethods extends Pick<BytesLog, "produce"> {
   pending(id: string, options: CallOptions): Promise<PendingRecord | undefined>;
   reschedule(id: string, options: RescheduleOptions): Promise<boolean>;
   tryCancel(id: string, options: CallOptions): Promise<boolean>;
-  jobState(group: string, position: JobPosition, options: CallOptions): Promise<JobStatus>;
-  waitForJob(group: string, position: JobPosition, options: WaitForJobOptions): Promise<JobStatus>;
+  jobState(group: string, job: JobReference, options: CallOptions): Promise<JobInfo>;
+  waitForJob(group: string, job: JobReference, options: WaitForJobOptions): Promise<JobInfo>;
+  cancelJob(group: string, job: JobReference, options: CallOptions): Promise<boolean>;
+  retryJob(group: string, job: JobReference, options: CallOptions): Promise<boolean>;
+  jobs<State extends ListedState>(
+    group: string,
+    options: JobsOptions<State>,
+  ): ClosableStream<Job<State>>;
   consumer(group: string, options?: ConsumerOptions): Consumer;
   table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
 }
@@ -166,17 +181,31 @@ export class TypedLog<Input, Output = Input> {
   }
 
   /** The same as {@link Topic.jobState}. */
-  jobState(group: string, position: JobPosition, options: CallOptions = {}): Promise<JobStatus> {
-    return this.#log.jobState(group, position, options);
+  jobState(group: string, job: JobReference, options: CallOptions = {}): Promise<JobInfo> {
+    return this.#log.jobState(group, job, options);
   }
 
   /** The same as {@link Topic.waitForJob}. */
-  waitForJob(
+  waitForJob(group: string, job: JobReference, options: WaitForJobOptions = {}): Promise<JobInfo> {
+    return this.#log.waitForJob(group, job, options);
+  }
+
+  /** The same as {@link Topic.cancelJob}. */
+  cancelJob(group: string, job: JobReference, options: CallOptions = {}): Promise<boolean> {
+    return this.#log.cancelJob(group, job, options);
+  }
+
+  /** The same as {@link Topic.retryJob}. */
+  retryJob(group: string, job: JobReference, options: CallOptions = {}): Promise<boolean> {
+    return this.#log.retryJob(group, job, options);
+  }
+
+  /** Like {@link Topic.jobs}, with decoded values. An invalid record is returned, not thrown. */
+  jobs<State extends ListedState>(
     group: string,
-    position: JobPosition,
-    options: WaitForJobOptions = {},
-  ): Promise<JobStatus> {
-    return this.#log.waitForJob(group, position, options);
+    options: JobsOptions<State>,
+  ): ClosableStream<Job<State, TypedJobRecord<Output>>> {
+    return typedJobs(this.#codec, this.#log.jobs(group, options));
   }
 
   /**
@@ -398,7 +427,7 @@ export interface TypedTopic<Input, Output> {
   /** Like {@link TypedLog.produce}. The result includes the partition. */
   produce(
     value: Input,
-    options?: Meta & CallOptions & PriorityOptions,
+    options?: Meta & CallOptions & JobIdOptions & PriorityOptions,
   ): Promise<TopicProduceAnswer>;
   delete(key: string | Uint8Array, options?: CallOptions): Promise<TopicProduceAnswer>;
   producer(options?: ProducerOptions): TypedProducer<Input, TopicAck>;

@@ -1,19 +1,52 @@
-import { ProglogError, readError, type ValueReader, withFields } from "#base";
-import { isTemporary, type PendingRecord } from "#clients/core";
+import {
+  closable,
+  type ClosableStream,
+  ProglogError,
+  readError,
+  type ValueReader,
+  withFields,
+} from "#base";
+import {
+  isTemporary,
+  type Job,
+  type JobRecord,
+  type ListedState,
+  type PendingRecord,
+} from "#clients/core";
 import type { Codec } from "./codec.ts";
 
+type Decoded<T> =
+  | { readonly isValid: true; readonly value: T }
+  | { readonly isValid: false; readonly bytes: Uint8Array | null; readonly error: ProglogError };
+
 /** A pending record of a typed topic. As in reads, an invalid value is returned, not thrown. */
-export type TypedPending<T> = Omit<PendingRecord, "value" | keyof ValueReader> &
-  (
-    | { readonly isValid: true; readonly value: T }
-    | { readonly isValid: false; readonly bytes: Uint8Array | null; readonly error: ProglogError }
-  );
+export type TypedPending<T> = Omit<PendingRecord, "value" | keyof ValueReader> & Decoded<T>;
+
+/** The record of a listed job in a typed topic. As in reads, an invalid value is returned, not thrown. */
+export type TypedJobRecord<T> = Omit<JobRecord, "value" | keyof ValueReader> & Decoded<T>;
 
 export async function typedPending<T>(
   codec: Codec<never, T>,
   record: PendingRecord | undefined,
 ): Promise<TypedPending<T> | undefined> {
-  if (record === undefined) return undefined;
+  return record && decoded(codec, record);
+}
+
+export function typedJobs<State extends ListedState, T>(
+  codec: Codec<never, T>,
+  jobs: ClosableStream<Job<State>>,
+): ClosableStream<Job<State, TypedJobRecord<T>>> {
+  async function* typed(): AsyncGenerator<Job<State, TypedJobRecord<T>>, void, undefined> {
+    for await (const job of jobs)
+      yield { ...job, record: await decoded<JobRecord, T>(codec, job.record) };
+  }
+  return closable(typed(), () => void jobs.close());
+}
+
+async function decoded<R extends Pick<JobRecord, "value">, T>(
+  codec: Codec<never, T>,
+  record: R,
+): Promise<Omit<R, "value"> & Decoded<T>> {
   const { value: bytes, ...rest } = record;
   try {
     if (bytes === null) throw new Error("the record has no value");

@@ -1,0 +1,102 @@
+/** The public types of the calls about jobs. */
+import type { JobState, RecordHeader, ValueReader } from "#base";
+import type { SignalOptions } from "../admin/options.ts";
+
+/** Where a job's record is. */
+export interface JobPosition {
+  /** Optional if the topic has only one partition. */
+  readonly partition?: number | undefined;
+  readonly offset: number;
+  /** With it, a record that was lost in a restore or with its topic is `unknown`, even if its offset is reused. */
+  readonly receipt?: string | undefined;
+}
+
+/**
+ * A result of `produce()`, an item of `jobs()`, or `{ jobId }`. A result means its own job, even after its id is
+ * reused, and can be stored as JSON. `{ jobId }` means the newest job with that id. A schedule is not a job.
+ */
+export interface JobReference {
+  readonly jobId?: string | number | null | undefined;
+  readonly partition?: number | null | undefined;
+  readonly offset?: number | null | undefined;
+  readonly receipt?: string | null | undefined;
+}
+
+/** The state of a job in a worker group. {@link JobInfo} says which fields each state has. */
+export interface JobStatus {
+  /**
+   * `unknown` if there is no such job, if the group has skipped it, or if the data that would show its outcome has
+   * been deleted.
+   */
+  readonly state: JobState;
+  readonly jobId?: string;
+  /** Absent while the job is delayed. */
+  readonly partition?: number;
+  /** Absent while the job is delayed. */
+  readonly offset?: number;
+  /** Identifies a job that has no offset. */
+  readonly receipt?: string;
+  /** The attempts so far, including a running one. Absent for a finished job. */
+  readonly attempts?: number;
+  /** The last error. To see a dead letter's error, you need the permission `consume` for the dead-letter queue. */
+  readonly error?: string;
+  /** For a delayed, retrying or postponed job: when its next attempt is due. */
+  readonly nextAttemptAt?: Date;
+  /** For a dead job: the offset of its letter, for `redrive` and `discard`. Servers up to 0.7.0 return none. */
+  readonly letterOffset?: number;
+  /** For an active job: the last value that its handler passed to `record.progress()`. */
+  readonly progress?: unknown;
+}
+
+/** The fields that a job always has in each state. */
+interface StateFields {
+  readonly waiting: never;
+  readonly active: "partition" | "offset" | "attempts";
+  readonly retrying: "partition" | "offset" | "attempts" | "nextAttemptAt";
+  readonly finished: "partition" | "offset";
+  readonly dead: "partition" | "offset" | "letterOffset";
+  readonly cancelled: never;
+  readonly unknown: never;
+}
+
+/** A {@link JobStatus} whose type narrows when you check `state`: a `dead` job has a `letterOffset`, for example. */
+export type JobInfo<State extends JobState = JobState> = State extends unknown
+  ? JobStatus & { readonly state: State } & Required<Pick<JobStatus, StateFields[State]>>
+  : never;
+
+export interface WaitForJobOptions extends SignalOptions {
+  /**
+   * After this time, the call rejects with `DEADLINE_EXCEEDED`. The job continues.
+   * @defaultValue no limit
+   */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** The states that `jobs()` can list. */
+export type ListedState = "waiting" | "active" | "retrying" | "dead";
+
+export interface JobsOptions<State extends ListedState = ListedState> extends SignalOptions {
+  /** `waiting` includes delayed and postponed jobs. */
+  readonly state: State;
+  /** Lists only the jobs whose id, key or value contains this text, ignoring case. */
+  readonly search?: string | undefined;
+}
+
+/** The record of a listed job. A dead or redriven job has the headers of its dead letter. */
+export interface JobRecord extends ValueReader {
+  readonly jobId?: string;
+  /** Absent while the job is delayed. */
+  readonly partition?: number;
+  /** Absent while the job is delayed. */
+  readonly offset?: number;
+  readonly key: Uint8Array | null;
+  readonly value: Uint8Array | null;
+  readonly headers: readonly RecordHeader[];
+  /** Absent if the record gets its timestamp when it becomes due. */
+  readonly timestampMs?: number;
+}
+
+/** An item of `jobs()`. */
+export type Job<State extends ListedState = ListedState, R = JobRecord> = JobInfo<State> & {
+  readonly record: R;
+};
