@@ -147,7 +147,7 @@ export class Topic {
     input: ProducerRecord,
     options: ProduceOptions = {},
   ): Promise<ProduceAnswer | ScheduleAnswer> {
-    if (options?.priority !== undefined) {
+    if ((options as ProduceOptions | null)?.priority !== undefined) {
       const target = { topic: this.name, partition: this.#target.partition };
       return this.#calls.priorities.produce<ProduceAnswer>(target, input, options, (partition) =>
         partition === undefined
