@@ -1,5 +1,6 @@
 /** A topic with priorities has one partition for each priority. Partition 0 is normal, so plain appends are too. */
 import { rejected } from "./errors.ts";
+import type { TopicInfo } from "./gen/messages.ts";
 
 /** How urgent a job is, in a topic that was created with `priorities: true`. */
 export type Priority = "high" | "normal" | "low";
@@ -29,6 +30,12 @@ export function isPriority(value: unknown): value is Priority {
 
 export function priorityOfPartition(partition: number): Priority | undefined {
   return PRIORITIES.find((priority) => PRIORITY_PARTITIONS[priority] === partition);
+}
+
+/** A partition's number for display, with its priority if it has one. */
+export function partitionLabel({ settings, partitions }: TopicInfo, partition: number): string {
+  const isPrioritized = hasPriorities({ settings, partitionCount: partitions.length });
+  return isPrioritized ? `${partition} (${priorityOfPartition(partition)})` : String(partition);
 }
 
 export function asksForPriorities(settings: TopicShape["settings"] | undefined): boolean {

@@ -1,6 +1,7 @@
 import { storedSettings } from "./compaction/settings.ts";
 import type { TopicInfo } from "./gen/messages.ts";
 import { printable } from "./printable.ts";
+import { asksForPriorities } from "./priorities.ts";
 import type { TopicSettings } from "./topic.ts";
 import { EFFECTIVE_SETTINGS, ERASED_RECORDS, skipsErased } from "./topic-settings.ts";
 
@@ -38,7 +39,11 @@ export function topicDifference(
   if (differences.length === 0) return undefined;
   const more = differences.splice(DIFFERENCES_MAX).length;
   if (more > 0) differences.push(`and ${more} more`);
-  return `the topic "${topic.name}" already exists and was not changed: ${differences.join(", ")}. To change it, use changeTopic() or proglog topic set`;
+  const isFixed = asksForPriorities(settings) && !asksForPriorities(present);
+  const remedy = isFixed
+    ? "Only a new topic can get priorities"
+    : "To change it, use changeTopic() or proglog topic set";
+  return `the topic "${topic.name}" already exists and was not changed: ${differences.join(", ")}. ${remedy}`;
 }
 
 /** A setting's value or default, in a spelling that is equal for equivalent values. */

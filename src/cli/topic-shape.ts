@@ -1,9 +1,12 @@
 /** Topic lookups and warnings for the commands that read, write or copy a topic. */
 import {
+  asksForPriorities,
   checkNewTopicSettings,
   DEFAULT_TOPIC,
   hasAppendTimes,
+  hasPriorities,
   isInternalTopic,
+  PRIORITIES_ENABLED,
   ProglogError,
   recordLimitOf,
   RETENTION_SETTINGS,
@@ -96,11 +99,17 @@ export async function noticeOfPartitions(
   client: Client,
   name: string,
   remedy: string,
+  use: "read" | "append" = "read",
 ): Promise<void> {
   if (name === DEFAULT_TOPIC) return;
   // Ignore an error here. If it affects the command's own call too, that call reports it.
   const topic = await findTopic(client, name, context.signal).catch(() => undefined);
-  if (topic !== undefined) noticeOfFirstPartition(context, shapeOf(topic), remedy);
+  if (topic === undefined || (use === "append" && isPrioritized(shapeOf(topic)))) return;
+  noticeOfFirstPartition(context, shapeOf(topic), remedy);
+}
+
+export function isPrioritized({ settings, partitions }: TopicShape): boolean {
+  return hasPriorities({ settings, partitionCount: partitions });
 }
 
 export function noticeOfFirstPartition(context: Context, topic: TopicShape, remedy: string): void {
@@ -146,6 +155,8 @@ export function creatable(context: Context, original: TopicShape): TopicShape {
   const { name, partitions } = original;
   const settings = settingsOfCopy(original.settings);
   const accepted = Object.entries(settings).filter(([key]) => {
+    // An earlier release may have stored this setting without effect.
+    if (key === PRIORITIES_ENABLED && asksForPriorities(settings)) return isPrioritized(original);
     const others = Object.entries(settings).filter(([other]) => other !== key);
     try {
       checkNewTopicSettings(settings, Object.fromEntries(others));

@@ -3,7 +3,17 @@ import { addAbortSignal } from "node:stream";
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import { decodeBase64, readRecordLine } from "#api/codecs";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, ProglogError, sizeAdvice } from "#base";
+import {
+  ALL_PARTITIONS,
+  DEFAULT_TOPIC,
+  invalid,
+  lacksPrioritiesWarning,
+  PRIORITIES,
+  type Priority,
+  PRIORITY_PARTITIONS,
+  ProglogError,
+  sizeAdvice,
+} from "#base";
 import type { Ack, Client, Compression, RecordHeader, RecordInput } from "#clients/node";
 import {
   addClientOptions,
@@ -25,13 +35,20 @@ import { JSON_LINE_BYTES_MAX, readTextLines, watchLineEnds } from "../lines.ts";
 import { notice, noticeOnce } from "../output/notice.ts";
 import { counted } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
-import { findTopic, noticeOfPartitions } from "../topic-shape.ts";
+import {
+  currentTopicIfAny,
+  findTopic,
+  isPrioritized,
+  noticeOfPartitions,
+  shapeOf,
+} from "../topic-shape.ts";
 import * as limits from "../limits.ts";
 
 type Format = "value" | "json" | "base64";
 
 interface ProduceOptions extends ClientOptions, PartitionsChoice, DelayChoice {
   readonly create?: boolean;
+  readonly priority?: Priority;
   readonly compression?: Compression;
   readonly value?: readonly string[];
   readonly delete?: readonly string[];
@@ -57,6 +74,14 @@ export function define(command: Command, run: Run): void {
       partitionsOption(
         "partition number, or all to partition by key like Kafka's Java client (default: PROGLOG_PARTITION, else 0)",
       ),
+    )
+    .addOption(
+      new Option(
+        "--priority <priority>",
+        "priority, in a topic that was created with --priorities (default: normal)",
+      )
+        .choices(PRIORITIES)
+        .conflicts("partition"),
     )
     .option("--value <text>", "value of a record; can be repeated", collect)
     .addOption(
@@ -125,7 +150,8 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
   const acks = new Acks(context, () => failed.abort());
   const address = addressOf(context, options);
   await using client = connectTo(context, options);
-  const { topic, partition, create, compression } = options;
+  const { topic, create, compression } = options;
+  const partition = (await priorityPartition(context, client, options)) ?? options.partition;
   if (options.delete !== undefined && topic !== undefined && partition === undefined) {
     await requireOnePartition(client, topic, signal);
   }
@@ -137,7 +163,13 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
   // timeouts in a row.
   const noticed =
     topic !== undefined && partition === undefined
-      ? noticeOfPartitions(context, client, topic, "use --partition all to partition by key")
+      ? noticeOfPartitions(
+          context,
+          client,
+          topic,
+          "use --partition all to partition by key",
+          "append",
+        )
       : undefined;
   if (schedule !== undefined) {
     const records = recordsOf(context, options, signal);
@@ -153,7 +185,11 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
   try {
     for await (const record of recordsOf(context, options, signal)) {
       const sent = producer.trySend(record) ?? (await producer.send(record));
-      acks.expect(sent.ack);
+      acks.expect(
+        options.priority !== undefined && typeof partition === "number"
+          ? sent.ack.then((ack) => ({ partition, ...ack }))
+          : sent.ack,
+      );
     }
   } catch (caught) {
     if (!context.out.isClosed) throw caught;
@@ -167,6 +203,20 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
     });
   }
   if (isOutputClosed) throw acks.outputClosed();
+}
+
+/** The partition that `--priority` selects. Warns if the topic has no priorities. */
+async function priorityPartition(
+  context: Context,
+  client: Client,
+  { topic = DEFAULT_TOPIC, priority }: ProduceOptions,
+): Promise<number | undefined> {
+  if (priority === undefined) return undefined;
+  const found =
+    topic === DEFAULT_TOPIC ? undefined : await currentTopicIfAny(client, topic, context.signal);
+  if (found !== undefined && isPrioritized(shapeOf(found))) return PRIORITY_PARTITIONS[priority];
+  notice(context, lacksPrioritiesWarning(topic));
+  return undefined;
 }
 
 /**

@@ -1,6 +1,7 @@
 import { InvalidArgumentError } from "commander";
 import type { Command } from "commander";
 import {
+  asksForPriorities,
   BACKLOG_BYTES_MAX,
   COMPACTION_ENABLED,
   compactionOf,
@@ -17,6 +18,7 @@ import {
   topicSettingNotices,
   UINT32_MAX,
   unfinishedSetting,
+  withPriorities,
 } from "#base";
 import type { TopicSettings } from "#clients/node";
 import { byteSize, connectTo, topicName, wholeNumber } from "../client-options.ts";
@@ -41,6 +43,7 @@ import { currentTopic, findTopic } from "../topic-shape.ts";
 interface TopicOptions extends PendingOptions, RetentionOptions {
   readonly partitions?: number;
   readonly compact?: boolean;
+  readonly priorities?: boolean;
   readonly keepUnfinished?: boolean;
   /** -1 for no limit. */
   readonly backlogBytesMax?: number;
@@ -67,12 +70,18 @@ export function define(command: Command, run: Run): void {
     addCommand(...definition).argument("<name>", "name of the topic", topicName);
 
   const create = addNamed("create", "create a topic", async (context, options, name) => {
-    const { partitions = DEFAULT_PARTITIONS } = options;
-    await context.ask("CreateTopic", { name, partitions, settings: settingsOf(options, {}) });
+    const settings = withPriorities(settingsOf(options, {}), options.priorities);
+    // With 0, the server chooses the count.
+    const { partitions = asksForPriorities(settings) ? 0 : DEFAULT_PARTITIONS } = options;
+    await context.ask("CreateTopic", { name, partitions, settings });
     for (const text of topicSettingNotices(options.set ?? {})) notice(context, text);
     context.print({ created: name }, `${name} was created`);
   });
   addSettings(create, `number of partitions (default: ${DEFAULT_PARTITIONS})`);
+  create.option(
+    "--priorities",
+    "let records have the priority high, normal or low, each in its own partition; cannot be changed later",
+  );
 
   const set = addNamed(
     "set",

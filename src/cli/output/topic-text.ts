@@ -4,6 +4,7 @@ import {
   compactionOf,
   deferredUntilOf,
   keepsUnfinished,
+  partitionLabel,
   recordsIn,
   retentionOf,
   storedSettings,
@@ -75,7 +76,9 @@ export function described(topic: TopicInfo): string {
   const { name, partitions } = topic;
   const size = `${counted(recordsOf(topic), "record")}, ${counted(bytesOf(topic), "byte")}`;
   const rows = partitions.map((each, partition) =>
-    [partition, each.lowest, each.next, recordsIn(each), each.sizeBytes].map(String),
+    [partitionLabel(topic, partition), each.lowest, each.next, recordsIn(each), each.sizeBytes].map(
+      String,
+    ),
   );
   const rounds = partitions.flatMap(({ compaction }, partition) =>
     compaction === undefined ? [] : [compactionRow(partition, compaction)],

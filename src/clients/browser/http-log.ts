@@ -374,12 +374,19 @@ export class HttpLog extends Admin {
    */
   async produceAll(
     records: readonly HttpRecordInput[],
-    options: SignalOptions = {},
+    options: SignalOptions & PriorityOptions = {},
   ): Promise<readonly number[]> {
-    this.#endpoint.warnings.ofAppendOptions("produceAll()", options, { signal: true });
+    this.#endpoint.warnings.ofAppendOptions("produceAll()", options, {
+      signal: true,
+      priority: true,
+    });
     checkArray("the records", records, "topic(name).produceAll([{ value }])");
     const json = records.map((record) => recordToJson(record, this.#endpoint.warnings));
-    return (await this.#append(JSON.stringify({ records: json }), options.signal)).offsets;
+    const append = (partition?: number) =>
+      this.#at(partition).#append(JSON.stringify({ records: json }), options.signal);
+    if (options.priority === undefined) return (await append()).offsets;
+    const target = { topic: this.#partition.topic, partition: this.#selected };
+    return (await prioritiesOf(this.#endpoint).withPartition(target, options, append)).offsets;
   }
 
   /**

@@ -205,7 +205,7 @@ export class HttpWholeTopic {
   /** Appends all records or none. The results are in the order of the records. */
   async produceAll(
     records: readonly HttpRecordInput[],
-    options: SignalOptions = {},
+    options: SignalOptions & PriorityOptions = {},
   ): Promise<readonly PartitionAnswer[]> {
     checkArray("the records", records, "topic(name).produceAll([{ value }])");
     const appended = await this.#append(records, options);
@@ -214,7 +214,7 @@ export class HttpWholeTopic {
 
   async #append(
     records: readonly HttpRecordInput[],
-    options: SignalOptions,
+    options: SignalOptions & PriorityOptions,
   ): Promise<readonly PartitionAnswer[]> {
     if ("expectedOffset" in options && options.expectedOffset !== undefined) {
       throw rejected(
@@ -222,12 +222,23 @@ export class HttpWholeTopic {
       );
     }
     const endpoint = this.#endpoint;
-    endpoint.warnings.ofAppendOptions("an append to a whole topic", options, { signal: true });
+    endpoint.warnings.ofAppendOptions("an append to a whole topic", options, {
+      signal: true,
+      priority: true,
+    });
     const path = `/v1/records?${this.#query}${this.#create ? "&create=true" : ""}`;
     const body = JSON.stringify({
       records: records.map((one) => recordToJson(one, endpoint.warnings)),
     });
-    const json = await endpoint.post(path, body, options.signal);
+    const post = (partition?: number) =>
+      endpoint.post(
+        partition === undefined ? path : `${path}&priority=${options.priority}`,
+        body,
+        options.signal,
+      );
+    const json = await (options.priority === undefined
+      ? post()
+      : prioritiesOf(endpoint).withPartition({ topic: this.#name }, options, post));
     const { offsets, partitions, topic_epoch: topicEpoch = 0 } = json;
     if (!Array.isArray(offsets) || !Array.isArray(partitions)) throw unreadable();
     return offsets.map((offset: number, index) => {

@@ -112,8 +112,9 @@ export class PriorityTopics {
       return undefined;
     }
     const chosen = PRIORITY_PARTITIONS[priority];
-    if (typeof partition === "number" && partition !== chosen)
+    if (typeof partition === "number" && partition !== chosen) {
       throw rejected(PRIORITY_WITH_PARTITION);
+    }
     return chosen;
   }
 
@@ -138,8 +139,9 @@ export class PriorityTopics {
     try {
       return await this.withPartition(target, options, append);
     } catch (error) {
-      if (has !== true || !hasCode(error, "UNKNOWN_LOG") || !error.notAppended)
+      if (has !== true || !hasCode(error, "UNKNOWN_LOG") || !error.notAppended) {
         throwToCaller(error);
+      }
       this.#known.delete(target.topic);
       return this.withPartition(target, options, append).catch(throwToCaller);
     }
@@ -207,9 +209,10 @@ function isPrioritized(
 
 /** Keeps unknown fields, so that `produce()` still reports them. */
 function copyOf(record: ProducerRecord): ProducerRecord {
-  const { value, key = "", headers } = record ?? {};
-  if (typeof value === "string" && typeof key === "string" && headers === undefined)
+  const { value, key = "", headers } = (record as ProducerRecord | null) ?? {};
+  if (typeof value === "string" && typeof key === "string" && headers === undefined) {
     return { ...record };
+  }
   const bytes = encodeTexts(record, (text) => new TextEncoder().encode(text));
   return { ...record, ...unshared(bytes, record) };
 }

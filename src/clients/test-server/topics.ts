@@ -7,6 +7,7 @@ import {
   ProglogError,
   type TopicSettings,
   unknownOptions,
+  withPriorities,
 } from "#base";
 
 /** A topic that the test server creates on startup. */
@@ -17,6 +18,11 @@ export interface TestTopic {
    * @defaultValue 1
    */
   readonly partitions?: number | undefined;
+  /**
+   * Lets `produce()` take a `priority`, as in `createTopic`.
+   * @defaultValue `false`
+   */
+  readonly priorities?: boolean | undefined;
   /** Kafka topic configs, such as `{ "retention.ms": "60000" }`. */
   readonly settings?: TopicSettings | undefined;
 }
@@ -24,6 +30,7 @@ export interface TestTopic {
 const FIELDS: Readonly<Record<keyof TestTopic, true>> = {
   name: true,
   partitions: true,
+  priorities: true,
   settings: true,
 };
 
@@ -44,11 +51,14 @@ export function checkTopics(given: unknown): TestTopic[] {
       throw invalid(`the partition count of the topic "${topic.name}" must be a number`);
     }
     if (topic.partitions !== undefined) checkPartitionCount(topic.partitions);
-    for (const [name, value] of Object.entries(topic.settings ?? {})) {
+    for (const [setting, value] of Object.entries(topic.settings ?? {})) {
       if (typeof value === "string") continue;
-      throw invalid(`the setting ${name} of the topic "${topic.name}" must be a string`);
+      throw invalid(`the setting ${setting} of the topic "${topic.name}" must be a string`);
     }
-    return topic;
+    const { name, partitions, settings = {}, priorities } = topic;
+    return priorities === undefined
+      ? topic
+      : { name, partitions, settings: withPriorities(settings, priorities) };
   });
 }
 

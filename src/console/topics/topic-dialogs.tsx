@@ -1,7 +1,14 @@
 /** The dialogs for creating, editing and deleting a topic, and for erasing a key. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { DEFAULT_PARTITIONS, DEFAULT_TOPIC, isTopicName, limits, storedSettings } from "#base";
+import {
+  DEFAULT_PARTITIONS,
+  DEFAULT_TOPIC,
+  hasPriorities,
+  isTopicName,
+  limits,
+  storedSettings,
+} from "#base";
 import type { TopicInfo } from "#clients/browser";
 import { ProglogError } from "#clients/browser";
 import {
@@ -57,9 +64,11 @@ function confirmationOf(name: string, from: TopicForm, to: TopicForm): Confirmat
 export function CreateTopicDialog({ onClose }: Closable): VNode {
   const [name, setName] = useState("");
   const [form, setForm] = useState(NEW_TOPIC);
+  const [priorities, setPriorities] = useState(false);
   const create = async (signal: AbortSignal): Promise<void> => {
     const settings = { ...statedUnlimited(form), ...changedSettings(NEW_TOPIC, form) };
-    await log.createTopic(name, { partitions: Number(form.partitions), settings, signal });
+    const shape = priorities ? { priorities } : { partitions: Number(form.partitions) };
+    await log.createTopic(name, { ...shape, settings, signal });
     toast(`The topic ${name} was created.`);
     navigate(topicHref(name));
   };
@@ -81,15 +90,29 @@ export function CreateTopicDialog({ onClose }: Closable): VNode {
         value={name}
         onChange={setName}
       />
-      <Partitions
-        min={1}
-        form={form}
-        onChange={setForm}
-        hint="Records with the same key go to the same partition. You can add partitions later."
-      />
+      {!priorities && (
+        <Partitions
+          min={1}
+          form={form}
+          onChange={setForm}
+          hint="Records with the same key go to the same partition. You can add partitions later."
+        />
+      )}
       <Retention form={form} onChange={setForm} placeholder="Server default" />
       <Unfinished form={form} onChange={setForm} isNew />
       <Backlog form={form} onChange={setForm} />
+      <Field label="Priorities" hint="Workers get urgent jobs first. This cannot be changed later.">
+        {(control) => (
+          <select
+            {...control}
+            value={String(priorities)}
+            onChange={({ currentTarget }) => setPriorities(currentTarget.value === "true")}
+          >
+            <option value="false">None</option>
+            <option value="true">High, normal and low</option>
+          </select>
+        )}
+      </Field>
       <Others form={form} onChange={setForm} />
     </FormDialog>
   );
@@ -120,14 +143,15 @@ export function ChangeTopicDialog({
       onSubmit={change}
       onClose={onClose}
     >
-      {name !== DEFAULT_TOPIC && (
-        <Partitions
-          min={Number(before.partitions)}
-          form={form}
-          onChange={setForm}
-          hint="The partition count can only be increased. Doing so changes how keys map to partitions."
-        />
-      )}
+      {name !== DEFAULT_TOPIC &&
+        !hasPriorities({ settings: topic.settings, partitionCount: topic.partitions.length }) && (
+          <Partitions
+            min={Number(before.partitions)}
+            form={form}
+            onChange={setForm}
+            hint="The partition count can only be increased. Doing so changes how keys map to partitions."
+          />
+        )}
       <Retention form={form} onChange={setForm} placeholder="Unlimited" />
       {name !== DEFAULT_TOPIC && <Unfinished form={form} onChange={setForm} />}
       {name !== DEFAULT_TOPIC && <Backlog form={form} onChange={setForm} />}

@@ -2,6 +2,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import {
+  asksForPriorities,
   compactionOf,
   DEFAULT_TOPIC,
   deferredUntilOf,
@@ -10,6 +11,7 @@ import {
   hasCompactPolicy,
   isCompactionSetting,
   type PartitionCompaction,
+  partitionLabel,
   printable,
   recordsIn,
   storedSettings,
@@ -103,7 +105,11 @@ export function Partitions({ topic }: { readonly topic: TopicInfo }): VNode {
   const rows = topic.partitions.map((each, partition) => ({ ...each, partition }));
   const largestBytes = Math.max(1, ...rows.map(({ sizeBytes }) => sizeBytes));
   const columns: Column<(typeof rows)[number]>[] = [
-    PARTITION,
+    {
+      ...PARTITION,
+      ...(asksForPriorities(topic.settings) && { width: "s" }),
+      cell: ({ partition }) => <span class="name">{partitionLabel(topic, partition)}</span>,
+    },
     countColumn("First offset", (row) => row.lowest, { hiddenOn: "phone" }),
     countColumn("Next offset", (row) => row.next),
     countColumn("Records", (row) => recordsIn(row)),

@@ -18,6 +18,7 @@ import {
   BatchBuilder,
   invalid,
   partitionCountIn,
+  placementCountOf,
   placementsMax,
   ProglogError,
   recordLimitOf,
@@ -38,7 +39,14 @@ import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { HttpExchange, Query } from "./exchange.ts";
 import { isLargeJson, largeStep, parseJsonParts, readLargeJson, SharedLoop } from "./json-parts.ts";
 import { largeRecordBytesMax } from "../../base/limits.ts";
-import { namesAllPartitions, TARGET_PARAMETERS, targetIn, setPartitionsHeader } from "./topics.ts";
+import {
+  namesAllPartitions,
+  readTopic,
+  TARGET_PARAMETERS,
+  targetIn,
+  setPartitionsHeader,
+} from "./topics.ts";
+import { choosePriority, warningsMember } from "./priority.ts";
 
 /**
  * The preconditions of an append. A JSON request has them in its body. An NDJSON request has them in the query string,
@@ -84,7 +92,7 @@ export async function produceRecords(
 ): Promise<void> {
   const isNdjson = NDJSON_TYPE.test(exchange.request.headers["content-type"] ?? "");
   const parameters = isNdjson ? NDJSON_PARAMETERS : [];
-  const query = readQuery(exchange.search, [...parameters, ...TARGET_PARAMETERS]);
+  const query = readQuery(exchange.search, [...parameters, ...TARGET_PARAMETERS, "priority"]);
   const to = targetIn(context, query);
   const { topics } = context;
   // The body exceeds the default size limit, but a lagging follower may not know that the topic's limit was raised.
@@ -121,22 +129,36 @@ export async function produceRecords(
     request = await withLargeRecords(request, depthMax, exchange);
     exchange.throwIfRevoked();
   }
-  if (namesAllPartitions(query)) {
-    await appendByKey(context, exchange, request, to);
+  const priority = query.get("priority");
+  const choice =
+    priority === undefined
+      ? undefined
+      : await choosePriority(context, exchange, to.topic, priority, [readTopic(query).partition]);
+  const partition = choice?.partition;
+  if (partition === undefined && namesAllPartitions(query)) {
+    const placed = await appendByKey(context, exchange, request, to);
+    exchange.json(200, withFields(placed, { warnings: choice?.warnings }));
     return;
   }
-  const result = await append(context, exchange, request, to);
-  setPartitionsHeader(context, query, exchange);
+  const result = await append(
+    context,
+    exchange,
+    request,
+    partition === undefined ? to : withFields(to, { partition }),
+  );
+  setPartitionsHeader(context, query, exchange, placementCountOf);
   const count = request.count === 1 ? 1 : result.recordCount;
   const offsets = Array.from({ length: count }, (_, index) => result.baseOffset + index);
   const duplicate = result.duplicate ? ',"duplicate":true' : "";
   const { topicEpoch } = result;
   const epoch = topicEpoch === undefined ? "" : `,"topic_epoch":${topicEpoch}`;
   const receipt = count > 1 || result.receipt === undefined ? "" : `,"receipt":"${result.receipt}"`;
+  const partitions =
+    partition === undefined ? "" : `,"partitions":[${offsets.map(() => partition).join(",")}]`;
   exchange.respond(
     200,
     JSON_TYPE,
-    `{"offsets":[${offsets.join(",")}]${duplicate}${epoch}${receipt}}\n`,
+    `{"offsets":[${offsets.join(",")}]${partitions}${duplicate}${epoch}${receipt}${warningsMember(choice)}}\n`,
   );
 }
 
@@ -201,13 +223,13 @@ async function append(
   return topics.appendBatch(batch, { to, expectedOffset, signal, span, origin });
 }
 
-/** Handles `partition=all`: splits the records into one batch per partition, and appends the batches atomically. */
+/** Handles `partition=all`: appends one batch per partition atomically, and returns the response's body. */
 async function appendByKey(
   context: GatewayContext,
   exchange: HttpExchange,
   request: ProduceRequest,
   to: AppendTarget,
-): Promise<void> {
+): Promise<object> {
   if (request.expectedOffset !== undefined || request.stamp !== undefined) {
     const name = request.stamp === undefined ? "expected_offset" : "producer";
     throw invalid(
@@ -227,8 +249,7 @@ async function appendByKey(
   let count = await partitionCountFor(topics, to, exchange.signal, exchange.origin);
   for (let attempt = 1; ; attempt++) {
     try {
-      await placeAndAppend(context, exchange, request, to, count);
-      return;
+      return await placeAndAppend(context, exchange, request, to, count);
     } catch (error) {
       const corrected = partitionCountIn(error, to.topic);
       if (corrected === undefined || attempt === placementsMax) throw error;
@@ -244,7 +265,7 @@ async function placeAndAppend(
   request: ProduceRequest,
   to: AppendTarget,
   partitionCount: number,
-): Promise<void> {
+): Promise<object> {
   const { signal, origin } = exchange;
   const { span } = exchange.call;
   const loop = new SharedLoop(clock);
@@ -287,12 +308,12 @@ async function placeAndAppend(
       ? [await topics.appendBatch(first.batch, { to: first.to, signal, span, origin })]
       : await topics.appendAll(batches, { signal, span, origin });
   const bases = new Map(batches.map((each, at) => [each.to.partition, appended[at]?.baseOffset]));
-  exchange.json(200, {
+  return {
     offsets: partitions.map((each, at) => (bases.get(each) as number) + (deltas[at] as number)),
     partitions,
     topic_epoch: appended[0]?.topicEpoch,
     receipt: request.count === 1 ? appended[0]?.receipt : undefined,
-  });
+  };
 }
 
 function batchFullError(): ProglogError {

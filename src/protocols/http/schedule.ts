@@ -1,8 +1,8 @@
 /** `POST /v1/schedule`: delayed records, schedules and deduplication. */
 import { asObject, parseJson, readRecord } from "#api/codecs";
-import { DEFAULT_TOPIC } from "#base";
+import { DEFAULT_TOPIC, withFields } from "#base";
 import type { ScheduleChange } from "#base";
-import { jsonFieldsOf, toJson } from "#api/methods";
+import { jsonFieldsOf, membersToJson } from "#api/methods";
 import type { Field } from "#api/methods";
 import { BodyReader } from "./body-reader.ts";
 import type { BodyRules } from "./body-reader.ts";
@@ -10,6 +10,7 @@ import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readFlag, readQuery } from "./exchange.ts";
 import type { HttpExchange } from "./exchange.ts";
 import * as limits from "./limits.ts";
+import { choosePriority, warningsMember } from "./priority.ts";
 
 const RULES: BodyRules = {
   readers: {
@@ -20,7 +21,7 @@ const RULES: BodyRules = {
 };
 
 export async function schedule(context: GatewayContext, exchange: HttpExchange): Promise<void> {
-  const query = readQuery(exchange.search, ["topic", "create"]);
+  const query = readQuery(exchange.search, ["topic", "create", "priority"]);
   const bytes = await exchange.readBody("BATCH_TOO_LARGE");
   // Reserve memory for the decoded records, which are about as large as the body.
   exchange.open.hold(bytes.length);
@@ -29,10 +30,29 @@ export async function schedule(context: GatewayContext, exchange: HttpExchange):
     topic: query.get("topic") ?? DEFAULT_TOPIC,
     create: readFlag(query, "create"),
   });
+  const priority = query.get("priority");
+  const choice =
+    priority === undefined
+      ? undefined
+      : await choosePriority(
+          context,
+          exchange,
+          request.topic,
+          priority,
+          request.changes.map((each) => each.partition),
+        );
+  const partition = choice?.partition;
+  const changes = request.changes.map((each) =>
+    partition === undefined || each.cancel === true ? each : withFields(each, { partition }),
+  );
   exchange.proposed = true;
   const call = { access: exchange.access, signal: () => exchange.signal, holding: exchange.open };
-  const results = await context.work.schedule(request, call);
-  exchange.respond(200, JSON_TYPE, `${toJson("ScheduleResponse", { results })}\n`);
+  const results = await context.work.schedule(withFields(request, { changes }), call);
+  exchange.respond(
+    200,
+    JSON_TYPE,
+    `{${membersToJson("ScheduleResponse", { results }, {})}${warningsMember(choice)}}\n`,
+  );
 }
 
 /**

@@ -24,6 +24,7 @@ import {
   topicDifference,
   topicSettingNotices,
   withNumericRetention,
+  withPriorities,
 } from "#base";
 import type { TopicSettings } from "#base";
 import { toJson } from "#api/methods";
@@ -47,7 +48,7 @@ const CHANGE_FIELDS: readonly string[] = [
   "backlog_bytes_max",
   "settings",
 ];
-const CREATION_FIELDS: readonly string[] = [...CHANGE_FIELDS, "if_missing"];
+const CREATION_FIELDS: readonly string[] = [...CHANGE_FIELDS, "if_missing", "priorities"];
 const RETENTION_FIELDS: ReadonlySet<string> = new Set(["ms", "bytes", "keep_unfinished"]);
 
 /** `GET /v1/topics?prefix=&after=&limit=`: the topics that the caller may use, except `default`. */
@@ -122,7 +123,11 @@ function readRequest(name: string, body: JsonObject): TopicSettingsRequest {
   const given = fieldOf(body, "partitions");
   const partitions = given === undefined ? 0 : asWholeNumber(given, "partitions");
   if (given !== undefined) checkPartitionCount(partitions);
-  return { name, partitions, settings: readSettings(body) };
+  return {
+    name,
+    partitions,
+    settings: withPriorities(readSettings(body), fieldOf(body, "priorities")),
+  };
 }
 
 /**

@@ -2,7 +2,7 @@
 import { asWholeNumber, quote } from "#api/codecs";
 import type { RequestedTopic } from "#api/codecs";
 import { ALL_PARTITIONS, invalid, withFields } from "#base";
-import type { AppendTarget } from "#base";
+import type { AppendTarget, TopicState } from "#base";
 import { findPartitions, tailsOf, targetOf } from "#server/service";
 import type { PartitionReader, PartitionTails } from "#server/service";
 import type { GatewayContext } from "./context.ts";
@@ -68,10 +68,12 @@ export function setPartitionsHeader(
   { topics }: GatewayContext,
   query: Query,
   exchange: HttpExchange,
+  countOf: (topic: TopicState) => number = ({ partitionCount }) => partitionCount,
 ): void {
   const topic = query.get("topic");
   if (topic === undefined || query.has("partition")) return;
-  const count = topics.named(topic)?.partitionCount ?? 1;
+  const state = topics.named(topic);
+  const count = state === undefined ? 1 : countOf(state);
   if (count > 1) {
     exchange.headers = withFields(exchange.headers, { [PARTITIONS_HEADER]: String(count) });
   }

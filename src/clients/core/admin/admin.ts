@@ -143,6 +143,7 @@ export class Admin {
       return { created: false };
     }
     this.#warnOfSettings(name, request.settings);
+    if (options.priorities === true) await this.#warnOfLostPriorities(name, signal);
     return { created: true };
   }
 
@@ -538,6 +539,16 @@ export class Admin {
       const text = `the topic "${request.name}" already exists, and createTopic() could not check that it keeps unfinished records`;
       warnings.once(`${text}: ${ProglogError.from(error).message}`, text);
     }
+  }
+
+  /** Servers up to 0.7.0 store the setting, but create an ordinary topic. */
+  async #warnOfLostPriorities(name: string, signal: AbortSignal | undefined): Promise<void> {
+    // The topic was created, so a failed lookup must not fail the call. `produce()` warns too.
+    const topic = await this.#ports.describeTopic(name, signal).catch(() => undefined);
+    if (topic?.partitions.length !== 1) return;
+    this.#ports.warnings.once(
+      `the topic "${name}" was created without priorities, because the servers are too old: upgrade them, and create it again`,
+    );
   }
 
   #warnOfSettings(topic: string, settings: TopicSettings): void {

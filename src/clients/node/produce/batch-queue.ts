@@ -25,6 +25,8 @@ const SEQUENCES = 2 ** 31;
 /** The partition to send to. With `isWholeTopic`, each record's key selects the partition instead. */
 export interface SendTarget extends RequestedTarget {
   readonly isWholeTopic?: boolean;
+  /** Whether a priority selected the partition, so that acknowledgements must name it. */
+  readonly isPrioritized?: boolean;
 }
 
 export interface BatchQueueOptions {
@@ -349,6 +351,7 @@ export class BatchQueue {
     const whole = this.#wholeTopicOf(target);
     const isByKey = whole !== undefined && target.isWholeTopic === true;
     const destination = isByKey ? destinationOfKey(whole, record.key) : this.#destinationOf(target);
+    if (target.isPrioritized === true) destination.hasTopicAcks = true;
     if (target.create === true && destination.target.create !== true) {
       destination.target = Object.assign({}, destination.target, { create: true });
     }

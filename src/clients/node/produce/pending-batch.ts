@@ -3,6 +3,8 @@ import { type BatchBuilder, DEFAULT_TOPIC, Deferred, ProglogError, throwToCaller
 
 /** The acknowledgement of a durable record. */
 export interface Ack {
+  /** The partition that `priority` has selected. */
+  readonly partition?: number;
   readonly offset: number;
   readonly term: number;
   /**

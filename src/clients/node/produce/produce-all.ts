@@ -23,6 +23,7 @@ import {
   TestLink,
   withFields,
 } from "#base";
+import type { PriorityOptions } from "#clients/core";
 import { checkOffset, checkTarget, inBytes } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
@@ -32,7 +33,7 @@ import { warnings } from "../warnings.ts";
 import { withTrace } from "./trace-headers.ts";
 
 /** The records for one topic in a `produceAll` call. */
-export interface TopicAppend {
+export interface TopicAppend extends PriorityOptions {
   readonly topic: string;
   /**
    * The partition to append to. With `"all"`, each record's key determines its partition, and all records without a key
@@ -48,6 +49,8 @@ export interface TopicAppend {
 }
 
 export interface AppendResult {
+  /** The partition that `priority` has selected. */
+  readonly partition?: number;
   /** The offset of the first record. */
   readonly offset: number;
   /** Only with `partition: "all"`: the first offset in each partition, in the order of first use. */
@@ -60,6 +63,7 @@ const FIELDS: Readonly<Record<keyof TopicAppend, true>> = {
   records: true,
   expectedOffset: true,
   create: true,
+  priority: true,
 };
 
 const USAGE = "produceAll([{ topic, records: [{ value }] }])";
@@ -89,7 +93,22 @@ export async function produceAll(
     ({ partition = calls.defaultPartition }) => partition === ALL_PARTITIONS,
   );
   const headers = calls.traceHeaders();
-  const given = headers === undefined ? plain : tracedIfFits(plain, isWhole, headers);
+  const traced = headers === undefined ? plain : tracedIfFits(plain, isWhole, headers);
+  const chosen = appends.some(({ priority }) => priority !== undefined)
+    ? await Promise.all(
+        appends.map(({ topic, partition, priority }) =>
+          calls.priorities.withPartition(
+            { topic, partition },
+            { priority, signal },
+            (found) => found,
+          ),
+        ),
+      )
+    : [];
+  const given = traced.map((part, at) =>
+    chosen[at] === undefined ? part : withFields(part, { partition: chosen[at] }),
+  );
+  const isByKey = (at: number): boolean => isWhole[at] === true && chosen[at] === undefined;
   const append = async (parts: readonly (readonly Part[])[]): Promise<AppendResult[]> => {
     const responses = await sendParts(calls, parts.flat(), signal);
     let next = 0;
@@ -99,15 +118,17 @@ export async function produceAll(
         offset: (responses[next++] as BatchResponse).baseOffset,
       }));
       const offset = partitions[0]?.offset as number;
-      return isWhole[at] === true ? { offset, partitions } : { offset };
+      const partition = chosen[at];
+      const result = isWhole[at] === true ? { offset, partitions } : { offset };
+      return partition === undefined ? result : withFields(result, { partition });
     });
   };
   for (const part of given) calls.unnamed.used(part);
-  const whole = given.filter((_, at) => isWhole[at]);
+  const whole = given.filter((_, at) => isByKey(at));
   return calls.counts.appendWith(whole, signal, (counts) => {
     let next = 0;
     return append(
-      given.map((part, at) => (isWhole[at] ? split(part, counts[next++] as number) : [part])),
+      given.map((part, at) => (isByKey(at) ? split(part, counts[next++] as number) : [part])),
     );
   });
 }

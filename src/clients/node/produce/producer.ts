@@ -2,6 +2,7 @@ import {
   abortError,
   ALL_PARTITIONS,
   checkRecord,
+  DEFAULT_TOPIC,
   invalid,
   onAbort,
   type ProducerRecord,
@@ -25,6 +26,7 @@ import { type Compression, compressorFor } from "./compressor.ts";
 import { Delivery, type DeliveryOptions } from "./delivery.ts";
 import { type Ack, type Sent, type TopicAck, withOutcome } from "./pending-batch.ts";
 import { withTrace } from "./trace-headers.ts";
+import type { PriorityOptions } from "#clients/core";
 
 export interface ProducerOptions {
   /**
@@ -78,7 +80,7 @@ const OPTIONS: Readonly<Record<keyof ProducerOptions, true>> = {
   compression: true,
 };
 
-export interface SendOptions extends CallOptions {
+export interface SendOptions extends CallOptions, PriorityOptions {
   /**
    * The topic to append to.
    * @defaultValue the producer's topic
@@ -101,11 +103,21 @@ const SEND_OPTIONS: Readonly<Record<keyof SendOptions, true>> = {
   topic: true,
   partition: true,
   create: true,
+  priority: true,
 };
+
+function namedBy({ log, partition, isWholeTopic }: SendTarget): {
+  topic: string;
+  partition: number | undefined;
+} {
+  return { topic: log || DEFAULT_TOPIC, partition: isWholeTopic === true ? undefined : partition };
+}
 
 interface WaitingSend<A extends Ack> {
   readonly record: RecordInput;
-  readonly target: SendTarget | undefined;
+  target: SendTarget | undefined;
+  /** Set while the partition for the record's priority is being looked up. It never rejects. */
+  lookup?: Promise<void> | undefined;
   readonly resolve: (sent: Sent<A>) => void;
   readonly reject: (error: ProglogError) => void;
 }
@@ -172,7 +184,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       acknowledged: (response, to) => calls.acknowledged(to, response),
       onCapacity: () => {
         this.#admit();
-        if (this.#queue.isEmpty) calls.buffering.delete(this);
+        if (this.#queue.isEmpty && this.#waiting.length === 0) calls.buffering.delete(this);
       },
       corrected: (topic, count) => calls.counts.set(topic, count),
       lost: (error) => {
@@ -227,7 +239,17 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     if (this.#waiting.length > 0) return undefined;
     if (this.#queue.isEmpty && this.#testLink.takeReset()) this.#queue.forgetIdentity();
     try {
-      return this.#put(bytes, this.#targetOf(options));
+      const { priority } = options;
+      const target = this.#targetOf(options);
+      if (priority === undefined) return this.#put(bytes, target);
+      const { priorities } = this.#calls;
+      const named = namedBy(target ?? this.#target);
+      const applies = priorities.known(named.topic, priority);
+      if (applies === undefined) return undefined;
+      return this.#put(
+        bytes,
+        this.#prioritized(target, priorities.partitionOf(named, priority, applies)),
+      );
     } catch (error) {
       throw notSent(error);
     }
@@ -295,7 +317,9 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   async #close(signal: AbortSignal | undefined): Promise<void> {
     try {
       // Loop, because responses free buffer space, which lets waiting `send` calls add more records.
-      while (!this.#queue.isEmpty) await this.#settled(signal);
+      while (!this.#queue.isEmpty || this.#waiting[0]?.lookup !== undefined) {
+        await this.#settled(signal);
+      }
     } catch (error) {
       // Do not rethrow here. `#throwUnreported` below throws an error that also says whether the records may have been
       // appended.
@@ -311,6 +335,8 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
    * if the signal is aborted.
    */
   async #settled(signal: AbortSignal | undefined): Promise<void> {
+    const lookups = this.#waiting.flatMap(({ lookup }) => lookup ?? []);
+    if (lookups.length > 0) await unlessAborted(Promise.all(lookups), signal);
     const { newest, moves } = this.#queue;
     if (newest.length === 0) return;
     this.#delivery.sendAll();
@@ -355,6 +381,35 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     return chosen === ALL_PARTITIONS
       ? checkTarget({ log: topic, partition: 0, create, isWholeTopic: true })
       : checkTarget({ log: topic, partition: chosen, create });
+  }
+
+  #prioritized(
+    target: SendTarget | undefined,
+    partition: number | undefined,
+  ): SendTarget | undefined {
+    if (partition === undefined) return target;
+    const { log, create } = target ?? this.#target;
+    return { log, create, partition, isPrioritized: true };
+  }
+
+  /** Finds the partition for a blocked `send` call's priority. Later calls wait behind it, to keep their order. */
+  async #lookUp(waiting: WaitingSend<A>, { priority }: PriorityOptions): Promise<void> {
+    this.#calls.buffering.add(this);
+    try {
+      const named = namedBy(waiting.target ?? this.#target);
+      waiting.target = await this.#calls.priorities.withPartition(
+        named,
+        { priority },
+        (partition) => this.#prioritized(waiting.target, partition),
+      );
+    } catch (error) {
+      const at = this.#waiting.indexOf(waiting);
+      if (at >= 0) this.#waiting.splice(at, 1);
+      waiting.reject(notSent(error));
+    }
+    waiting.lookup = undefined;
+    this.#admit();
+    if (this.#queue.isEmpty && this.#waiting.length === 0) this.#calls.buffering.delete(this);
   }
 
   #put(record: RecordInput, target: SendTarget | undefined): Sent<A> | undefined {
@@ -408,12 +463,14 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
         reject(notSent(error));
       });
       this.#waiting.push(waiting);
+      if (options.priority !== undefined) waiting.lookup = this.#lookUp(waiting, options);
     });
   }
 
   /** Moves the records of blocked `send` calls into the buffer, in call order, until the buffer is full. */
   #admit(): void {
     for (let first = this.#waiting[0]; first !== undefined; first = this.#waiting[0]) {
+      if (first.lookup !== undefined) return;
       try {
         const sent = this.#put(first.record, first.target);
         if (sent === undefined) return;

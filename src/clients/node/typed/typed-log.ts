@@ -283,7 +283,7 @@ function tombstone(key: unknown): ProducerRecord {
 }
 
 const META_OPTIONS = { key: true, headers: true, timestampMs: true } as const;
-const SEND_OPTIONS = { ...META_OPTIONS, signal: true } as const;
+const SEND_OPTIONS = { ...META_OPTIONS, signal: true, priority: true } as const;
 
 /** A producer of values, with the guarantees of `Producer`. */
 export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposable {
@@ -307,19 +307,19 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
    */
   send(
     value: Input,
-    options: RecordMeta<string | Uint8Array> & CallOptions = {},
+    options: RecordMeta<string | Uint8Array> & CallOptions & PriorityOptions = {},
   ): Promise<Sent<A>> {
     try {
       warnings.ofAppendOptions("typed send()", options, SEND_OPTIONS);
     } catch (error) {
       return Promise.reject(ProglogError.from(error));
     }
-    const { key, headers, timestampMs, signal } = options;
+    const { key, headers, timestampMs, signal, priority } = options;
     const bytes = encode(this.#codec, value, key);
     const send = (encoded: Uint8Array): Promise<Sent<A>> =>
       this.#producer.send(
         { value: encoded, key, headers: headersOf(this.#codec, headers), timestampMs },
-        { signal },
+        { signal, priority },
       );
     if (!(bytes instanceof Promise)) return this.#inOrder(() => send(bytes));
     // Encoding may fail while this call is still queued, so prevent an unhandled rejection. The caller gets the error

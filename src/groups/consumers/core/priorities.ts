@@ -43,7 +43,8 @@ class Level {
   /** As in `isRedriveDue`, letters follow the records from before the redrive, but only those of their priority. */
   get areLettersDue(): boolean {
     const { group, cursor, endAtRedrive = 0 } = this.source;
-    return group.order === "none" || cursor >= endAtRedrive;
+    const next = this.records.pass.first ?? this.records.ready.first;
+    return group.order === "none" || (next?.from ?? cursor) >= endAtRedrive;
   }
 }
 

@@ -354,7 +354,7 @@ export class ConsumerRound {
     const offer = new Offer(
       group,
       groups.use(group).records.of,
-      isPrioritized ? ({ headers }) => originOfLetter(headers)?.partition : undefined,
+      isPrioritized ? ({ headers }) => originOfLetter(headers).partition : undefined,
     );
     for (const call of calls) {
       if (call.caller.signal?.aborted === true) continue;

@@ -155,7 +155,13 @@ const produceResponse = {
     partitions: {
       type: "array",
       items: WHOLE,
-      description: "With `partition=all`: each record's partition, in the same order.",
+      description:
+        "With `partition=all` or `priority`: each record's partition, in the same order.",
+    },
+    warnings: {
+      type: "array",
+      items: { type: "string" },
+      description: "Why `priority` was ignored.",
     },
     duplicate: {
       type: "boolean",
@@ -455,6 +461,11 @@ const produceRecords = operation("produceRecords", {
     inQuery("create", "Create `topic` if it does not exist, with one partition.", {
       type: "boolean",
     }),
+    inQuery(
+      "priority",
+      "The priority of the records. If the topic has no priorities, it is ignored, and the response has `warnings`.",
+      { type: "string", enum: ["high", "normal", "low"] },
+    ),
     inQuery("expected_offset", "NDJSON only: see `ProduceRequest`.", ref("Offset")),
     inQuery(
       "producer_id",

@@ -53,6 +53,11 @@ export const TOPIC_SCHEMAS: Json = {
     type: "object",
     properties: {
       ...changeFields,
+      priorities: {
+        type: "boolean",
+        description:
+          "Lets appends have a `priority`. The topic has one partition for each, and cannot be compacted.",
+      },
       if_missing: {
         type: "boolean",
         description:

@@ -2,6 +2,8 @@ import {
   checkPartitionCount,
   checkTopicName,
   isInternalName,
+  PRIORITIES,
+  PRIORITIES_ENABLED,
   ProglogError,
   unknownTopic,
 } from "#base";
@@ -47,7 +49,11 @@ export async function createTopics(
     if (call.topics.named(name) !== undefined) {
       throw new ProglogError("TOPIC_EXISTS", `the topic "${name}" already exists`);
     }
-    const { partitions, factors } = shapeOf(topic, voters, newTopics.partitions);
+    const isPrioritized = configs.some(
+      (each) => each.name === PRIORITIES_ENABLED && each.value === "true",
+    );
+    const defaultCount = isPrioritized ? PRIORITIES.length : newTopics.partitions;
+    const { partitions, factors } = shapeOf(topic, voters, defaultCount);
     const empty = configs.find(({ value }) => value === null);
     if (empty !== undefined) {
       throw rejection(KAFKA_ERROR.invalidConfig, `${empty.name} has no value`);

@@ -1,0 +1,174 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type ConsumerOrder, priorityOfPartition, ProglogError } from "#base";
+import { Dispatcher } from "./dispatcher.ts";
+import { Offer, type Offered, type Poll } from "./offer.ts";
+import { hasPrioritizedLanes } from "./priorities.ts";
+import { NO_KEY } from "./records.ts";
+import { LANE_LIMITS } from "./state.ts";
+import { type ArrayRecords, Fixture, POLL } from "./testing/fixture.ts";
+
+class Queue extends Fixture {
+  readonly normal = this.partitions[0] as ArrayRecords;
+  readonly high = this.partitions[1] as ArrayRecords;
+  readonly low = this.partitions[2] as ArrayRecords;
+  /** The original partition of each dead letter. */
+  origins: number[] = [];
+
+  constructor(order: ConsumerOrder = "key") {
+    super(order, 3);
+  }
+
+  override offer(poll: Partial<Poll> = {}): Offered[] {
+    const offer = new Offer(this.group, this.recordsOf, ({ offset }) => this.origins[offset]);
+    return offer.take({ ...POLL, ...poll });
+  }
+
+  /** Leases and finishes one lease at a time. */
+  drain(countMax = 100): string[] {
+    const all: Offered[] = [];
+    while (all.length < countMax) {
+      const [lease] = this.lease({ maxLeases: 1 });
+      if (lease === undefined) break;
+      this.report(lease);
+      all.push(lease);
+    }
+    return named(all);
+  }
+}
+
+function named(leases: readonly Offered[]): string[] {
+  return leases.map(
+    ({ source, records }) =>
+      `${priorityOfPartition(source.partition) ?? "letter"} ${records.map(({ offset }) => offset).join()}`,
+  );
+}
+
+const keyless = (count: number): number[] => new Array<number>(count).fill(NO_KEY);
+
+for (const order of ["key", "partition", "none"] as const) {
+  test(`order ${order}: a new urgent record precedes a retry that is due, and a million others`, () => {
+    const queue = new Queue(order);
+    queue.low.keys = keyless(1_000_000);
+    for (const lease of queue.lease({ maxLeases: 1 })) queue.report(lease, "fail");
+    queue.pass(500);
+    assert.ok(queue.group.ready.first);
+    queue.normal.keys = [1];
+    queue.high.keys = [2, 3];
+    assert.deepEqual(queue.drain(3), ["high 0", "high 1", "normal 0"]);
+    assert.ok(hasPrioritizedLanes(queue.group));
+    assert.deepEqual(queue.drain(2), ["low 0", "low 1"]);
+  });
+}
+
+for (const order of ["key", "partition"] as const) {
+  test(`order ${order}: a key runs at one priority at a time, also after an election`, () => {
+    const queue = new Queue(order);
+    queue.low.keys = [7, 7];
+    const [running] = queue.lease();
+    queue.high.keys = [7];
+    queue.normal.keys = [7];
+    assert.deepEqual(named(queue.lease()), []);
+    queue.failOver();
+    assert.deepEqual(named(queue.lease()), []);
+    queue.report(running as Offered);
+    assert.deepEqual(queue.drain(), ["high 0", "normal 0", "low 1"]);
+  });
+
+  test(`order ${order}: only batches and urgent leases have runs`, () => {
+    const queue = new Queue(order);
+    queue.low.keys = [1, 1, 1];
+    queue.high.keys = [1, 1];
+    const runs = [{}, {}, { maxRecords: 5 }].flatMap((poll) => {
+      const leases = queue.lease({ runRecords: 5, ...poll });
+      for (const lease of leases) queue.report(lease);
+      return named(leases);
+    });
+    assert.deepEqual(runs, ["high 0,1", "low 0", "low 1,2"]);
+  });
+}
+
+test("an urgent record that waits for its key or for a retry does not hold up the others", () => {
+  const queue = new Queue();
+  queue.high.keys = [1, 1, 2];
+  queue.report(queue.lease()[1] as Offered, "fail");
+  queue.low.keys = [1, 2, 3];
+  assert.deepEqual(named(queue.lease()), ["low 1", "low 2"]);
+});
+
+test("each priority has a bounded reserve when retries fill the lane table", () => {
+  const queue = new Queue();
+  queue.core = new Dispatcher({ ...LANE_LIMITS, groupLanesMax: 200 });
+  queue.begin();
+  Array.from(queue.core.restore(queue.stored()));
+  queue.low.keys = keyless(300);
+  for (const lease of queue.lease({ maxLeases: 300 })) queue.report(lease, "fail");
+  assert.equal(queue.group.laneCount, 200);
+  for (const records of [queue.normal, queue.high]) {
+    records.keys = keyless(300);
+    assert.equal(queue.lease({ maxLeases: 300 }).length, 20);
+  }
+});
+
+test("cached records wait for the read of an urgent one: at the cursor, in a lane, and in a scan", () => {
+  const queue = new Queue();
+  queue.high.keys = [1, 1, 1];
+  for (const offset of [0, 1, 2]) {
+    queue.low.keys.push(NO_KEY);
+    queue.high.isInMemory = () => false;
+    assert.deepEqual(named(queue.lease()), []);
+    queue.high.isInMemory = () => true;
+    const leases = queue.lease();
+    assert.deepEqual(named(leases), [`high ${offset}`, `low ${offset}`]);
+    if (offset === 1) queue.failOver();
+    for (const lease of leases) queue.report(lease);
+    assert.equal(queue.group.starved.first !== undefined, offset === 1);
+  }
+});
+
+test("an unreadable urgent record does not stop the other priorities", () => {
+  const queue = new Queue();
+  queue.high.keys = [1];
+  queue.low.keys = [2];
+  queue.high.isInMemory = () => false;
+  queue.high.recordAt = () => ({
+    kind: "unreadable",
+    error: new ProglogError("DATA_LOSS", "damaged"),
+  });
+  assert.deepEqual(queue.drain(), ["low 0"]);
+});
+
+test("an urgent record precedes the probe of a less urgent one", () => {
+  const queue = new Queue();
+  queue.low.keys = [1];
+  for (let expiries = 0; expiries < 2; expiries++) {
+    queue.lease();
+    queue.pass(POLL.leaseMs);
+    queue.pass(POLL.leaseMs);
+  }
+  assert.ok(queue.group.probes.first);
+  queue.high.keys = [2];
+  assert.deepEqual(queue.drain(), ["high 0", "low 0"]);
+});
+
+test("redriven letters keep their priority, and follow only its earlier records", () => {
+  const queue = new Queue();
+  queue.low.keys = [2, 4];
+  queue.normal.keys = [3, 3];
+  queue.letters.keys = [1, 2, 3, undefined];
+  queue.origins = [2, 1, 0];
+  queue.core.redrive(queue.group, 9, 0, 4);
+  assert.deepEqual(queue.drain(1), ["letter 1"]);
+  queue.normal.keys.push(3);
+  assert.deepEqual(queue.drain(), [
+    "normal 0",
+    "normal 1",
+    "letter 2",
+    "normal 2",
+    "low 0",
+    "low 1",
+    "letter 0",
+  ]);
+  assert.equal(queue.group.dead.cursor, 4);
+  assert.ok(!hasPrioritizedLanes(queue.group));
+});
