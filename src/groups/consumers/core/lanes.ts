@@ -33,9 +33,9 @@ export function hasFinished(
   return [...source.lanes.values()].every((lane) => lane.from < from || lane.from >= to);
 }
 
-/** Returns an offset below which all of the source's records are finished, according to the stored lanes. */
-export function lowestOf({ cursor, lanes }: Source): number {
-  let lowest = cursor;
+/** Returns an offset below which all of the source's records are finished or cancelled, by the stored lanes. */
+export function lowestOf({ cursor, lanes, cancelled }: Source): number {
+  let lowest = cancelled?.skip(cursor) ?? cursor;
   for (const { count, from, storedFrom = from } of lanes.values()) {
     if (count > 0) lowest = Math.min(lowest, storedFrom);
   }
