@@ -298,6 +298,16 @@ const TABLES: Readonly<Partial<Record<SharedTable, Table>>> = {
       await schedule(rig, "orders", bystander, "order");
     },
   },
+  job_ids: {
+    run: async ({ rig, filler, bystander }) => {
+      const delayLimits = { positionsMax: 0, positionsMin: 4, markersMax: 0, jobIdsMax: 16 };
+      await rig.failOver({ delayLimits });
+      await fill("job_ids", (at) =>
+        send(rig, [later("value", { jobId: `${at}` })], "clicks", filler),
+      );
+      await send(rig, [later("value", { jobId: "order" })], "orders", bystander);
+    },
+  },
   delayed_topics: {
     needsAuthentication: PERMANENT,
     run: async ({ rig, filler, bystander }) => {

@@ -40,7 +40,8 @@ export async function upgradeTiered(folder: string, plan: TieredUpgrade): Promis
   await plan.prepare?.(cluster, archive);
   await upgradeAndGoBack(cluster, {
     released,
-    upgraded: PRESENT,
+    // A delay would raise the log to level 8. For 0.4.0, `upgradeAndGoBack` holds a lower level anyway.
+    upgraded: { ...PRESENT, flags: plan.release === "0.4.0" ? [] : ["--feature-level-max", "7"] },
     isModern: true,
     progress: () => Promise.all([earlier.step(), load.step()]),
     afterUpgrade: async (at, rest) => {

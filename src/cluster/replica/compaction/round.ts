@@ -8,6 +8,7 @@ import {
   readBatchHeader,
   recordLimitOf,
   retentionOf,
+  JOB_ROWS_PARTITION,
   sourceIdOfDelayed,
   withFields,
 } from "#base";
@@ -163,6 +164,11 @@ export class RunningCompactionRound {
    * compaction often removes nothing.
    */
   #isTrial: boolean;
+  /**
+   * Whether a copy is useful even if it removes little. A new leader must load all job ids, which is much faster from
+   * a copy than from small batches between their jobs.
+   */
+  readonly #needsRepacking: boolean;
   #copyId: number | undefined;
   /** The first proposal that failed. */
   #rejection: ProglogError | undefined;
@@ -191,7 +197,9 @@ export class RunningCompactionRound {
     this.#term = deps.consensus.term;
     this.#lowestOffset = partition.lowestOffset;
     this.#ownLowestOffset = partition.ownLowestOffset;
-    this.#isTrial = plan.cause === "size" && sourceIdOfDelayed(partition.topic.name) !== undefined;
+    const isOfDelays = sourceIdOfDelayed(partition.topic.name) !== undefined;
+    this.#needsRepacking = isOfDelays && partition.partition === JOB_ROWS_PARTITION;
+    this.#isTrial = plan.cause === "size" && isOfDelays && !this.#needsRepacking;
   }
 
   /**
@@ -246,7 +254,8 @@ export class RunningCompactionRound {
     // A round triggered by `size` is normally skipped if it would remove too little, and is retried when more records
     // have arrived. That cannot help if marking stopped at `recordsMax`, because the retry would scan the same records.
     // In that case, treat the round as triggered by `age`, so that it copies if it can remove anything at all.
-    const cause = isCut && this.#plan.cause === "size" ? "age" : this.#plan.cause;
+    const cause =
+      (isCut || this.#needsRepacking) && this.#plan.cause === "size" ? "age" : this.#plan.cause;
     if (last === undefined || endOffset < this.#ownLowestOffset || !isWorthCopying(cause, gain)) {
       if (isCut) this.problem = tooManyRecords(this.#deps.limits.recordsMax);
       return { outcome: this.problem === undefined ? "skipped" : "stopped" };

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
+  DELAYS_LEVEL,
   JOB_IDS_LEVEL,
   encodeBatch,
   limits,
@@ -273,7 +274,7 @@ test("cancellations and refused times create no topic, and leave the feature lev
       await assert.rejects(send(rig, [later("bad", bad)]), { notAppended: true });
     }
     assert.throws(() => storeOf(rig), { code: "UNKNOWN_LOG" });
-    assert.ok(rig.replica.levels.current < JOB_IDS_LEVEL);
+    assert.ok(rig.replica.levels.current < DELAYS_LEVEL);
   }));
 
 test("delayed outputs take effect once, and a missing topic fails only their record", () =>

@@ -87,7 +87,7 @@ function hasPassed(group: Group, partition: number, offset: number, keyHash: num
 
 export function jobProgressOf(
   { cache }: ActiveGroups,
-  hasEnded: JobProgress["hasEnded"] = hasPassed,
+  hasEnded: JobProgress["hasEnded"],
 ): JobProgress {
   return {
     hasEnded,
