@@ -5,6 +5,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { unlink } from "./list.ts";
 import { markUnknown } from "./outcomes.ts";
+import { clearProgress } from "./progress.ts";
 import { sizeOf } from "./ranges.ts";
 import { holeAt, NO_KEY } from "./records.ts";
 import type { Hole, SourceRecords } from "./records.ts";
@@ -45,15 +46,6 @@ export function lowestOf({ cursor, lanes, cancelled }: Source): number {
 /** The number of offsets in [`from`, `to`) that are cancelled. */
 export function cancelledIn({ cancelled }: Source, from: number, to: number): number {
   return cancelled === undefined ? 0 : sizeOf(cancelled.within(from, to));
-}
-
-/** Sets `Lane.progress`, unless the owner's share of memory is used up. An empty text clears it. */
-export function setProgress(lane: Lane, text: string): void {
-  const { context, owner } = lane.source.group;
-  const more = text.length - lane.progress.length;
-  if (more > 0 && !context.progressChars.admits(owner, more)) return;
-  context.progressChars.add(owner, more);
-  lane.progress = text;
 }
 
 export function hasCapacityForLane({ laneCount, context, owner }: Group): boolean {
@@ -162,7 +154,7 @@ export function finish(
   lane.failures = lane.expiries = lane.expiredProbes = lane.notBeforeMs = 0;
   lane.error = "";
   lane.isDoomed = false;
-  if (lane.progress !== "") setProgress(lane, "");
+  clearProgress(lane, to);
   lane.runsSinceMs = context.nowMs;
   group.slow.delete(lane);
   if (!lane.isSuspect) lane.suspectTo = 0;

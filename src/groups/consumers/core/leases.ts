@@ -1,7 +1,8 @@
 /** Starts, extends and ends leases. */
-import { setProgress, unpark } from "./lanes.ts";
+import { unpark } from "./lanes.ts";
 import * as limits from "./limits.ts";
 import { List, unlink } from "./list.ts";
+import { clearProgress } from "./progress.ts";
 import { requestKey } from "./state.ts";
 import type { Grant, Group, Lane, LaneLease } from "./state.ts";
 import type { GrantValue } from "./values.ts";
@@ -66,7 +67,7 @@ export function endLease(lane: Lane): void {
   const { grant } = lane.lease;
   const { group } = lane.source;
   lane.lease = undefined;
-  if (lane.progress !== "") setProgress(lane, "");
+  clearProgress(lane, Infinity);
   group.leaseCount -= 1;
   grant.lanes.delete(lane);
   if (grant.lanes.size === 0) group.grants.delete(requestKey(grant));

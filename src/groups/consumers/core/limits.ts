@@ -99,3 +99,4 @@ export const groupCancelledRangesMax = 10_000;
 export const allCancelledRangesMax = 200_000;
 /** The total length of the progress values in memory. Further values are ignored. */
 export const allProgressCharsMax: number = 8_192 * KiB;
+export const progressOverheadChars = 64;

@@ -1,10 +1,11 @@
 /** Applies a worker's result, or a lease expiry, to a lane. */
 import { backoffMs, hashNumbers } from "#base";
 import type { WorkResult } from "#base";
-import { finish, requeue, setProgress } from "./lanes.ts";
+import { finish, requeue } from "./lanes.ts";
 import { endLease, extendLease } from "./leases.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
+import { setProgress } from "./progress.ts";
 import type { Group, Lane, LaneLease } from "./state.ts";
 import { readToken } from "./token.ts";
 import type { Token } from "./token.ts";
@@ -62,7 +63,7 @@ export function applyResult(
   if (offset > lane.from) finish(lane, offset, "done");
   if (outcome === "extend") {
     extendLease(lane, lease);
-    if (result.progress !== undefined && offset === lane.from) setProgress(lane, result.progress);
+    if (result.progress) setProgress(lane, result.progressOffset ?? offset, result.progress);
   } else if (outcome === "done" && !isUnfinished) {
     continueAfter(lane, lease, offset);
   } else {

@@ -82,8 +82,8 @@ export class Lane implements LaneValue {
   later: Deque<number> | undefined = undefined;
   /** When the worker started on the lane's first record, in monotonic time. Used to detect slow handlers. */
   runsSinceMs = 0;
-  /** The JSON text that the running handler of the first record last reported. This is not stored. */
-  progress = "";
+  /** The JSON text that the handler last reported for each leased record, by offset. See `progress.ts`. */
+  progress: Map<number, string> | undefined = undefined;
   /**
    * Whether the latest result for the lane's first record postponed the record rather than failing it. This flag is
    * lost in a leader change. The new leader assumes that a waiting record was postponed if the record has no failures.
@@ -342,8 +342,9 @@ export class Changes {
   /** Marks a newly cancelled range to be stored, or without `added` all of the source's cancelled ranges. */
   cancelled(source: Source, added?: GroupRange): void {
     const change = this.source(source);
-    if (added === undefined) change.cancelled = "all";
-    else if (change.cancelled !== "all") (change.cancelled ??= []).push(added);
+    const { cancelled = [] } = change;
+    change.cancelled = added === undefined || cancelled === "all" ? "all" : cancelled;
+    if (added !== undefined && cancelled !== "all") cancelled.push(added);
     const count = added === undefined ? (source.cancelled?.ranges.length ?? 0) : 1;
     this.bytes += RANGE_BYTES_MAX * (1 + count);
   }

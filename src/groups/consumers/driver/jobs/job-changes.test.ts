@@ -179,9 +179,10 @@ test("progress belongs to one attempt of one job, and is not stored", () =>
     assert.equal((await rig.read(CONSUMERS_TOPIC)).length, stored);
     await assert.rejects(report(0, "{"), /must be JSON/);
     await assert.rejects(report(0, JSON.stringify("é".repeat(512))), /at most 1024 bytes/);
+    await rig.report(resultOf(lease, "extend", { offset: 0, progress: "70", progressOffset: 1 }));
+    assert.deepEqual([await progressOf(0), await progressOf(1)], ["50", "70"]);
     await rig.report(resultOf(lease, "done", { offset: 0 }));
-    assert.equal(await progressOf(1), undefined);
-    await report(1, "70");
+    assert.deepEqual([await progressOf(0), await progressOf(1)], [undefined, "70"]);
     await rig.report(resultOf(lease, "fail", { delayMs: 0 }));
     await rig.leaseOne();
     await report(1, "80");

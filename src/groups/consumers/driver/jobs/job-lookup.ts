@@ -199,15 +199,15 @@ export class JobView {
     const isLeased = offset < (lane.lease?.to ?? this.#groups.waitingResults.handledTo(lane));
     const place = { source, offset, lane };
     if (!isLeased && isGone()) return UNKNOWN;
+    const progress = log.isErased(offset) ? "" : (lane.progress?.get(offset) ?? "");
     if (lane.from < offset) {
       return isLeased
-        ? { state: "active", attempts: 1, mayHaveEnded }
+        ? { state: "active", attempts: 1, progress, mayHaveEnded }
         : { state: "waiting", place, mayHaveEnded };
     }
     const showsError =
       !log.isErased(offset) && (source !== group.dead || this.#caller.mayReadLetters());
     const error = showsError ? lane.error : "";
-    const progress = log.isErased(offset) ? "" : lane.progress;
     return { ...findingOfHead(lane, isLeased), error, progress, place, mayHaveEnded };
   }
 

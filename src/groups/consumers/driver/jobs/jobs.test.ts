@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONSUMERS_TOPIC, encodeBatch } from "#base";
 import type { JobReport, WorkOutcome } from "#base";
-import { CALLER, statesOf } from "../testing/jobs.ts";
+import { later, send } from "../testing/delays.ts";
+import { CALLER, listAll, statesOf } from "../testing/jobs.ts";
 import { DEAD_TOPIC, KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
 
@@ -147,4 +148,49 @@ test("only a reset that moves the group makes outcomes unknown", () =>
     assert.equal(await statesOf(rig), "finished dead waiting");
     await resetTo(3);
     assert.equal(await statesOf(rig), "unknown unknown unknown");
+  }));
+
+test("a delayed job is followed to its record, or to its cancellation", () =>
+  withRig(async (rig) => {
+    const nextAttemptAtMs = rig.clock.now() + 1_000;
+    const changes = [{ jobId: "a" }, { jobId: "b" }, {}].map((id) =>
+      later("x", { delayMs: 1_000, ...id }),
+    );
+    const [first = assert.fail(), , plain = assert.fail()] = await send(rig, changes);
+    const jobs = await rig.consumers.jobs();
+    assert.deepEqual(await jobs.stateOf(KEY, { jobId: "a" }, CALLER), {
+      state: "waiting",
+      partition: 0,
+      offset: 0,
+      noPosition: true,
+      jobId: "a",
+      nextAttemptAtMs,
+    });
+    const listed = await listAll(rig, "waiting", { limit: 2 });
+    assert.deepEqual(
+      listed.map(({ status }) => status.jobId),
+      ["a", "b", undefined],
+    );
+    const ended: string[] = [];
+    for (const job of [first, { jobId: "b" }, plain]) {
+      void jobs
+        .waitFor(KEY, [job], 9_000, CALLER)
+        .then(([found]) => ended.push(`${found?.jobId} ${found?.state}`));
+    }
+    for (const job of [{ jobId: "b" }, plain]) {
+      assert.deepEqual(
+        [await jobs.cancel(KEY, job, CALLER), await jobs.cancel(KEY, job, CALLER)],
+        [true, false],
+      );
+    }
+    await rig.until(() => ended.length === 2);
+    await rig.pass(1_000);
+    await rig.report(resultOf(await rig.leaseOne({ waitMs: 1_000 })));
+    await rig.until(() => ended.length === 3);
+    assert.deepEqual(ended.sort(), ["a finished", "b cancelled", "undefined cancelled"]);
+    const reuse = async () => (await send(rig, [later("y", { jobId: "a" })]))[0]?.duplicate;
+    assert.deepEqual([await reuse(), await reuse()], [false, true]);
+    assert.equal(await jobs.cancel(KEY, first, CALLER), false);
+    assert.equal(await jobs.cancel(KEY, { jobId: "a" }, CALLER), true);
+    assert.deepEqual([await reuse(), (await reportOf(rig, 1)).jobId], [false, "a"]);
   }));
