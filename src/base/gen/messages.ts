@@ -1298,6 +1298,8 @@ export interface WorkResult {
   readonly outputs?: readonly WorkOutput[] | undefined;
   /** With `extend`: the job's progress, as JSON text of at most 1 KiB. It is not stored, so repeat it with each renewal. */
   readonly progress?: string | undefined;
+  /** The record that `progress` is about, if a handler runs several records of the lease at once. Default: `offset`. */
+  readonly progressOffset?: number | undefined;
 }
 
 /** `from` and `order` are stored with a new group. The other settings apply to the leases and results of this call. If a call reports a result but omits the attempts or delays, the values of the result's lease apply. */

@@ -830,6 +830,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [5, "error", "string", { absent: "omitted" }],
     [6, "outputs", "message", { message: "WorkOutput", isList: true, isConverted: true, absent: "omitted" }],
     [7, "progress", "string", { absent: "omitted" }],
+    [8, "progress_offset", "uint64", { isOptional: true, absent: "omitted" }],
   ],
   "Offsets": [
     [1, "offsets", "uint64", { isList: true }],

@@ -22,7 +22,7 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
     };
   },
   WorkResult(reader, decoder, fields) {
-    let v0 = "", v1 = 0, v2: unknown, v3, v4: unknown, v5: unknown, v6: unknown;
+    let v0 = "", v1 = 0, v2: unknown, v3, v4: unknown, v5: unknown, v6: unknown, v7;
     while (reader.next()) {
       switch (reader.field) {
         case 1: v0 = reader.text(); break;
@@ -32,6 +32,7 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
         case 5: v4 = decoder.readField(fields[4]!, reader, v4); break;
         case 6: v5 = decoder.readField(fields[5]!, reader, v5); break;
         case 7: v6 = decoder.readField(fields[6]!, reader, v6); break;
+        case 8: v7 = reader.safeUint64("progress_offset"); break;
         default: reader.skip();
       }
     }
@@ -43,6 +44,7 @@ export const DECODERS: Readonly<Record<string, CompiledDecoder>> = {
       error: v4 === undefined ? undefined : decoder.finish(fields[4]!, v4),
       outputs: v5 === undefined ? undefined : decoder.finish(fields[5]!, v5),
       progress: v6 === undefined ? undefined : decoder.finish(fields[6]!, v6),
+      progressOffset: v7,
     };
   },
   WorkRequest(reader, decoder, fields) {
@@ -134,7 +136,8 @@ export const ENCODERS: Readonly<Record<string, CompiledEncoder>> = {
     (message["delayMs"] === undefined ? 0 : encoder.field(fields[3]!, message["delayMs"])) +
     (message["error"] === undefined ? 0 : encoder.field(fields[4]!, message["error"])) +
     (message["outputs"] === undefined ? 0 : encoder.field(fields[5]!, message["outputs"])) +
-    (message["progress"] === undefined ? 0 : encoder.field(fields[6]!, message["progress"])),
+    (message["progress"] === undefined ? 0 : encoder.field(fields[6]!, message["progress"])) +
+    (message["progressOffset"] === undefined ? 0 : encoder.field(fields[7]!, message["progressOffset"])),
   WorkRequest: (message, encoder, fields) =>
     encoder.field(fields[0]!, message["group"]) +
     encoder.field(fields[1]!, message["worker"]) +

@@ -524,6 +524,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "WorkResult.error": "Why the record failed or is rejected.",
   "WorkResult.outputs": "Records to append, allowed only with `done`. At most 10,000 records and 1 MiB per call.",
   "WorkResult.progress": "With `extend`: the job's progress, as JSON text of at most 1 KiB. It is not stored, so repeat it with each renewal.",
+  "WorkResult.progress_offset": "The record that `progress` is about, if a handler runs several records of the lease at once. Default: `offset`.",
   "Offsets": "One offset per partition.",
   "WorkSettings": "`from` and `order` are stored with a new group. The other settings apply to the leases and results of this call. If a call reports a result but omits the attempts or delays, the values of the result's lease apply.",
   "WorkSettings.from": "Where a new group begins. Default: the start.",
