@@ -172,3 +172,14 @@ test("redriven letters keep their priority, and follow only its earlier records"
   assert.equal(queue.group.dead.cursor, 4);
   assert.ok(!hasPrioritizedLanes(queue.group));
 });
+
+test("a redriven letter waits for the retry of an earlier record with its key and priority", () => {
+  const queue = new Queue();
+  queue.normal.keys = [1];
+  queue.report(queue.lease()[0] as Offered, "fail");
+  queue.letters.keys = [1];
+  queue.core.redrive(queue.group, 9, 0, 1);
+  assert.deepEqual(queue.drain(), []);
+  queue.pass(500);
+  assert.deepEqual(queue.drain(), ["normal 0", "letter 0"]);
+});
