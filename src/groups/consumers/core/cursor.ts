@@ -40,8 +40,9 @@ export function advance(
       if (offset > source.cursor) skipTo(source, offset, range);
       const key = laneKeyOf(group, offset, keys[at] as number);
       const known = lanes.get(key);
-      if (known === undefined)
+      if (known === undefined) {
         group.lacksLane = !hasCapacityForLane(group) && !hasReservedLane?.(source);
+      }
       if (known === undefined && group.lacksLane) {
         // The lane limit has been reached. Check again on a timer, because this group is not notified when other groups
         // close their lanes and free up capacity.
