@@ -22,7 +22,7 @@ export const systemClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
   after: (ms, callback) => {
-    const timer = setTimeout(callback, Math.min(ms, timerMsMax)) as unknown as {
+    const timer = setTimeout(callback, timerDelayMs(ms)) as unknown as {
       unref?: () => void;
     };
     timer.unref?.();
@@ -35,7 +35,12 @@ export const foregroundClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
   after: (ms, callback) => {
-    const timer = setTimeout(callback, Math.min(ms, timerMsMax));
+    const timer = setTimeout(callback, timerDelayMs(ms));
     return () => clearTimeout(timer);
   },
 };
+
+/** A deadline may have passed already, and Node prints a warning for a negative delay. */
+function timerDelayMs(ms: number): number {
+  return Math.max(0, Math.min(ms, timerMsMax));
+}

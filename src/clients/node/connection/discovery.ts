@@ -122,14 +122,15 @@ export class Discovery {
    */
   #schedule(ms: number): void {
     if (this.#isClosed) return;
-    const atMs = performance.now() + ms * (1 - Math.random() / 2);
+    const delayMs = ms * (1 - Math.random() / 2);
+    const atMs = performance.now() + delayMs;
     if (this.#timer !== undefined && this.#dueMs <= atMs) return;
     clearTimeout(this.#timer);
     this.#dueMs = atMs;
     this.#timer = setTimeout(() => {
       this.#timer = undefined;
       void this.#ask();
-    }, atMs - performance.now());
+    }, delayMs);
     this.#timer.unref();
   }
 
