@@ -175,12 +175,14 @@ test("cold records", async (t) => {
 
   await t.test("reach a fetch session that does not list their partition again", async () => {
     await restart();
+    // On a slow machine, the consumers above write enough state to evict the topic "new".
+    await append("local", 1);
     let release = (): void => undefined;
     const released = new Promise<void>((resolve) => (release = resolve));
     beforeDownload = () => released;
     using consumer = new RawConsumer(await KafkaClient.open(agent.kafkaAddress ?? ""));
-    const first = await consumer.fetch({ "old/0": 0, "new/0": 0 }, WAITING).finally(release);
-    assert.deepEqual(pluck(first, "nextOffset"), { "new/0": 2 });
+    const first = await consumer.fetch({ "old/0": 0, "local/0": 0 }, WAITING).finally(release);
+    assert.deepEqual(pluck(first, "nextOffset"), { "local/0": 1 });
     assert.notEqual(consumer.sessionId, 0);
     let offsets = pluck(first, "nextOffset");
     for (let fetches = 0; offsets["old/0"] !== RECORDS; fetches++) {
