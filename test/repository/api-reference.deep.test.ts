@@ -58,7 +58,7 @@ describe("the API reference", () => {
       writeFileSync(join(cwd, file), programOf(page, text));
       return file;
     });
-    const tsc = join(root, "node_modules", "typescript", "bin", "tsc");
+    const tsc = join(root, "node_modules", "typescript-native", "bin", "tsc");
     runProgram(process.execPath, [tsc, ...TSC_FLAGS.split(" "), ...files], { cwd });
   });
 

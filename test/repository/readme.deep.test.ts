@@ -33,7 +33,7 @@ function prepare(folder: string): void {
     join(folder, "node_modules", ".bin", "proglog"),
   );
   symlinkSync(root, join(folder, "node_modules", "proglog"));
-  for (const name of ["tsx", "typescript", "@types", "@grpc", "zod", "kafkajs"]) {
+  for (const name of ["tsx", "typescript-native", "@types", "@grpc", "zod", "kafkajs"]) {
     symlinkSync(join(root, "node_modules", name), join(folder, "node_modules", name));
   }
   symlinkSync(join(root, "proglog"), join(folder, "proglog"));
@@ -51,7 +51,7 @@ for (const document of DOCUMENTS) {
     saveExamples(page, folder, server);
     if (findSnippets(page).some(({ language }) => language === "ts")) {
       await t.test("the types are correct", () => {
-        runProgram(process.execPath, ["node_modules/typescript/bin/tsc", "-p", "."], {
+        runProgram(process.execPath, ["node_modules/typescript-native/bin/tsc", "-p", "."], {
           cwd: folder,
         });
       });
