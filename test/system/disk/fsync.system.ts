@@ -33,7 +33,17 @@ function canTrace(): boolean {
  */
 function under(call: string, outcome: string, paths: readonly string[] = []): string[] {
   const trace = ["-e", `trace=${call}`, "-e", `inject=${call}:${outcome}`];
-  return ["strace", "-f", "-o", "/dev/null", ...trace, ...paths.flatMap((path) => ["-P", path])];
+  // The calls for Node's compile cache would count too.
+  const unset = ["-E", "NODE_COMPILE_CACHE"];
+  return [
+    "strace",
+    "-f",
+    "-o",
+    "/dev/null",
+    ...unset,
+    ...trace,
+    ...paths.flatMap((path) => ["-P", path]),
+  ];
 }
 
 for (const [call, nth] of [
