@@ -121,16 +121,17 @@ async function show(
   await using client = connectTo(context, options);
   const record = await client.topic(name).pending(id, { signal: context.signal });
   if (record === undefined) throw notPending(name, id);
-  const { at, partition, cron, timeZone, overlap, problem, timestampMs, key, value } = record;
+  const { at, partition, cron, timeZone, overlap, problem, timestampMs } = record;
+  const facts = { id, at, partition, cron, timeZone, overlap, problem, timestampMs };
+  context.print({ ...facts, ...contentToJson(record) }, textOf(record));
+}
+
+export function contentToJson(record: Pick<PendingRecord, "key" | "value" | "headers">): object {
   const headers = record.headers.map((each) => ({
     key: each.key,
     ...fieldOf("value", each.value),
   }));
-  const facts = { id, at, partition, cron, timeZone, overlap, problem, timestampMs };
-  context.print(
-    { ...facts, ...fieldOf("key", key), ...fieldOf("value", value), headers },
-    textOf(record),
-  );
+  return { ...fieldOf("key", record.key), ...fieldOf("value", record.value), headers };
 }
 
 /** Encodes bytes as a JSON field. As in `consume --format json`, invalid UTF-8 goes into `<name>_base64` instead. */

@@ -58,6 +58,10 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandEntry>>>>
       description: "inspect and manage consumer groups, stuck keys and dead-letter queues (DLQs)",
       load: () => import("./commands/group.ts"),
     },
+    job: {
+      description: "show, list, cancel and retry the jobs of a consumer group",
+      load: () => import("./commands/job.ts"),
+    },
     schema: {
       description: "list, show, register, check, export and import schemas",
       load: () => import("./commands/schema.ts"),

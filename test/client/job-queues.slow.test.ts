@@ -299,9 +299,9 @@ test("waits of both clients pass a follower, and outlast a leader change", async
     code: "DEADLINE_EXCEEDED",
   });
   await assert.rejects(web.waitForJob("mailer", { offset: 0 }), /has several partitions/);
-  await assert.rejects(jobs.jobState("mailer", { id: "a" } as never), /do not return a position/);
+  await assert.rejects(jobs.jobState("mailer", { id: "a" } as never), /a job must be/);
   await cluster.lead(follower);
-  assert.deepEqual(await web.jobState("mailer", first), { state: "waiting" });
+  assert.equal((await web.jobState("mailer", first)).state, "waiting");
   await jobs.consumer("mailer", ONCE).run(rejectBad, { concurrency: 100 });
   const expected = values.map((value) => (value === "bad" ? "dead" : "finished"));
   for (const ended of await Promise.all(waits)) {
@@ -345,7 +345,11 @@ test("a handle without a partition looks where it appends", async (t) => {
   const jobs = client.topic("jobs");
   const position = await jobs.produce({ value: "a" });
   await client.changeTopic("jobs", { partitions: 2 });
-  assert.deepEqual(await jobs.jobState("mailer", position), { state: "waiting" });
+  assert.deepEqual(await jobs.jobState("mailer", position), {
+    state: "waiting",
+    partition: 0,
+    offset: 0,
+  });
   const wait = "group job mailer --topic jobs -p 0 --offset 0 --wait --timeout 1";
   await assert.rejects(cli(...wait.split(" ")), /within 1000 ms/);
 });

@@ -98,7 +98,11 @@ async function runQueue(folder: string): Promise<Figures> {
     JSON.stringify(sizes),
   );
   assert.equal((await client.describeGroup("mailer")).topics[0]?.skippedRecords, 0);
-  assert.deepEqual(await topic.jobState("mailer", { offset: 0 }), { state: "finished" });
+  assert.deepEqual(await topic.jobState("mailer", { offset: 0 }), {
+    state: "finished",
+    partition: 0,
+    offset: 0,
+  });
   return { ...sizes, handled };
 }
 
