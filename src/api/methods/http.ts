@@ -59,12 +59,22 @@ export function httpRequestOf<Name extends ControlMethodName>(
     : { method: "POST", path, body: JSON.stringify(Object.fromEntries(given)) };
 }
 
-function entryOf({ json }: Field, value: unknown): [string, unknown] {
+function entryOf({ json, type, message, isConverted }: Field, value: unknown): [string, unknown] {
+  if (type === "message" && isConverted !== true && Array.isArray(value)) {
+    return [json, value.map((item) => withJsonNames(item, fieldsOf(message)))];
+  }
   if (ArrayBuffer.isView(value)) return [`${json}_base64`, toBase64(value as Uint8Array)];
   // JSON would turn `NaN` and an invalid date into null, which means a missing field. Sending them as strings makes the
   // server reject them.
   const isInvalid = (typeof value === "number" || isDate(value)) && !Number.isFinite(Number(value));
   return [json, isInvalid ? String(value) : value];
+}
+
+/** Keeps unknown fields and other mistakes, so that the server rejects them. */
+function withJsonNames(item: unknown, fields: readonly Field[]): unknown {
+  if (typeof item !== "object" || item === null || Array.isArray(item)) return item;
+  const nameOf = (key: string): string => fields.find(({ name }) => name === key)?.json ?? key;
+  return Object.fromEntries(Object.entries(item).map(([key, value]) => [nameOf(key), value]));
 }
 
 /**

@@ -74,9 +74,13 @@ export async function work(
   } catch (caught) {
     const error = endpoint.errorOf(caught, signal);
     const hasProgress = request.results.some(({ progress }) => progress !== undefined);
-    if (!hasProgress || !rejectsField(error, "progress")) throw caught;
+    if (!hasProgress || !rejectsField(error, "progress|progress_offset")) throw caught;
     // Servers up to 0.7.0 cannot show progress, but must still get the results.
-    const results = request.results.map((result) => ({ ...result, progress: undefined }));
+    const results = request.results.map((result) => ({
+      ...result,
+      progress: undefined,
+      progressOffset: undefined,
+    }));
     return work(endpoint, { ...request, results }, signal);
   }
 }

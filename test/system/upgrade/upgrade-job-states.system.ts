@@ -5,7 +5,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { seededRandom } from "../../../src/base/index.ts";
+import { setTimeout as sleep } from "node:timers/promises";
+import { limits, seededRandom } from "../../../src/base/index.ts";
 import * as browser from "../../../src/clients/browser/index.ts";
 import { connect, ProglogError } from "../../../src/clients/node/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
@@ -170,5 +171,35 @@ test("0.7.0 opens a log that this version has restored, and ignores receipts", a
     }
     server.signal("SIGTERM");
     assert.equal(await server.ended, 0);
+  }
+});
+
+test("0.7.0 rejects job ids, ignores progress, and cannot name delayed jobs", async (t) => {
+  const folder = makeFolder(t);
+  const { main } = installRelease(folder, "0.7.0");
+  await using server = new AgentProcess({ dataDir: join(folder, "data"), main });
+  await using node = connect(await server.ready);
+  const web = browser.connect(`http://${await server.ready}`);
+  const upgrade = /jobId .*newer than 0\.7\.0/;
+  const job = { value: "job" };
+  for (const [name, client] of Object.entries({ node, web })) {
+    await client.createTopic(name);
+    const jobs = client.topic(name) as browser.HttpLog;
+    for (const others of [{}, { delayMs: 0 }, { dedupeId: "a" }]) {
+      await assert.rejects(jobs.produce(job, { jobId: "a", ...others }), upgrade);
+    }
+    const result = await jobs.produce(job, { dedupeId: "a" });
+    assert.deepEqual(await jobs.waitForJob("g", result), { state: "unknown" });
+    await assert.rejects(jobs.jobState("g", { jobId: "a" }), upgrade);
+    await assert.rejects(jobs.waitForJob("g", { jobId: "a" }), upgrade);
+    await assert.rejects(jobs.cancelJob("g", { offset: 0 }), { code: "UNKNOWN_METHOD" });
+    await jobs.consumer("g", { follow: false }).run(async (record) => {
+      record.progress(1);
+      await sleep(2 * limits.jobProgressMs);
+    });
+    assert.equal((await jobs.jobState("g", { offset: 0 })).state, "finished");
+    const chaining = jobs.consumer("h").run((record) => record.produce(name, job, { jobId: "b" }));
+    await assert.rejects(chaining, upgrade);
+    assert.equal((await jobs.offsets()).next, 1);
   }
 });

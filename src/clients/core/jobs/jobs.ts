@@ -3,6 +3,7 @@ import {
   abortError,
   checkConsumerName,
   checkSignal,
+  deadTopicOf,
   describeValue,
   hasCode,
   invalid,
@@ -163,7 +164,7 @@ export class JobCalls {
     const from =
       letterOffset === undefined
         ? { topic: log, partition }
-        : { topic: `${log}.${group}.dead`, partition: 0 };
+        : { topic: deadTopicOf({ topic: log, name: group }), partition: 0 };
     try {
       const record = await this.#read(from, offset, signal);
       return record.offset === offset ? record : job;

@@ -65,16 +65,16 @@ export class Handling {
   isDecided = false;
   cancelTimeLimit: (() => void) | undefined;
   isReportedAsSlow = false;
-  /** The JSON text of the handler's last `progress()` call. */
-  progress: string | undefined;
-  sentProgress: string | undefined;
-  onProgress: (() => void) | undefined;
+  readonly lease: Lease;
+  /** Receives the JSON text of each `progress()` call. */
+  onProgress: ((handling: Handling, text: string) => void) | undefined;
   /** Created lazily, because an `AbortController` costs more than all other work for a record. */
   #controller: AbortController | undefined;
   #abortReason: ProglogError | undefined;
 
   constructor(ports: WorkerPorts, lease: Lease, index: number, startedMs: number) {
     this.ports = ports;
+    this.lease = lease;
     this.startedMs = startedMs;
     this.record = new DeliveredRecord(this, lease, index);
   }
@@ -165,8 +165,7 @@ class DeliveredRecord implements Delivery {
     const handling = this.#handling;
     // Unlike the other methods, this one loses nothing if it is late, and throwing in a timer would end the process.
     if (handling.hasReturned || handling.isDecided) return;
-    handling.progress = progressText(value);
-    handling.onProgress?.();
+    handling.onProgress?.(handling, progressText(value));
   }
 
   postpone(delayMs: number): void {

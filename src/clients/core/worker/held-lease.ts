@@ -1,4 +1,4 @@
-import { type Lease, type LeasedRecord, limits } from "#base";
+import { type Lease, type LeasedRecord, limits, type WorkResult } from "#base";
 import type { Handling } from "./delivery.ts";
 
 /**
@@ -35,6 +35,9 @@ export class HeldLease {
    */
   isVoid = false;
   readonly takenMs: number;
+  hasNewProgress = false;
+  /** The last progress of each running record. A batch runs several records of a lease at once. */
+  #progress: Map<Handling, string> | undefined;
 
   constructor(lease: Lease, takenMs: number) {
     this.lease = lease;
@@ -43,6 +46,28 @@ export class HeldLease {
 
   offsetAt(index: number): number {
     return (this.lease.records[index] as LeasedRecord).offset;
+  }
+
+  setProgress(handling: Handling, text: string): void {
+    this.hasNewProgress ||= this.#progress?.get(handling) !== text;
+    (this.#progress ??= new Map()).set(handling, text);
+  }
+
+  /** The results that extend the lease. They always repeat the progress, because a new leader does not know it. */
+  takeExtensions(): WorkResult[] {
+    // An extension finishes the records before its offset, so it must name the first unfinished one.
+    const plain: WorkResult = {
+      lease: this.lease.lease,
+      offset: this.offsetAt(this.next),
+      outcome: "extend",
+    };
+    const results: WorkResult[] = [];
+    for (const [handling, progress] of this.#progress ?? []) {
+      if (handling.isDecided) this.#progress?.delete(handling);
+      else results.push({ ...plain, progress, progressOffset: handling.record.offset });
+    }
+    this.hasNewProgress = false;
+    return results.length > 0 ? results : [plain];
   }
 
   /** Records that the server granted or extended the lease, at some time between `sentMs` and `nowMs`. */

@@ -88,17 +88,9 @@ export class Worker {
   #cancelExtension: (() => void) | undefined;
   #cancelProgress: (() => void) | undefined;
   #cancelJobProgress: (() => void) | undefined;
-  /** Sends changed values of `record.progress()` soon, because regular extensions are seconds apart. */
-  readonly #onJobProgress = (): void => {
-    if (this.#state === "ended") return;
-    this.#cancelJobProgress ??= this.#ports.clock.after(limits.jobProgressMs, () => {
-      this.#cancelJobProgress = undefined;
-      for (const held of this.#held.values()) {
-        if (held.isLost || held.handling?.progress === held.handling?.sentProgress) continue;
-        if (held.isExtending) this.#onJobProgress();
-        else this.#extend(held);
-      }
-    });
+  readonly #onJobProgress = (handling: Handling, text: string): void => {
+    this.#held.get(handling.lease.lease)?.setProgress(handling, text);
+    this.#scheduleJobProgress();
   };
   #cancelTimeout: (() => void) | undefined;
   #timeoutAtMs = Infinity;
@@ -588,15 +580,19 @@ export class Worker {
     if (held.isExtending || held.isLost) return;
     held.isExtending = true;
     this.#reportDone(held);
-    const offset = held.offsetAt(held.next);
-    // Every extension repeats the progress, because a new leader does not know it.
-    const progress = held.handling?.progress;
-    if (held.handling !== undefined) held.handling.sentProgress = progress;
-    this.#exchange.add({
-      lease: held.lease.lease,
-      offset,
-      outcome: "extend",
-      ...(progress !== undefined && { progress }),
+    for (const result of held.takeExtensions()) this.#exchange.add(result);
+  }
+
+  /** Sends changed values of `record.progress()` soon, because regular extensions are seconds apart. */
+  #scheduleJobProgress(): void {
+    if (this.#state === "ended") return;
+    this.#cancelJobProgress ??= this.#ports.clock.after(limits.jobProgressMs, () => {
+      this.#cancelJobProgress = undefined;
+      for (const held of this.#held.values()) {
+        if (held.isLost || !held.hasNewProgress) continue;
+        if (held.isExtending) this.#scheduleJobProgress();
+        else this.#extend(held);
+      }
     });
   }
 

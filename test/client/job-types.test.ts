@@ -1,0 +1,56 @@
+/** The type checker runs these tests. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { HttpLog } from "../../src/clients/browser/index.ts";
+import type {
+  JobPosition,
+  JobState,
+  JobStatus,
+  Topic,
+  WholeTopic,
+} from "../../src/clients/node/index.ts";
+
+const JOB = { value: "job" };
+
+/** Programs written for 0.7.0 extend and build these types. */
+interface Row extends JobStatus {
+  readonly position: JobPosition;
+}
+
+async function uses(
+  topic: Topic,
+  whole: WholeTopic,
+  web: HttpLog,
+  state: JobState,
+  jobId?: string,
+): Promise<void> {
+  const row: Row = { state, position: await topic.produce(JOB, { jobId }) };
+  row.position.offset satisfies number;
+  (await whole.produce(JOB, { jobId: 7, priority: "high" })).partition satisfies number;
+  (await whole.typed<number>().produce(1, { jobId: 7, key: "k" })).partition satisfies number;
+  (await web.produce(JOB, { jobId: "a" })).duplicate satisfies boolean;
+  const delayed = await topic.produce(JOB, { jobId, delayMs: 1 });
+  // @ts-expect-error A delayed job has no offset yet.
+  delayed.offset satisfies number;
+
+  const status = await topic.waitForJob("g", delayed);
+  status satisfies JobStatus;
+  status.error satisfies string | undefined;
+  // @ts-expect-error Only a dead job has a letter.
+  status.letterOffset satisfies number;
+  if (status.state === "dead") status.letterOffset satisfies number;
+  if (status.state === "retrying") status.nextAttemptAt satisfies Date;
+  if (status.state === "active") status.attempts satisfies number;
+
+  for await (const job of topic.typed<number>().jobs("g", { state: "dead" })) {
+    job.letterOffset satisfies number;
+    if (job.record.isValid) job.record.value satisfies number;
+    await web.retryJob("g", job);
+  }
+  // @ts-expect-error Finished jobs cannot be listed.
+  web.jobs("g", { state: "finished" });
+  // @ts-expect-error An id must be passed as { jobId }.
+  await topic.cancelJob("g", "a");
+}
+
+test("checking a job's state narrows its type", () => assert.ok(uses));
