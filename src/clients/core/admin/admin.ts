@@ -17,6 +17,7 @@ import {
   limits,
   type ListQuery,
   type OpenTransactions,
+  type JobPage,
   type PendingPage,
   ProglogError,
   type RedriveGroupResponse,
@@ -51,6 +52,7 @@ import {
   type GroupTopicOptions,
   type ListOptions,
   type SortedPageOptions,
+  type JobPageOptions,
   type PendingPageOptions,
   type PermissionsOptions,
   type ResetGroupOptions,
@@ -256,6 +258,26 @@ export class Admin {
     checkName(topic);
     const { signal, ...query } = options;
     return this.#ports.call("ListPending", { ...query, log: topic }, signal);
+  }
+
+  /**
+   * Returns one page of a topic's `jobs()`, as the HTTP API reports it. A page can be empty even though more jobs follow.
+   *
+   * @throws `UNKNOWN_METHOD` if the leader runs 0.7.0 or older.
+   */
+  async jobPage(group: string, options: JobPageOptions): Promise<JobPage> {
+    checkScalar("the group name", "a string", group);
+    const known = {
+      state: true,
+      search: true,
+      after: true,
+      limit: true,
+      allLetters: true,
+    } as const;
+    checkOptions("jobPage()", options, { ...GROUP_OPTIONS, ...known });
+    const { topic, signal, ...query } = options;
+    checkName(topic);
+    return this.#ports.call("ListJobs", { ...query, group, log: topic }, signal);
   }
 
   /** For a topic with `schema.validation`, returns the reasons for the leader's most recent rejections of records. */
