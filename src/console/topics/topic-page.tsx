@@ -1,6 +1,7 @@
 /** The header and the tabs of one topic. */
 import type { VNode } from "preact";
 import {
+  backlogLimitOf,
   checkTopicName,
   DEFAULT_TOPIC,
   isDerivedName,
@@ -106,6 +107,7 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
     );
   }
   const totals = data?.totals;
+  const backlogBytesMax = backlogLimitOf(totals?.settings);
   const rate = totals?.recordsPerSecond ?? null;
   const may = permissions.data?.get(name);
   const hasDelays = name !== DEFAULT_TOPIC && totals?.isInternal !== true;
@@ -136,6 +138,7 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
           )}
         </Stat>
         <Stat label="Retention">{totals && (retentionText(totals.settings) ?? "Unlimited")}</Stat>
+        {backlogBytesMax >= 0 && <Stat label="Backlog limit">{formatBytes(backlogBytesMax)}</Stat>}
       </dl>
       <Tabs label="Topic sections" tabs={tabs} />
       {data && may && (

@@ -128,12 +128,17 @@ export function topicTests(): void {
     await page.getByRole("button", { name: "Change" }).click();
     await dialog.getByLabel("Retention time").fill("unlimited");
     await dialog.getByLabel("Retention size per partition").fill("2");
+    await dialog.getByLabel("Backlog limit").fill("1");
     await dialog.getByRole("button", { name: "Save" }).click();
     await untilFigure(page, "Retention", "2 GiB");
+    await untilFigure(page, "Backlog limit", "1 GiB");
     const { settings, partitions } = await client.describeTopic("orders");
     assert.deepEqual(
       [partitions.length, settings],
-      [4, { note: MARKUP, "retention.bytes": String(2 ** 31) }],
+      [
+        4,
+        { note: MARKUP, "retention.bytes": String(2 ** 31), "backlog.bytes.max": String(2 ** 30) },
+      ],
     );
 
     await client.topic("orders", { partition: 3 }).produce({ value: "one" });
