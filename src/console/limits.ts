@@ -46,8 +46,14 @@ export const typingPauseMs = 150;
 export const toastMs = 5_000;
 export const copiedMs = 1_500;
 
-/** The page size for stuck records and dead letters. It is small because each row downloads its whole record. */
+/** The page size for jobs. It is small because each row downloads its whole record. */
 export const recordRows = 10;
+/** A page of jobs that takes more requests than this is read once, instead of being polled. */
+export const jobPollRequestsMax = 3;
+/** A search for jobs asks whether to continue after this many requests. Each reads about 2 MiB on the leader. */
+export const jobScanRequestsMax = 500;
+/** A topic gains or loses its priorities only if it is recreated. */
+export const prioritiesPollMs = 30_000;
 export const previewBytes = 200;
 export const errorBytes = 2_000;
 /** The number of consumer groups named in a row of the topic list. */
@@ -91,8 +97,8 @@ export const jsonOpenDepthMax = 16;
  * An open transaction is shown only once it is this old. A younger one is normal, and a notice for it would flicker.
  */
 export const transactionShownAfterMs = 10_000;
-/** A handler is shown as running only once it has run this long, so that quick handlers do not cause flicker. */
-export const handlerShownAfterMs = 5_000;
+/** A handler counts as long-running after this time. */
+export const longRunningMs = 5_000;
 
 /** The number of schema lines shown initially, and the maximum number of line pairs that a diff compares. */
 export const schemaLines = 500;

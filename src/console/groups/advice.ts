@@ -12,9 +12,10 @@ const CONTROLS: ReadonlyMap<string, string> = new Map([
 ]);
 
 export function withControls(advice: string): string {
-  return advice.replace(/proglog group ([a-z-]+)/g, (command, verb: string, at: number) => {
+  const text = advice.replace(/\brun (?=proglog group )/g, "use ");
+  return text.replace(/proglog group ([a-z-]+)/g, (command, verb: string, at: number) => {
     const control = CONTROLS.get(verb) ?? command;
-    const beginsSentence = at === 0 || advice.endsWith(". ", at);
+    const beginsSentence = at === 0 || text.endsWith(". ", at);
     return beginsSentence ? control.replace(/^the/, "The") : control;
   });
 }

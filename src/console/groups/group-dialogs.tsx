@@ -29,19 +29,23 @@ export interface Control {
   readonly action: string;
   readonly text: ComponentChildren;
   readonly isDangerous?: boolean;
-  /** Whether the first use of this action raises the cluster's feature level. */
-  readonly raisesLevel?: boolean;
+  /** Identifies what the action changes. */
+  readonly subject?: VNode;
+  readonly dismissal?: string;
+  /** If the action can raise the cluster's feature level: the newest release that lacks that level. */
+  readonly blocksRelease?: string | undefined;
   /** Resolves with the message that reports the change. */
   readonly run: (signal: AbortSignal) => Promise<string>;
 }
 
 export function ControlDialog(props: Control & { readonly onClose: () => void }): VNode {
-  const { text, raisesLevel, run, ...form } = props;
+  const { subject, text, blocksRelease, run, ...form } = props;
   return (
     <FormDialog {...form} onSubmit={async (signal) => toast(await run(signal))}>
+      {subject}
       <p>{text}</p>
-      {raisesLevel && (
-        <p class="hint">Afterwards, you cannot downgrade the servers to release 0.3.</p>
+      {blocksRelease && (
+        <p class="hint">Afterwards, you cannot downgrade the servers to release {blocksRelease}.</p>
       )}
     </FormDialog>
   );
@@ -52,7 +56,7 @@ export function pausing(group: string, topics: readonly string[], paused: boolea
   return {
     title: `${action} this group?`,
     action,
-    raisesLevel: paused,
+    blocksRelease: paused ? "0.3" : undefined,
     text: paused
       ? `The group will not receive records from ${topics.join(", ")} until you resume it. Running handlers can finish. Retention will continue to delete old records.`
       : `The group will start receiving records from ${topics.join(", ")} again.`,

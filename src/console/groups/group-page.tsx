@@ -1,5 +1,5 @@
 import "./groups.css";
-import { Fragment, type VNode } from "preact";
+import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { printable } from "#base";
 import type { GroupDetails, GroupTopic } from "#clients/browser";
@@ -22,7 +22,6 @@ import { withPoint } from "../state/series.ts";
 import { log } from "../state/server.ts";
 import { usePermissions } from "../state/session.ts";
 import { withControls } from "./advice.ts";
-import { DeadLetters } from "./dead-letters.tsx";
 import { GroupCharts, type GroupHistory } from "./group-charts.tsx";
 import {
   type Control,
@@ -32,9 +31,10 @@ import {
   ResetDialog,
 } from "./group-dialogs.tsx";
 import { Members, memberCount, Offsets } from "./group-tables.tsx";
+import { JobsCard } from "./jobs-card.tsx";
+import { stuckKeysIn } from "./lanes.ts";
 import { GroupState, KIND_NAMES } from "./names.tsx";
 import { type Rates, ratesOf } from "./rates.ts";
-import { stuckKeysIn, Unfinished } from "./unfinished.tsx";
 
 const PARENT = { title: "Groups", href: hrefOf("/groups") };
 
@@ -123,24 +123,7 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
       {group && <Notices group={group} />}
       <Figures group={group} topics={topics.length} />
       <GroupCharts {...data} />
-      {may &&
-        consumed.map((topic) => {
-          const props = {
-            group: name,
-            topic,
-            may,
-            confirm: open,
-            suffix: consumed.length > 1 ? ` (${topic.topic})` : "",
-          };
-          return (
-            <Fragment key={topic.topic}>
-              <Unfinished {...props} list="running" />
-              <Unfinished {...props} list="failing" />
-              <DeadLetters {...props} />
-              <Unfinished {...props} list="postponed" />
-            </Fragment>
-          );
-        })}
+      {may && <JobsCard group={name} topics={consumed} may={may} confirm={open} />}
       {group && (may !== undefined || consumed.length === 0) && (
         <>
           <Members group={group} />

@@ -12,6 +12,8 @@ export interface FormDialogProps {
   readonly title: string;
   /** The label of the submit button. */
   readonly action: string;
+  /** The label of the button that closes the dialog, where "Cancel" would be ambiguous. */
+  readonly dismissal?: string;
   readonly isDangerous?: boolean;
   readonly canSubmit?: boolean;
   /** If given, a second dialog asks for confirmation before `onSubmit`. Cancelling it returns to the form. */
@@ -73,7 +75,7 @@ export function FormDialog(props: FormDialogProps): VNode {
             {problem && <Notice tone="danger">{problem}</Notice>}
           </div>
           <div class="dialog-footer">
-            <Button onClick={close}>{isBusy ? "Close" : "Cancel"}</Button>
+            <Button onClick={close}>{isBusy ? "Close" : (props.dismissal ?? "Cancel")}</Button>
             <Button submit kind={isDangerous ? "danger" : "primary"} disabled={!canSubmit}>
               {action}
             </Button>

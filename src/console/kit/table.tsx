@@ -121,23 +121,11 @@ function Heading({ title, sort, sorting, class: style }: HeadingProps): VNode {
 }
 
 /** One page of a list that is in memory, and the footer with the paging controls. */
-export function usePages<Row>(
+function usePages<Row>(
   rows: readonly Row[],
   pageRows: number,
 ): { readonly shown: readonly Row[]; readonly pager: VNode | false } {
-  const { from, to, pager } = usePageRange(rows.length, pageRows);
-  return { shown: rows.slice(from, to), pager };
-}
-
-/**
- * Like `usePages`, but takes only the list's length, and returns the index range of the current page. The pager shows
- * `suffix` after the total, as in "1–50 of 120".
- */
-export function usePageRange(
-  count: number,
-  pageRows: number,
-  suffix?: ComponentChildren,
-): { readonly from: number; readonly to: number; readonly pager: VNode | false } {
+  const count = rows.length;
   const [wanted, setPage] = useState(0);
   const lastPage = Math.max(0, Math.ceil(count / pageRows) - 1);
   const page = Math.min(wanted, lastPage);
@@ -149,10 +137,9 @@ export function usePageRange(
       onNext={page < lastPage ? () => setPage(page + 1) : undefined}
     >
       {formatCount(from + 1)}–{formatCount(to)} of {formatCount(count)}
-      {suffix}
     </Pager>
   );
-  return { from, to, pager };
+  return { shown: rows.slice(from, to), pager };
 }
 
 export interface PagerProps {

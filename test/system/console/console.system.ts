@@ -6,6 +6,7 @@ import { after, describe, test } from "node:test";
 import { root } from "../../support/root.ts";
 import { accessTests } from "./access.ts";
 import { groupTests } from "./groups.ts";
+import { jobTests } from "./jobs.ts";
 import { overviewTests, tabTests } from "./overview.ts";
 import { recordTests } from "./records.ts";
 import { closeBrowser, needsBrowser } from "./rig.ts";
@@ -29,6 +30,7 @@ describe("the console", needsBrowser, () => {
     topicTests();
     recordTests();
     groupTests();
+    jobTests();
     accessTests();
     schemaTests();
     signInTests();

@@ -9,7 +9,15 @@ import { until } from "../../support/cluster.ts";
 import { commitOffsets, ODD_NAME } from "../../support/consumer-groups.ts";
 import { makeFolder } from "../../support/program.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
-import { expectAccessible, expectMessage, MARKUP, untilFigure, visit } from "./rig.ts";
+import {
+  confirmAction,
+  expectAccessible,
+  expectMessage,
+  MARKUP,
+  showJobs,
+  untilFigure,
+  visit,
+} from "./rig.ts";
 
 const HOUR_MS = 3_600_000;
 
@@ -36,12 +44,12 @@ export function groupTests(): void {
     });
     await page.getByRole("row", { name: "billing proglog Degraded" }).waitFor();
     await page.getByRole("link", { name: "billing" }).click();
-    const stuck = page.getByRole("region", { name: "Stuck keys" });
-    const dead = page.getByRole("region", { name: "Dead-letter queue" });
-    await stuck.getByRole("link", { name: MARKUP }).waitFor();
-    await stuck.getByText(`failed ${MARKUP}`).waitFor();
-    await dead.getByText(`rejected ${MARKUP}`).waitFor();
-    await dead.getByText(MARKUP, { exact: true }).waitFor();
+    const jobs = page.getByRole("region", { name: "Jobs" });
+    await jobs.getByRole("link", { name: MARKUP }).waitFor();
+    await jobs.getByText(`failed ${MARKUP}`).waitFor();
+    await showJobs(page, "Dead");
+    await jobs.getByText(`rejected ${MARKUP}`).waitFor();
+    await jobs.getByText(MARKUP, { exact: true }).waitFor();
     await page.getByRole("img", { name: /^Lag in the last .* to 2,/ }).waitFor();
     await expectAccessible(page);
 
@@ -50,18 +58,20 @@ export function groupTests(): void {
     await page.getByRole("list", { name: "Warnings" }).getByText("the Redrive button").waitFor();
     await page.goBack();
 
-    await dead.getByRole("button", { name: "Delete all" }).click();
+    await jobs.getByRole("button", { name: "Delete all" }).click();
     await dialog.getByLabel("to confirm").fill("orders.billing.dead");
     await page.keyboard.press("Enter");
     await untilFigure(page, "Dead letters", "0");
 
-    await stuck.getByRole("button", { name: "Skip" }).click();
-    await dialog.getByRole("button", { name: "Skip record" }).click();
-    await dead.getByRole("link", { name: MARKUP }).waitFor();
+    await showJobs(page, "Retrying");
+    await jobs.getByRole("button", { name: "Skip" }).click();
+    await dialog.getByRole("button", { name: "Skip job" }).click();
+    await showJobs(page, "Dead");
+    await jobs.getByRole("link", { name: MARKUP }).waitFor();
     await until(() => handled.includes("behind"), "the key does not continue");
 
     isRepaired = true;
-    await dead.getByRole("button", { name: "Redrive all" }).click();
+    await jobs.getByRole("button", { name: "Redrive all" }).click();
     await dialog.getByRole("button", { name: "Redrive" }).click();
     await untilFigure(page, "Dead letters", "0");
     await until(() => handled.includes("poison"), "the dead letter is not handled");
@@ -76,7 +86,7 @@ export function groupTests(): void {
     await jobs.produce({ value: "old", timestampMs: beforeMs - 24 * HOUR_MS });
     await using consumer = jobs.consumer("work", { onError: () => undefined });
     void consumer.run((record) => record.reject("no such customer"));
-    await using visitor = await visit(`${server.httpUrl}/console/group?group=work`, {
+    await using visitor = await visit(`${server.httpUrl}/console/group?group=work&state=dead`, {
       timezoneId: "Asia/Kolkata",
     });
     const text = await visitor.page.getByText(/^Failed \d/).innerText();
@@ -144,31 +154,36 @@ export function groupTests(): void {
     );
     await using visitor = await visit(`${server.httpUrl}/console/group?group=work`);
     const { page } = visitor;
-    const region = (name: string) => page.getByRole("region", { name });
-    const confirm = async (name: string): Promise<void> => {
-      await page.getByRole("button", { name, exact: true }).click();
-      await page.getByRole("dialog").locator("[type=submit]").click();
-      await page.getByRole("dialog").waitFor({ state: "detached" });
-    };
+    const list = page.getByRole("region", { name: "Jobs" });
+    const confirm = (name: string): Promise<string> => confirmAction(page, name);
     await untilFigure(page, "Dead letters", "2");
-    await region("Postponed records").getByRole("link", { name: "later" }).waitFor();
+    await showJobs(page, "Waiting");
+    await list.getByText("behind").waitFor();
+    await list.getByLabel("Only postponed").check();
+    await list.getByText("behind").waitFor({ state: "detached" });
+    await list.getByRole("link", { name: "later" }).waitFor();
     await untilFigure(page, "Stuck keys", "0");
+    await showJobs(page, "Dead");
     await confirm("Discard unwanted");
-    await region("Long-running handlers")
-      .getByText(new RegExp(`^Worker .*${process.pid}`))
-      .waitFor();
+    await showJobs(page, "Active");
+    await list.getByLabel("Only long-running").check();
+    await list.getByText(new RegExp(`^Worker .*${process.pid}`)).waitFor();
 
     isRepaired = true;
     await confirm("Skip hung");
     await until(() => handled.includes("behind"), "the key does not continue");
+    await showJobs(page, "Dead");
     await confirm("Redrive chosen");
     await until(() => handled.includes("chosen"), "the dead letter is not handled");
 
     await confirm("Pause");
+    await showJobs(page, "Waiting");
     await confirm("Retry later");
     await page.getByText("Records in jobs are waiting.").waitFor();
     await page.getByText("the Resume button").waitFor();
-    await region("Dead-letter queue")
+    await showJobs(page, "Dead");
+    await list.getByRole("link", { name: "hung" }).waitFor();
+    await list
       .getByText(/^(chosen|unwanted)$/)
       .first()
       .waitFor({ state: "detached" });

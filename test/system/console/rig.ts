@@ -147,3 +147,18 @@ export function untilFigure(page: Page, label: string, text: string | RegExp): P
   const figure = page.locator(".stat", { has: page.getByText(label, { exact: true }) });
   return figure.locator("dd").getByText(text, { exact: true }).waitFor();
 }
+
+/** Chooses a state in the job list of a group's page. */
+export function showJobs(page: Page, state: string): Promise<void> {
+  return page.getByRole("radio", { name: state }).check();
+}
+
+/** Presses a button and confirms its dialog. Resolves with the text of that dialog. */
+export async function confirmAction(page: Page, button: string): Promise<string> {
+  const dialog = page.getByRole("dialog");
+  await page.getByRole("button", { name: button, exact: true }).click();
+  const text = await dialog.innerText();
+  await dialog.locator("[type=submit]").click();
+  await dialog.waitFor({ state: "detached" });
+  return text;
+}

@@ -1,0 +1,16 @@
+/** What a group's lanes (the unfinished records of each key) say about its health. */
+import { laneStateOf, runningMsOf, stuckKeysOf } from "#base";
+import type { GroupLane, GroupTopic } from "#clients/browser";
+import * as limits from "../limits.ts";
+
+export function isLongRunning(lane: GroupLane): boolean {
+  return laneStateOf(lane) === "running" && runningMsOf(lane) >= limits.longRunningMs;
+}
+
+/** The server does not count a stuck key while its retry is running. Adding those keeps the figure from flickering. */
+export function stuckKeysIn(topic: GroupTopic): number {
+  const retrying = topic.lanes.filter(
+    (lane) => lane.worker !== null && lane.failures + lane.expiries > 0 && !isLongRunning(lane),
+  );
+  return stuckKeysOf(topic) + retrying.length;
+}
