@@ -52,8 +52,9 @@ export class Stalls {
       await served.replica.retention.look();
       return (await this.#rejection(served))?.message.includes(GROUP_OF.parcels) === true;
     });
-    const before = this.#parcels;
     await this.#order(6, KiB);
+    // The outputs that caused the rejection are committed by now, because they precede these orders.
+    const before = this.#parcels;
     await this.#expect("U10", "another topic accepts a job", (at) => pipeline.produce(at, MAILS));
     await script.play.run(STALL_MS);
     script.play.expect("U10", this.#parcels === before, "outputs are added to a full backlog");
