@@ -39,7 +39,6 @@ export async function startRoom(t: TestContext, topics: Record<string, TopicSett
     clock,
     log,
     disk,
-    clock,
     admission: replica.appends.admission,
     /** Sets the free space, as a multiple of the reserve. */
     setFree: async (reserves: number) => {
