@@ -334,7 +334,7 @@ test("a job's state needs consume on its topic, and a dead letter's error needs 
     ["GET /v1/jobs/state?topic=jobs&group=mailer&offset=0", undefined],
   ] as const) {
     assert.match((await root.http(route, body)).text, /"state":"dead".*"error":"no mailbox"/);
-    assert.match((await app.http(route, body)).text, /"state":"dead".*"attempts":1\}/);
+    assert.match((await app.http(route, body)).text, /"state":"dead".*"attempts":1(?!.*"error")/);
     assert.equal((await other.http(route, body)).status, 403);
   }
 });
