@@ -20,11 +20,16 @@ interface Stream {
 const KEY = "records";
 const READ_MESSAGES = 1_000;
 
-/** Redis, with every command in the append-only file and fsynced before it is answered. */
-export function startRedisServer(folder: string): Promise<Program> {
+/** Every command is in the append-only file and fsynced before it is answered. */
+const DURABLE = ["--appendonly", "yes", "--appendfsync", "always", "--save", ""];
+
+export function startRedisServer(
+  folder: string,
+  settings: readonly string[] = DURABLE,
+): Promise<Program> {
   return startProgram("redis-server", (port) => [
     ...["--bind", "127.0.0.1", "--port", String(port), "--dir", folder],
-    ...["--appendonly", "yes", "--appendfsync", "always", "--save", ""],
+    ...settings,
   ]);
 }
 

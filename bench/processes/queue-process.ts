@@ -1,7 +1,7 @@
 import { argv } from "node:process";
 import { DelayLoads } from "../peers/queues/delay-loads.ts";
 import { Loads } from "../peers/queues/loads.ts";
-import type { Backlog, Drain, Stream } from "../peers/queues/loads.ts";
+import type { Backlog, Drain, Enqueue, Stream } from "../peers/queues/loads.ts";
 import type { QueuePlace } from "../peers/queues/queue.ts";
 import { type SystemName, SYSTEMS } from "../peers/queues/systems.ts";
 import { answerParent } from "./answer-parent.ts";
@@ -21,6 +21,8 @@ async function on(name: string): Promise<Loads> {
 answerParent(
   {
     fill: async ([name, backlog]: [string, Backlog]) => (await on(name)).fill(backlog),
+    enqueueWithIds: async ([name, enqueue]: [string, Enqueue]) =>
+      (await on(name)).enqueueWithIds(enqueue),
     drain: async ([name, drain]: [string, Drain]) => (await on(name)).drain(drain),
     warmUp: async ([name, seconds]: [string, number]) => (await on(name)).warmUp(seconds),
     stream: async ([name, stream]: [string, Stream]) => (await on(name)).stream(stream),

@@ -181,6 +181,12 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     load: () => import("./consumers/consumers-batches.ts"),
     minutesMax: 4,
   },
+  "job-ids": {
+    subject: "Job queues",
+    title: "enqueueing and handling with jobId, against BullMQ with and without fsync",
+    load: () => import("./consumers/job-ids.ts"),
+    minutesMax: 8,
+  },
   delays: {
     subject: "Job queues",
     title: "scheduling and releasing delayed records, against BullMQ and pg-boss",

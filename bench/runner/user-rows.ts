@@ -155,6 +155,20 @@ export const USER_TABLES: Readonly<Record<string, readonly UserRow[]>> = {
       against: "BullMQ",
     },
   ],
+  "Jobs with ids": [
+    "enqueue, 64 at a time",
+    "enqueue, one at a time",
+    "enqueue, in bulk",
+    "handle, 64 at a time",
+    "handle, one at a time",
+  ].flatMap((what) => [
+    { row: `jobId, ${what}, against BullMQ`, what, against: "BullMQ with fsync" },
+    {
+      row: `jobId, ${what}, against BullMQ on Redis's defaults`,
+      what,
+      against: "BullMQ, Redis default (no fsync)",
+    },
+  ]),
   "The bare machine": [
     {
       row: "client.produce(), 1 loop, p50",

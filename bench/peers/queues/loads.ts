@@ -1,6 +1,7 @@
 /** The loads for a queue. They run in the process of its client, and their handlers do nothing. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { firstIndexWhere } from "../../../src/base/index.ts";
+import { callsPerSecond } from "../../support/latencies.ts";
 import { paced } from "../../support/pace.ts";
 import type { Job, Queue, WorkOptions } from "./queue.ts";
 
@@ -12,6 +13,13 @@ export interface Backlog {
   readonly keys: number;
   /** The share of a key is inverse to its rank. Default: all have the same. */
   readonly isZipf?: boolean;
+}
+
+export interface Enqueue {
+  readonly records: number;
+  /** The most calls at once. */
+  readonly loops: number;
+  readonly jobsPerCall: number;
 }
 
 export interface Drain extends WorkOptions {
@@ -60,6 +68,15 @@ export class Loads {
       missing -= length;
     }
     await this.#queue.filled?.();
+  }
+
+  /** Jobs per second. */
+  async enqueueWithIds({ records, loops, jobsPerCall }: Enqueue): Promise<number> {
+    const publish = this.#queue.publishWithIds?.bind(this.#queue);
+    if (publish === undefined) throw new Error("this queue has no job ids");
+    const nextJob = (): Job => this.#nextJob(`key-${this.#published % KEYS}`);
+    const call = (): Promise<unknown> => publish(Array.from({ length: jobsPerCall }, nextJob));
+    return jobsPerCall * (await callsPerSecond(loops, records / jobsPerCall, call));
   }
 
   async drain(options: Drain): Promise<Drained> {

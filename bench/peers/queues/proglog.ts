@@ -1,7 +1,7 @@
 import { connect, type Delivery, type ProducerRecord } from "../../../src/clients/node/index.ts";
 import { Connection } from "../../../src/clients/node/connection/connection.ts";
 import { encodeChange, encodeScheduleRequest } from "../../../src/api/codecs/index.ts";
-import { HOST, type Job, type Queue, type QueuePlace } from "./queue.ts";
+import { HOST, idOf, type Job, type Queue, type QueuePlace } from "./queue.ts";
 
 /** A record that fails is retried every second, without an end. */
 const RETRIES = { attempts: Infinity, backoff: { delayMsMin: 1_000, delayMsMax: 1_000 } } as const;
@@ -22,6 +22,8 @@ export async function openProglog({ port }: QueuePlace, name: string): Promise<Q
       await producer.flush();
     },
     publish: (job) => topic.produce(recordOf(job)),
+    publishWithIds: (jobs) =>
+      Promise.all(jobs.map((job) => topic.produce(recordOf(job), { jobId: idOf(job) }))),
     publishDelayed: (job) => topic.produce(recordOf(job), { at: job.atMs }),
     // The client has one call at a time for a topic, which leaves the server idle in between.
     fillDelayed(jobs) {

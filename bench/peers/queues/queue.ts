@@ -6,6 +6,10 @@ export interface Job {
   readonly padding: string;
 }
 
+export function idOf(job: Job): string {
+  return `job-${job.number}`;
+}
+
 /** Jobs with at least this delay never reach a handler. */
 export const PARKED_MS = 3_600_000;
 
@@ -33,6 +37,8 @@ export interface Queue {
   /** Prepares the server for a backlog that `fill` has made. */
   filled?(): Promise<unknown>;
   publish(job: Job): Promise<unknown>;
+  /** Gives each job its `idOf`. */
+  publishWithIds?(jobs: readonly Job[]): Promise<unknown>;
   publishDelayed?(job: DelayedJob): Promise<unknown>;
   /** Only if the client has a faster way than many calls at once. */
   fillDelayed?(jobs: readonly DelayedJob[]): Promise<unknown>;

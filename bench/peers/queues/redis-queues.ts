@@ -1,6 +1,7 @@
 import { importInstalled } from "../programs.ts";
 import {
   HOST,
+  idOf,
   type Job,
   PARKED_MS,
   type Queue,
@@ -66,6 +67,13 @@ export async function openBullMq({ port, folder }: QueuePlace, name: string): Pr
   return {
     fill: (jobs) => queue.addBulk(jobs.map((data) => ({ name: "job", data }))),
     publish: (job) => queue.add("job", job),
+    publishWithIds(jobs) {
+      const only = jobs.length === 1 ? jobs[0] : undefined;
+      if (only !== undefined) return queue.add("job", only, { jobId: idOf(only) });
+      return queue.addBulk(
+        jobs.map((data) => ({ name: "job", data, opts: { jobId: idOf(data) } })),
+      );
+    },
     publishDelayed: (job) => queue.add("job", job, delayUntil(job.atMs)),
     async fillDelayed(jobs) {
       const parkedAtMs = Date.now() + PARKED_MS;

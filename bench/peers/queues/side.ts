@@ -6,7 +6,7 @@ import { familyCpuSeconds, residentMB } from "../../support/processes.ts";
 import { Usage } from "../../support/usage.ts";
 import { installPackages, type Program } from "../programs.ts";
 import type { DelayLoads } from "./delay-loads.ts";
-import type { Backlog, Drain, Drained, Stream } from "./loads.ts";
+import type { Backlog, Drain, Drained, Enqueue, Stream } from "./loads.ts";
 import { type SystemName, SYSTEMS } from "./systems.ts";
 
 const NODE_PACKAGE = `node-${platform}-${arch}`;
@@ -54,8 +54,7 @@ export class Side implements AsyncDisposable {
       },
     };
     const usage = new Usage(server, this.#client);
-    const work = async (): Promise<Drained> =>
-      (await this.#client.call("drain", [queue, drain])) as Drained;
+    const work = (): Promise<Drained> => this.drain(queue, drain);
     const rounds: BacklogRounds = {
       rates: [],
       misordered: 0,
@@ -68,6 +67,14 @@ export class Side implements AsyncDisposable {
       },
     };
     return rounds;
+  }
+
+  async enqueueWithIds(queue: string, enqueue: Enqueue): Promise<number> {
+    return (await this.#client.call("enqueueWithIds", [queue, enqueue])) as number;
+  }
+
+  async drain(queue: string, drain: Drain): Promise<Drained> {
+    return (await this.#client.call("drain", [queue, drain])) as Drained;
   }
 
   delayed<Load extends keyof DelayLoads>(

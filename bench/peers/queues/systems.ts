@@ -4,7 +4,7 @@ import { startRedisServer } from "../redis.ts";
 import { AgentServer } from "../../support/servers.ts";
 import type { Queue, QueuePlace } from "./queue.ts";
 
-export type SystemName = "proglog" | "pg-boss" | "groupmq" | "BullMQ";
+export type SystemName = "proglog" | "pg-boss" | "groupmq" | "BullMQ" | "BullMQ-defaults";
 
 interface System {
   readonly startServer: (folder: string) => Promise<Program>;
@@ -15,6 +15,12 @@ interface System {
   /** Runs in the process of the client, which loads no other client. */
   readonly open: (place: QueuePlace, name: string) => Promise<Queue>;
 }
+
+const BULLMQ: System = {
+  startServer: startRedisServer,
+  packages: ["bullmq@6", "ioredis@5"],
+  open: async (place, name) => (await import("./redis-queues.ts")).openBullMq(place, name),
+};
 
 export const SYSTEMS: Readonly<Record<SystemName, System>> = {
   proglog: {
@@ -33,11 +39,8 @@ export const SYSTEMS: Readonly<Record<SystemName, System>> = {
     packages: ["groupmq@1", "ioredis@5"],
     open: async (place, name) => (await import("./redis-queues.ts")).openGroupMq(place, name),
   },
-  BullMQ: {
-    startServer: startRedisServer,
-    packages: ["bullmq@6", "ioredis@5"],
-    open: async (place, name) => (await import("./redis-queues.ts")).openBullMq(place, name),
-  },
+  BullMQ: BULLMQ,
+  "BullMQ-defaults": { ...BULLMQ, startServer: (folder) => startRedisServer(folder, []) },
 };
 
 async function startProglog(folder: string): Promise<Program> {
