@@ -8,7 +8,7 @@ test("bills the order after a bad one", async (t) => {
   t.after(() => server.close());
   const client = server.client();
   const orders = client.topic("orders");
-  await orders.produce({ key: "ada", value: '{"cents":"twelve"}' });
+  await orders.produce({ key: "ada", value: '{"cents":"twelve"}' }, { jobId: "bad" });
   await orders.produce({ key: "ada", value: '{"cents":5}' });
 
   const billing = orders.consumer("billing", { attempts: 1 });
@@ -17,6 +17,6 @@ test("bills the order after a bad one", async (t) => {
 
   const invoice = await client.topic("invoices").read(0);
   assert.deepEqual(invoice.json(), { customer: "ada", cents: 5 });
-  const dead = await client.topic("orders.billing.dead").read(0);
-  assert.equal(dead.text(), '{"cents":"twelve"}');
+  const { state } = await orders.jobState("billing", { jobId: "bad" });
+  assert.equal(state, "dead");
 });

@@ -4,13 +4,18 @@ import { json } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 
 export function createWebServer(client) {
+  const orders = client.topic("orders");
   const routes = {
     async "POST /orders"(request, response) {
-      const { customer, cents } = await json(request);
+      const { id, customer, cents } = await json(request);
       if (typeof customer !== "string") throw new Error("an order needs a customer");
       const order = { key: customer, value: JSON.stringify({ cents }) };
-      await client.topic("orders").produce(order);
+      await orders.produce(order, { jobId: id, dedupeId: id });
       response.writeHead(202).end("order accepted\n");
+    },
+    async "GET /orders"(request, response, query) {
+      const { state } = await orders.jobState("billing", { jobId: query.get("id") });
+      response.end(`${state}\n`);
     },
     async "GET /invoices"(request, response) {
       // A reconnecting browser sends the ID of its last event.
@@ -25,9 +30,10 @@ export function createWebServer(client) {
     },
   };
   return createServer((request, response) => {
-    const route = routes[`${request.method} ${request.url}`];
+    const [path, query] = request.url.split("?");
+    const route = routes[`${request.method} ${path}`];
     if (route === undefined) return response.writeHead(404).end();
-    route(request, response).catch((error) => {
+    route(request, response, new URLSearchParams(query)).catch((error) => {
       if (!response.headersSent) response.writeHead(error.retryable ? 503 : 400).end(error.message);
     });
   });

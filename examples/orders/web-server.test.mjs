@@ -27,6 +27,22 @@ test("stores an order under its customer, and refuses a body that is not JSON", 
   assert.deepEqual(order.json(), { cents: 5 });
 });
 
+test("reports an order's state, and drops its copies before and after billing", async (t) => {
+  const { client, url } = await startShop(t);
+  const body = '{"id":"o1","customer":"ada","cents":5}';
+  const post = () => fetch(`${url}/orders`, { method: "POST", body });
+  const state = async () => (await fetch(`${url}/orders?id=o1`)).text();
+  assert.equal(await state(), "unknown\n");
+  await Promise.all([post(), post()]);
+  assert.equal(await state(), "waiting\n");
+
+  const bill = t.mock.fn();
+  await client.topic("orders").consumer("billing", { follow: false }).run(bill);
+  assert.equal(bill.mock.callCount(), 1);
+  await post();
+  assert.equal(await state(), "finished\n");
+});
+
 test("a page that connects again gets the invoices after its last one", async (t) => {
   const { client, url } = await startShop(t);
   await client.topic("invoices").produce({ value: "1" });

@@ -55,12 +55,12 @@ test("examples/orders passes its tests, and behaves as the tutorial says", async
   const workers = [1, 2].map(() => startScript(t, "worker.mjs", cwd, env));
   assert.match(await (await fetch(url)).text(), /EventSource/);
 
-  for (const [customer, cents] of [
-    ["ada", "twelve"],
-    ["ada", 300],
-    ["grace", 450],
+  for (const [id, customer, cents] of [
+    ["o2", "ada", "twelve"],
+    ["o3", "ada", 300],
+    ["o4", "grace", 450],
   ]) {
-    const body = JSON.stringify({ customer, cents });
+    const body = JSON.stringify({ id, customer, cents });
     assert.equal((await fetch(`${url}/orders`, { method: "POST", body })).status, 202);
   }
   const { body } = await fetch(`${url}/invoices`);
@@ -79,7 +79,9 @@ test("examples/orders passes its tests, and behaves as the tutorial says", async
     runProgram("npx", ["proglog", ...args], { cwd, env });
   assert.equal(proglog("consume", "--topic", "orders.billing.dead"), '{"cents":"twelve"}\n');
   assert.match(proglog("group", "describe", "billing"), /orders\.billing\.dead/);
-  proglog("group", "redrive", "billing");
+  assert.equal(await (await fetch(`${url}/orders?id=o2`)).text(), "dead\n");
+  proglog("job", "retry", "billing", "--topic", "orders", "--job-id", "o2");
+  assert.notEqual(await (await fetch(`${url}/orders?id=o2`)).text(), "dead\n");
   for (const { child, ended } of workers) {
     child.kill("SIGINT");
     assert.deepEqual(await ended, [0, null]);
@@ -89,6 +91,10 @@ test("examples/orders passes its tests, and behaves as the tutorial says", async
 
 test("examples/webhooks passes its tests", (t) => {
   runProgram("npm", ["test"], { cwd: install(t, "webhooks") });
+});
+
+test("examples/job-queue passes its tests", (t) => {
+  runProgram("npm", ["test"], { cwd: install(t, "job-queue") });
 });
 
 test("examples/exactly-once passes its tests", NEEDS_POSTGRES, (t) => {
