@@ -17,7 +17,6 @@ import * as baseLimits from "../../../base/limits.ts";
 const GROUP_NAME = /^[A-Za-z0-9_-]+$/;
 const OUTCOMES: readonly string[] = ["done", "fail", "reject", "release", "extend"];
 const ANY = Number.MAX_SAFE_INTEGER;
-const PROGRESS_BYTES_MAX = 1_024;
 
 /**
  * Throws `INVALID_ARGUMENT` if the request is malformed or exceeds a limit. Stale leases and invalid outputs are
@@ -143,8 +142,8 @@ function checkResult(result: WorkResult): void {
 }
 
 function checkProgress(text: string): void {
-  if (Buffer.byteLength(text) > PROGRESS_BYTES_MAX) {
-    throw rejected(`progress must have at most ${PROGRESS_BYTES_MAX} bytes`);
+  if (Buffer.byteLength(text) > baseLimits.jobProgressBytesMax) {
+    throw rejected(`progress must have at most ${baseLimits.jobProgressBytesMax} bytes`);
   }
   try {
     JSON.parse(text);
