@@ -21,10 +21,13 @@ test("0.7.0 takes no id for an offset, and its clients read a cancelled job as u
     const waiting = await jobs.produce({ value: "job" });
     for (const each of [client, browser.connect(`http://${await server.ready}`)]) {
       const topic = each.topic("jobs");
-      await assert.rejects(topic.cancelJob("g", waiting), /upgrade|feature-level-max/i);
+      await assert.rejects(
+        topic.cancelJob("g", waiting),
+        /earlier version|upgrade|feature-level-max/i,
+      );
       for (const call of ["jobState", "waitForJob"] as const) {
         const answer = await topic[call]("g", { jobId: "a" }).then(({ state }) => state, String);
-        assert.match(answer, /^unknown$|upgrade/i);
+        assert.match(answer, /^unknown$|earlier version|upgrade/i);
       }
     }
     server.signal("SIGTERM");

@@ -92,7 +92,7 @@ test("a job is not cancelled without the feature level, or if it is leased while
     });
     await assert.rejects(cancelAll(rig, 0), /upgrade/);
     assert.deepEqual(await cancelAll(rig, 1), [false]);
-    await rig.failOver({ allowCancellations: async () => void (await rig.leaseOne()) });
+    await rig.failOver({ allowCancellations: () => rig.leaseOne().then(() => undefined) });
     assert.deepEqual([await cancelAll(rig, 0), await statesOf(rig)], [[false], "active"]);
   }));
 

@@ -143,8 +143,9 @@ export class JobChanges {
     this.#queues.set(owner, queue);
     try {
       while (queue.length > 0) {
-        for (const result of await this.#host.command(runSome, owner))
+        for (const result of await this.#host.command(runSome, owner)) {
           queue.shift()?.settle(result);
+        }
       }
     } catch (caught) {
       while (queue.length > 0) queue.shift()?.settle(ProglogError.from(caught));

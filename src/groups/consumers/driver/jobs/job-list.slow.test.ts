@@ -24,8 +24,9 @@ test("a page reads a bounded amount, however many finished jobs follow a stuck o
       mock.resetCalls();
       const page = await jobs.list(KEY, { state: "waiting", after }, CALLER);
       let read = 0;
-      for (const { result } of mock.calls)
+      for (const { result } of mock.calls) {
         for (const { length } of (await result) ?? []) read += length;
+      }
       assert.ok(read > 0 && read < 1.25 * pageReadBytesMax, `a page has read ${read} bytes`);
       pages.push(page.jobs.map(({ status }) => status.offset));
       after = page.next;

@@ -1,5 +1,5 @@
 /** Finds the job that a client refers to, and reports its state. */
-import { decodeReceipt, JOB_ID_HEADER, rejected } from "#base";
+import { decodeReceipt, JOB_ID_HEADER, ProglogError, rejected } from "#base";
 import type { JobPosition, JobReport, RecordHeader } from "#base";
 import { failureOf, findPartition } from "#server/service";
 import type { ReadCaller } from "#server/service";
@@ -82,7 +82,7 @@ export class JobReference {
     if (offset >= log.stableOffset) return;
     const options = { readBytes: limits.headReadBytes, subject: this.#caller.subject };
     const chunk = await readChunk(this.#host.groups.cache, log, offset, options).catch(failureOf);
-    const found = chunk instanceof Error ? undefined : chunk?.recordAt(offset);
+    const found = chunk instanceof ProglogError ? undefined : chunk?.recordAt(offset);
     if (found?.kind === "record") this.#jobId = jobIdIn(found.record.headers);
   }
 

@@ -87,8 +87,9 @@ class History {
     const job = this.#jobs[this.#below(this.#jobs.length || 1)];
     if (job === undefined) return;
     const changed = await (await this.#rig.consumers.jobs()).cancel(KEY, job, CALLER);
-    if (changed || !job.mayBeUnknown)
+    if (changed || !job.mayBeUnknown) {
       assert.equal(changed, ["waiting", "retrying"].includes(job.state));
+    }
     if (changed) job.state = "cancelled";
   }
 
