@@ -23,7 +23,7 @@ test("0.7.0 takes no id for an offset, and its clients read a cancelled job as u
       const topic = each.topic("jobs");
       await assert.rejects(
         topic.cancelJob("g", waiting),
-        /earlier version|upgrade|feature-level-max/i,
+        release.main === undefined ? /feature-level-max/ : { code: "UNKNOWN_METHOD" },
       );
       for (const call of ["jobState", "waitForJob"] as const) {
         const answer = await topic[call]("g", { jobId: "a" }).then(({ state }) => state, String);

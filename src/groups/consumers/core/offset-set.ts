@@ -1,16 +1,15 @@
 import { firstIndexWhere } from "#base";
 import type { GroupRange } from "#base";
-import type { Ranges } from "./values.ts";
 
 /** A mutable set of offsets. Unlike the functions of `ranges.ts`, it stays cheap with thousands of ranges. */
 export class OffsetSet {
   readonly #ranges: GroupRange[];
 
-  constructor(ranges: Ranges = []) {
+  constructor(ranges: readonly GroupRange[] = []) {
     this.#ranges = [...ranges];
   }
 
-  get ranges(): Ranges {
+  get ranges(): readonly GroupRange[] {
     return this.#ranges;
   }
 
@@ -25,7 +24,7 @@ export class OffsetSet {
   }
 
   /** The part of the set in [`from`, `to`). */
-  within(from: number, to: number): Ranges {
+  within(from: number, to: number): readonly GroupRange[] {
     const found: GroupRange[] = [];
     for (let at = this.#firstBeyond(from); from < to && at < this.#ranges.length; at++) {
       const range = this.#ranges[at] as GroupRange;
