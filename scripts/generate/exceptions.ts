@@ -128,6 +128,7 @@ const CLUSTER_EXCEPTIONS: Exceptions = {
   "EndedJobs.group_missing": { absent: "omitted" },
   "JobPage.group_missing": { absent: "omitted" },
   "JobReport.attempts": { absent: "omitted" },
+  "JobReport.cancelled": { absent: "omitted" },
   "JobReport.error": { absent: "omitted" },
   "JobReport.group_missing": { absent: "omitted" },
   "JobReport.index": { absent: "omitted" },

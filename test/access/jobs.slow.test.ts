@@ -87,5 +87,6 @@ test("cancelling, retrying and listing jobs", async (t) => {
   assert.equal(await allowed(CANCEL, CHANGED, (at) => ({ group, job_id: names[at] })), "writer");
   assert.match(await ok(`${STATE}&job_id=writer`), /"cancelled".*"no_position":true/);
   assert.match(await ok(`${LIST}waiting&search=WATCH`), /"next_attempt_at_ms".*"job_id":"watcher"/);
+  assert.match(await ok(`${STATE}&offset=7`), /"state":"unknown".*"cancelled":true/);
   assert.match(await ok(`${STATE}&job_id=other`), /"unknown"/);
 });

@@ -1017,6 +1017,8 @@ export interface JobReport {
   readonly groupMissing?: boolean;
   /** In the response to a wait: the index of this job in the request. Servers up to version 0.7.0 omit it. */
   readonly index?: number;
+  /** Only over HTTP, for a request without `receipt` and `job_id`: the job was cancelled. Its `state` is then `unknown`, because clients up to version 0.7.0 do not expect `cancelled`. */
+  readonly cancelled?: boolean;
 }
 
 /** Refers to a job. Servers up to version 0.7.0 reject it unless it has an offset. */

@@ -17,6 +17,7 @@ import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readFlag, readQuery } from "./exchange.ts";
 import type { HttpExchange } from "./exchange.ts";
 import { readPosition } from "./position.ts";
+import { withReleasedStates } from "./job-states.ts";
 
 const RULES: BodyRules = {
   readers: { "ResetGroupRequest.to": (to) => (to === "none" ? to : readPosition(to, "to")) },
@@ -29,7 +30,8 @@ export async function handleMethod(
 ): Promise<void> {
   const values = await readRequest(name, context, exchange);
   const response = await call(name, checkedRequest(name, values), context, exchange);
-  const json = responseToJson(name, response, values[topicFieldOf(name) ?? "group"]);
+  const shown = withReleasedStates(name, values, response);
+  const json = responseToJson(name, shown, values[topicFieldOf(name) ?? "group"]);
   exchange.respond(200, JSON_TYPE, `${json}\n`, { "cache-control": "no-store" });
 }
 

@@ -36,6 +36,9 @@ test("0.7.0 takes no id for an offset, and its clients read a cancelled job as u
   await using server = new AgentProcess({ dataDir });
   await using client = connect(await server.ready);
   assert.equal(await client.topic("jobs").cancelJob("g", { offset: 3 }), true);
+  const current = browser.connect(`http://${await server.ready}`).topic("jobs");
+  assert.equal((await current.jobState("g", { offset: 3 })).state, "cancelled");
+  assert.equal((await current.waitForJob("g", { offset: 3 })).state, "cancelled");
   const url = pathToFileURL(old.client);
   const node = (await import(url.href)) as { connect: typeof connect };
   const web = (await import(new URL("../browser/index.js", url).href)) as typeof browser;

@@ -626,6 +626,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [11, "no_position", "bool", { absent: "omitted" }],
     [12, "group_missing", "bool", { absent: "omitted" }],
     [13, "index", "uint32", { isOptional: true, absent: "omitted" }],
+    [14, "cancelled", "bool", { absent: "omitted" }],
   ],
   "JobPosition": [
     [1, "partition", "uint32", { isOptional: true, absent: "undefined" }],

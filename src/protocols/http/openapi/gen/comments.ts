@@ -396,6 +396,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "JobReport.no_position": "True if the job has no partition and offset, for example because it is still delayed.",
   "JobReport.group_missing": "True if the group does not exist. Its jobs wait until a worker creates it.",
   "JobReport.index": "In the response to a wait: the index of this job in the request. Servers up to version 0.7.0 omit it.",
+  "JobReport.cancelled": "Only over HTTP, for a request without `receipt` and `job_id`: the job was cancelled. Its `state` is then `unknown`, because clients up to version 0.7.0 do not expect `cancelled`.",
   "JobPosition": "Refers to a job. Servers up to version 0.7.0 reject it unless it has an offset.",
   "JobPosition.partition": "The record's partition. Optional if the topic has only one partition.",
   "JobPosition.offset": "The record's offset. Omit it with `job_id`, or if the append returned only a receipt.",
