@@ -53,7 +53,7 @@ export const QUEUE_BUGS: readonly Mistake[] = [
   },
   {
     name: "lookup-ignores-restore",
-    file: "src/groups/consumers/driver/jobs/jobs.ts",
+    file: "src/groups/consumers/driver/jobs/job-reference.ts",
     find: "!topics.hasEntry(entry)",
     replace: "false",
     why: "a job that a restore lost has the state of the job that got its offset",

@@ -3,6 +3,7 @@
  * `unknown` with the flag `cancelled`, which `responseFromJson` turns back into that state.
  */
 import type { ControlMethodName, ControlResponse } from "#api/methods";
+import { withFields } from "#base";
 import type { EndedJobs, JobPosition, JobReport, WaitForJobsRequest } from "#base";
 
 type Response = ControlResponse<ControlMethodName>;
@@ -16,10 +17,12 @@ export function withReleasedStates(
   if (name !== "WaitForJobs") return response;
   const { jobs: asked = [] } = request as WaitForJobsRequest;
   const ended = response as EndedJobs;
-  return { ...ended, jobs: ended.jobs.map((job) => reportFor(asked[job.index ?? 0] ?? {}, job)) };
+  return withFields(ended, {
+    jobs: ended.jobs.map((job) => reportFor(asked[job.index ?? 0] ?? {}, job)),
+  });
 }
 
 function reportFor({ receipt, jobId }: JobPosition, report: JobReport): JobReport {
   if (report.state !== "cancelled" || receipt || jobId) return report;
-  return { ...report, state: "unknown", cancelled: true };
+  return withFields(report, { state: "unknown" as const, cancelled: true });
 }

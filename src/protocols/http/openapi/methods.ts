@@ -33,7 +33,6 @@ const RELEASED_NAMES: Readonly<Record<string, string>> = {
 
 /** OpenAPI tags, keyed by the path segment after `/v1/`. */
 const TAGS: Readonly<Record<string, string>> = {
-  jobs: "Consumer groups",
   permissions: "Operations",
   topics: "Topics",
   transactions: "Transactions",
