@@ -271,6 +271,11 @@ export function retryNow(lane: Lane): boolean {
 export function countSkipped(source: Source, count: number, { from, to }: GroupRange): void {
   if (count === 0) return;
   markUnknown(source.outcomes, to);
+  countMarked(source, count, from);
+}
+
+/** Like `countSkipped`, for records whose outcomes are already marked as unknown. */
+export function countMarked(source: Source, count: number, from: number): void {
   source.group.lastSkip = { source, offset: from };
   const { changes } = source.group.context;
   source.skipped += count;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { lowestOf } from "./dispatcher.ts";
+import { lowestOf } from "./lanes.ts";
 import { Fixture } from "./testing/fixture.ts";
 
 test("outcomes stay known if retention runs between a scan and a leader change", () => {
@@ -26,4 +26,45 @@ test("outcomes stay known if retention runs between a scan and a leader change",
   assert.equal(fixture.lease()[0]?.from, 4);
   assert.equal(source().outcomes.unknownBelow, 0);
   assert.equal(lowestOf(source()), 4);
+});
+
+test("a record that the scan misses does not make the outcomes of later records unknown", () => {
+  const fixture = new Fixture("key");
+  fixture.records.keys = [7, 7, 7, 7];
+  const first = fixture.lease()[0] ?? assert.fail();
+  fixture.failOver();
+  const source = fixture.group.partitions[0] ?? assert.fail();
+  // The fixture does not store outcomes.
+  source.outcomes.unknownBelow = 0;
+  assert.equal(source.lanes.get(7)?.count, 4);
+
+  fixture.records.keys[1] = undefined;
+  fixture.report(first);
+  for (const offset of [2, 3]) {
+    fixture.commit();
+    const lease = fixture.lease()[0] ?? assert.fail();
+    assert.equal(lease.from, offset);
+    fixture.report(lease);
+  }
+  fixture.commit();
+  assert.deepEqual(fixture.lease(), []);
+  assert.equal(source.skipped, 1);
+  assert.equal(source.outcomes.unknownBelow, 2);
+});
+
+test("a gap after an erased record does not make the outcomes between them unknown", () => {
+  const fixture = new Fixture("key");
+  fixture.records.keys = [7, 7, 7, undefined, 7];
+  fixture.records.gaps.add(3);
+  fixture.records.rangeRecords = 5;
+  const first = fixture.lease()[0] ?? assert.fail();
+  fixture.failOver();
+  const { outcomes } = fixture.group.partitions[0] ?? assert.fail();
+  outcomes.unknownBelow = 0;
+
+  fixture.records.keys[1] = undefined;
+  fixture.report(first);
+  fixture.commit();
+  assert.equal(fixture.lease()[0]?.from, 2);
+  assert.equal(outcomes.unknownBelow, 2);
 });

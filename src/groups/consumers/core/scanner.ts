@@ -3,9 +3,11 @@
  * memory. This happens when a lane exceeds the limit on cached offsets. It also happens after a leader change, because
  * the stored state has each lane's record count, but not all its offsets.
  */
+import { firstIndexWhere } from "#base";
 import type { Budget } from "./cursor.ts";
-import { countSkipped, requeue, remember } from "./lanes.ts";
+import { countMarked, requeue, remember } from "./lanes.ts";
 import { markUnknown } from "./outcomes.ts";
+import { indexAt } from "./records.ts";
 import type { KeyRange, SourceRecords } from "./records.ts";
 import type { Lane, Source } from "./state.ts";
 
@@ -38,12 +40,13 @@ export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boo
  */
 function markMissing({ behind, cursor, outcomes }: Source, range: KeyRange, lowest: number): void {
   for (const { scanFrom } of behind) if (scanFrom < lowest) markUnknown(outcomes, lowest);
-  const { from, to, offsets } = range;
-  const gaps = range.gapsBelow(to) - range.gapsBelow(from);
-  if (offsets.length + gaps === to - from) return;
+  const { from, to } = range;
+  const missingBelow = (offset: number): number =>
+    offset - from - indexAt(range, offset) - (range.gapsBelow(offset) - range.gapsBelow(from));
+  const missing = missingBelow(to);
+  if (missing === 0) return;
   // Raise `unknownBelow` only to just past the last missing offset, so that later records keep a known outcome.
-  let end = to;
-  for (let at = offsets.length - 1; offsets[at] === end - 1; at--) end -= 1;
+  const end = from + firstIndexWhere(to - from, (count) => missingBelow(from + count) === missing);
   markUnknown(outcomes, Math.min(end, cursor));
 }
 
@@ -83,7 +86,8 @@ function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: num
 function dropMissing(lane: Lane): void {
   const { source } = lane;
   const missing = lane.count - lane.known;
-  countSkipped(source, missing, { from: lane.from, to: source.cursor });
+  // The scan has marked them. Marking up to the cursor would also hide the success of all the records after them.
+  countMarked(source, missing, lane.from);
   source.pending -= missing;
   source.behind.delete(lane);
   lane.count -= missing;
