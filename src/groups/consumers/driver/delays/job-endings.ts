@@ -50,7 +50,8 @@ export class JobEndings {
   }
 
   isGone({ stage, partition, offset, atMs }: Whereabouts): boolean {
-    if (stage === "cancelled" || offset === UNPLACED) return false;
+    if (offset === UNPLACED) return false;
+    if (stage === "cancelled") return this.#records.reader.isErased(offset);
     if (stage === "appended") return this.logOf(partition)?.isErased(offset) ?? true;
     // The log eventually forgets an erasure. The floor then still shows that the record is not pending.
     return this.#records.reader.isErased(offset) || atMs < this.#records.table.floor.atMs;

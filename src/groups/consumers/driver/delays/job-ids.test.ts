@@ -309,6 +309,17 @@ test("erasure frees an id at once, and removes its row", () =>
     assert.equal(await storedRows(rig), 1);
   }));
 
+test("erasure also removes the id of a job that was cancelled during its delay", () =>
+  withRig(async (rig) => {
+    const { id } = await add(rig, { jobId: "later", delayMs: 60_000 });
+    await send(rig, [{ id, cancel: true }]);
+    assert.equal(await stateOf(rig, { jobId: "later" }), "cancelled");
+    await rig.replica.eraser.eraseRecords(storeOf(rig), { from: 0, to: 1 });
+    assert.equal(await stateOf(rig, { jobId: "later" }), "unknown");
+    await rig.pass(1_000);
+    assert.equal(await storedRows(rig), 0);
+  }));
+
 test("clearing, and recreating the topic, forget all ids", () =>
   withRig(async (rig) => {
     await addMany(rig, "a", 2);
