@@ -120,6 +120,7 @@ function renamed(json: Plain, message: string | undefined): Plain {
       result[field.name] = Array.isArray(inner) ? inner.map(one) : one(inner);
     }
   }
+  if (message === "JobReport" && result.cancelled === true) result.state = "cancelled";
   return result;
 }
 
