@@ -166,8 +166,9 @@ export class Attachments {
         while (
           end < attachments.length &&
           builder.addChecked((attachments[end] as Attachment).record, nowMs)
-        )
+        ) {
           end++;
+        }
         const batch = builder.finish();
         if (target.isIncomplete || target.isWatched) {
           const complete = completionOf(

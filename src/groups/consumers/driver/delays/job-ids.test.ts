@@ -59,8 +59,9 @@ test("an id is held until every group has ended its job, also on a new leader", 
     ]);
     assert.deepEqual([first?.offset, first?.duplicate], [1, false]);
     await rig.failOver();
-    for (const each of [second, third, await add(rig, change)])
+    for (const each of [second, third, await add(rig, change)]) {
       assert.deepEqual(each, { ...first, duplicate: true });
+    }
     const [, record = assert.fail()] = await rig.read("orders");
     assert.deepEqual(
       [headersOf(record), record.timestampMs],

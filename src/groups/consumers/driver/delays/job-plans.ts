@@ -79,8 +79,9 @@ export class Claim implements JobName {
   /** Throws if an attempt since `firstAttemptMs` may have added a job whose row has been removed. */
   checkRetry(firstAttemptMs: number): void {
     const { createdMs } = this.#rows.forgotten;
-    if (!this.#hasToken || createdMs === 0 || createdMs < firstAttemptMs - limits.retryMarginMs)
+    if (!this.#hasToken || createdMs === 0 || createdMs < firstAttemptMs - limits.retryMarginMs) {
       return;
+    }
     const message =
       "an earlier attempt of this call may have added a job that has already ended, but the server no longer remembers all such jobs: add the job again only if it may run twice";
     throw new ProglogError("UNAVAILABLE", message, { details: { retryable: "false" } });
@@ -141,8 +142,9 @@ export async function prepareClaims(
 ): Promise<void> {
   const { rows, host, source } = topic;
   const ids = changes.flatMap(({ jobId }) => jobId ?? []);
-  if (rows === undefined || (ids.length === 0 && !changes.some(({ id }) => nameInPendingId(id))))
+  if (rows === undefined || (ids.length === 0 && !changes.some(({ id }) => nameInPendingId(id)))) {
     return;
+  }
   await rows.loaded(signal);
   if (ids.length === 0) return;
   await host.jobRoom.make(topic, rows, ids.length);
@@ -156,10 +158,12 @@ export async function prepareClaims(
       log?.isCompacted !== true ||
       row.offset >= log.stableOffset ||
       row.offset < log.lowestOffset
-    )
+    ) {
       continue;
-    if (!(await host.progress.exists(log, row.offset, subject)))
+    }
+    if (!(await host.progress.exists(log, row.offset, subject))) {
       rows.markGone({ key, ticket: row.ticket });
+    }
   }
 }
 

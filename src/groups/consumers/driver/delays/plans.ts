@@ -111,8 +111,9 @@ function markerOf(
   generatedId: string,
   { atMs, duplicate, locate }: PlannedResult,
 ): Attachment {
-  if (locate === undefined)
+  if (locate === undefined) {
     return markers.attachment(encodeMarker(key, endMs, [atMs, generatedId]));
+  }
   const complete = (): RecordInput => encodeMarker(key, endMs, [atMs, generatedId, locate()]);
   const reserved = markers.attachment({ key, value: LONGEST_MARKER, timestampMs: endMs });
   return { complete, isUpkeep: duplicate, ...reserved };
@@ -258,8 +259,9 @@ function releaseOf(
   const { partition, cron, timeZone, overlap } = terms;
   const output = { topic: topic.source.name, partition, record: withTraceLink(record) };
   const released = placeRecord(context.deps.topics, output, context.keylessSerial);
-  if (cron === undefined)
+  if (cron === undefined) {
     return [...planFollow(topic, key, terms, released), topic.records.tombstone(key)];
+  }
   const again = (atMs: number, changed?: Partial<Terms>): Attachment[] => {
     const next = { ...terms, fromMs: nowMs, problem: undefined, ...changed };
     return replacement(topic, key, atMs, { terms: next, record });

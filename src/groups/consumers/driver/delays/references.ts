@@ -123,8 +123,9 @@ async function byRow(
   const row = seen.offset === UNPLACED ? rows.named(name) : seen;
   if (row === undefined) return UNKNOWN;
   const { partition, offset, entry } = row;
-  if (seen.stage === "appended")
+  if (seen.stage === "appended") {
     return { kind: "position", partition, offset, receipt: encodeReceipt(entry) };
+  }
   let jobId = knownId;
   if (
     jobId === undefined &&
@@ -153,8 +154,9 @@ async function byPendingRecord(
   const { records, rows } = topic;
   const found = await records.find(name.key, "terms", signal);
   if (rows?.named(name) !== undefined) return byRow(topic, rows, name, undefined, signal);
-  if (found === undefined || !isJob(found, name))
+  if (found === undefined || !isJob(found, name)) {
     return wasRemoved(topic, name) ? CANCELLED : UNKNOWN;
+  }
   const { atMs, offset } = found.position;
   const mayHaveChanged = (): boolean =>
     !topic.exists ||
