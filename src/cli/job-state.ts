@@ -79,8 +79,9 @@ export async function showJob(
   } = status;
   const lines: string[] = [state];
   if (jobId !== undefined) lines.push(`job id: ${jobId}`);
-  if (offset !== undefined && options.offset === undefined)
+  if (offset !== undefined && options.offset === undefined) {
     lines.push(`partition: ${partition}`, `offset: ${offset}`);
+  }
   if (attempts !== undefined) lines.push(`attempts: ${attempts}`);
   if (progress !== undefined) lines.push(`progress: ${JSON.stringify(progress)}`);
   if (nextAttemptAt !== undefined) lines.push(`next attempt: ${nextAttemptAt.toISOString()}`);

@@ -223,11 +223,13 @@ const ROWS: Record<
       log("ProduceGroups", api.encodeProduceGroup({ id: 1, parts: [produceRequest("x", orders)] })),
       log("ProduceBatches", api.encodeProduceBatchRequest(batchRequest)),
       log("ProduceAll", api.encodeProduceAllRequest([batchRequest])),
-      log(
-        "Schedule",
-        api.encodeScheduleRequest({ topic: "orders" }, [
-          api.encodeChange({ id: "a", cancel: true }),
-        ]),
+      ...(["Schedule", "ScheduleStream"] as const).map((name) =>
+        log(
+          name,
+          api.encodeScheduleRequest({ topic: "orders" }, [
+            api.encodeChange({ id: "a", cancel: true }),
+          ]),
+        ),
       ),
       http("POST /v1/schedule?topic=orders", { changes: [{ id: "a", cancel: true }] }),
       control("Reschedule", { ...orders, id: "a", delayMs: 1 }),

@@ -15,8 +15,14 @@ import type {
   ListedState,
   Topic,
 } from "../../src/clients/node/index.ts";
+import { ScheduleCalls } from "../../src/clients/node/produce/schedule-calls.ts";
+import { WorkCalls } from "../../src/server/service/index.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
-import { decodeScheduleRequest } from "../../src/api/codecs/index.ts";
+import {
+  decodeScheduleRequest,
+  encodeChange,
+  encodeScheduleRequest,
+} from "../../src/api/codecs/index.ts";
 import { until } from "../support/cluster.ts";
 import { startServer, succeeds } from "../support/server.ts";
 
@@ -71,14 +77,16 @@ async function start(
 
 /** Calls `after` when the server has applied a `Schedule` request, before the client gets the response. */
 function onSchedule(t: TestContext, after: (isRetry: boolean) => unknown): void {
-  // oxlint-disable-next-line typescript/unbound-method -- they are called with `this`
-  const [unary, postOnce] = [Connection.prototype.unary, Endpoint.prototype.postOnce];
+  // oxlint-disable-next-line typescript/unbound-method -- it is called with `this`
+  const { send } = ScheduleCalls.prototype;
+  // oxlint-disable-next-line typescript/unbound-method -- it is called with `this`
+  const { postOnce } = Endpoint.prototype;
   t.mock.method(
-    Connection.prototype,
-    "unary",
-    async function (this: Connection, ...args: Parameters<typeof unary>) {
-      const response = await unary.apply(this, args);
-      if (args[0] === "Schedule") await after(Boolean(decodeScheduleRequest(args[1]).retryAgeMs));
+    ScheduleCalls.prototype,
+    "send",
+    async function (this: ScheduleCalls, ...args: Parameters<typeof send>) {
+      const response = await send.apply(this, args);
+      await after(Boolean(decodeScheduleRequest(args[0]).retryAgeMs));
       return response;
     },
   );
@@ -208,8 +216,9 @@ for (const kind of ["node", "browser"] as const) {
     const delayed = await jobs.produce(JOB, { delayMs: HOUR_MS });
     const named = await jobs.produce(JOB, { delayMs: HOUR_MS, jobId: "a" });
     const results = [delayed, named, await jobs.produce(JOB, { jobId: "a" })];
-    for (let count = 0; count < 2; count++)
+    for (let count = 0; count < 2; count++) {
       results.push(await jobs.produce(JOB, { dedupeId: "d" }));
+    }
     const waits = results.map((each) => jobs.waitForJob(GROUP, stored(each)));
     const { state, nextAttemptAt, offset } = await jobs.jobState(GROUP, stored(delayed));
     assert.deepEqual([state, nextAttemptAt, offset], ["waiting", delayed.at, undefined]);
@@ -284,7 +293,8 @@ for (const kind of ["node", "browser"] as const) {
       const { jobs } = await start(t, kind);
       const keys = mode === "run" ? ["a"] : ["a", "b", "b"];
       for (const key of keys) await jobs.produce({ key, ...JOB });
-      const [running, done] = [new Deferred<Delivery[]>(), new Deferred<void>()];
+      const running = new Deferred<Delivery[]>();
+      const done = new Deferred<void>();
       const worker = jobs
         .consumer(GROUP, { ...ONCE, leaseMs: HOUR_MS })
         [mode]((records: Delivery | Delivery[]) => {
@@ -318,6 +328,38 @@ for (const kind of ["node", "browser"] as const) {
     });
   }
 }
+
+test("frequent jobs share a stream, which reports errors, breaks and timeouts", async (t) => {
+  const { rpcAddress } = await startServer(t, { fsync: "relaxed" });
+  const connection = new Connection(rpcAddress);
+  t.after(() => connection.close());
+  const nowMs = performance.now();
+  t.mock.method(performance, "now", () => nowMs);
+  const unary = t.mock.method(connection, "unary").mock;
+  const schedule = t.mock.method(WorkCalls.prototype, "schedule").mock;
+  const calls = new ScheduleCalls(connection);
+  const send = (jobId: string, timeoutMs = HOUR_MS) => {
+    const changes = [encodeChange({ jobId, record: { value: null } })];
+    return calls.send(
+      encodeScheduleRequest({ topic: "jobs", create: true }, changes),
+      timeoutMs,
+      true,
+    );
+  };
+  for (let offset = 0; offset < 3; offset++)
+    assert.equal((await send(`${offset}`))[0]?.offset, offset);
+  await assert.rejects(send("x".repeat(257)), { code: "INVALID_ARGUMENT", notAppended: true });
+  assert.equal(unary.callCount(), 1);
+  await send("0");
+  schedule.mockImplementationOnce(() => Promise.reject(new ProglogError("CLOSED", "stopping")));
+  await assert.rejects(send("a"), { code: "UNAVAILABLE" });
+  await send("0");
+  const stuck = new Deferred<never[]>();
+  schedule.mockImplementationOnce(() => stuck.promise);
+  await assert.rejects(send("a", 1), { code: "DEADLINE_EXCEEDED", notAppended: false });
+  stuck.resolve([]);
+  assert.equal(unary.callCount(), 3);
+});
 
 test("a group that stays missing causes a warning, as does jobId in the default topic", async (t) => {
   const { client, jobs, drain } = await start(t, "node");

@@ -23,6 +23,7 @@ export type LogMethodName =
   | "Work"
   | "WorkStream"
   | "Schedule"
+  | "ScheduleStream"
   | "Search";
 
 /**
@@ -70,6 +71,7 @@ export const LOG_METHODS: Readonly<Record<LogMethodName, LogMethod>> = Object.fr
   WorkStream: method("WorkStream", true, true),
   Search: method("Search", false, false),
   Schedule: method("Schedule", false, false),
+  ScheduleStream: method("ScheduleStream", true, true),
   ConsumeTopic: method("ConsumeTopic", false, true),
 });
 

@@ -71,14 +71,15 @@ async function list(context: OperatorContext, options: ListOptions, group: strin
   let count = 0;
   for await (const job of topic.jobs(group, { state, search, signal })) {
     const { record, ...status } = job;
-    if (json)
+    if (json) {
       out.json({
         ...statusToJson(status),
         timestampMs: record.timestampMs,
         ...contentToJson(record),
       });
-    else if (rows.push(rowOf(job)) === TABLE_ROWS_MAX)
+    } else if (rows.push(rowOf(job)) === TABLE_ROWS_MAX) {
       out.line(`${table([HEADINGS, ...rows.splice(0)])}\n`);
+    }
     if (out.isFull) await out.flush();
     if (++count === limit) break;
   }

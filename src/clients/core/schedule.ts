@@ -223,7 +223,8 @@ export function scheduleAnswerOf(result: ScheduleResult, { cron }: ScheduleChang
   const { id, duplicate, receipt = "", partition = 0, offset, term = 0, timestampMs = 0 } = result;
   const at = new Date(result.atMs);
   if (cron !== undefined) return { id, at, duplicate, cron };
-  if (offset !== undefined)
+  if (offset !== undefined) {
     return { id, at, duplicate, partition, offset, term, timestampMs, receipt };
+  }
   return receipt === "" ? { id, at, duplicate } : { id, at, duplicate, receipt };
 }

@@ -276,6 +276,7 @@ const UNREPEATABLE: ReadonlySet<string> = new Set([
   ...[LOG_METHODS.Produce, LOG_METHODS.ProduceStream, LOG_METHODS.ProduceGroups].map(pathOf),
   ...[LOG_METHODS.ProduceBatches, LOG_METHODS.CreateProducer, LOG_METHODS.Schedule].map(pathOf),
   ...[LOG_METHODS.ProduceAll, LOG_METHODS.Work, LOG_METHODS.WorkStream].map(pathOf),
+  pathOf(LOG_METHODS.ScheduleStream),
   ...Object.values(CLUSTER_METHODS).map(pathOf),
 ]);
 

@@ -145,9 +145,13 @@ export class LogService {
       GetServers: unary(statusOf, (request, call) => this.#getServers(request, call)),
       Search: unaryCounted(statusOf, (request, call) => this.#search(request, call)),
       Schedule: unary(statusOf, (request, call) => handleSchedule(this.#work, request, call)),
+      ScheduleStream: (call: DuplexCall) =>
+        this.#track(
+          new WorkStream(call, { method: "Schedule", work: this.#work, statusOf, onClose }),
+        ),
       Work: unaryCounted(statusOf, (request, call) => handleWork(this.#work, request, call)),
       WorkStream: (call: DuplexCall) =>
-        this.#track(new WorkStream(call, { work: this.#work, statusOf, onClose })),
+        this.#track(new WorkStream(call, { method: "Work", work: this.#work, statusOf, onClose })),
     };
   }
 

@@ -1,5 +1,5 @@
 /**
- * The gRPC handlers for `Work`, `WorkStream` and `Schedule`. These calls serve consumer groups, which the leader
+ * The gRPC handlers for `Work`, `Schedule` and their streams. These calls serve consumer groups, which the leader
  * manages.
  */
 import {
@@ -8,7 +8,7 @@ import {
   encodeScheduleResponse,
   encodeWorkResponse,
 } from "#api/codecs";
-import type { ProglogError } from "#base";
+import type { ProglogError, WorkResponse } from "#base";
 import { failureOf, workBudget } from "#server/service";
 import type { WorkCalls } from "#server/service";
 import { counted, lazySignalOf } from "./calls.ts";
@@ -38,14 +38,15 @@ export async function handleSchedule(
 }
 
 export interface WorkStreamOptions {
+  readonly method: "Work" | "Schedule";
   readonly work: WorkCalls;
   readonly statusOf: StatusOf;
   readonly onClose: (stream: WorkStream) => void;
 }
 
 /**
- * A sequence of `Work` calls. The next request is read only after the previous response is sent, so a stream holds as
- * much memory as one call. An error ends the stream.
+ * A sequence of `Work` or `Schedule` calls. The next request is read only after the previous response is sent, so a
+ * stream holds as much memory as one call. An error ends the stream.
  */
 export class WorkStream {
   readonly #call: DuplexCall;
@@ -88,19 +89,24 @@ export class WorkStream {
     call.pause();
     hold(request.length);
     open?.access?.beginRequest();
+    const held = (bytes: Buffer): Buffer => {
+      responseBytes = bytes.length;
+      open?.holdResponse(responseBytes);
+      return bytes;
+    };
+    const { method, work } = this.#options;
+    const port = {
+      access: open?.access,
+      signal: this.#signal,
+      holding: { hold },
+      responseSlots: open?.connection.responseSlots,
+      encode: (response: WorkResponse) => held(encodeWorkResponse(response)),
+    };
     try {
-      const encoded = await this.#options.work.respond(decodeWorkRequest(request, workBudget()), {
-        access: open?.access,
-        signal: this.#signal,
-        holding: { hold },
-        responseSlots: open?.connection.responseSlots,
-        encode: (response) => {
-          const bytes = encodeWorkResponse(response);
-          responseBytes = bytes.length;
-          open?.holdResponse(responseBytes);
-          return bytes;
-        },
-      });
+      const encoded =
+        method === "Work"
+          ? await work.respond(decodeWorkRequest(request, workBudget()), port)
+          : held(encodeScheduleResponse(await work.schedule(decodeScheduleRequest(request), port)));
       if (!this.#isClosed) await new Promise((resolve) => call.write(encoded, resolve));
     } catch (caught) {
       this.#ending = { error: failureOf(caught) };

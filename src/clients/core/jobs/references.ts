@@ -13,7 +13,7 @@ import type { JobPosition as Reference } from "#base";
 import type { JobReference } from "./job-types.ts";
 
 /** Converts a number to a string, and null to undefined. `checkChange` validates the result. */
-export function jobIdOf(given: JobReference["jobId"]): string | undefined {
+export function jobIdOf(given: JobReference["jobId"] | bigint): string | undefined {
   if (typeof given !== "number" && typeof given !== "bigint") return given ?? undefined;
   // Otherwise all jobs whose id failed to parse would be duplicates of "NaN".
   if (Number.isFinite(Number(given))) return String(given);
@@ -83,8 +83,9 @@ export async function withFallback<T>(
     ) {
       throw jobIdUnsupported(error);
     }
-    if (!jobs.some(({ offset, receipt }) => offset !== undefined && receipt !== undefined))
+    if (!jobs.some(({ offset, receipt }) => offset !== undefined && receipt !== undefined)) {
       throw error;
+    }
     return lookUp(jobs.map(({ partition, offset }) => ({ partition, offset })));
   }
 }

@@ -258,8 +258,9 @@ function progressText(value: unknown): string {
   } catch {
     // The value is circular, or contains a bigint.
   }
-  if (text === undefined)
+  if (text === undefined) {
     throw mustBe("the value passed to progress()", "convertible to JSON", value);
+  }
   const bytes = utf8Length(text);
   if (bytes <= limits.jobProgressBytesMax) return text;
   throw rejected(

@@ -412,8 +412,9 @@ export class WorkExchange {
       const message = `the server does not support consumers, which require a proglog version newer than 0.2.0: upgrade all servers`;
       return reworded(error, message);
     }
-    if (error.code === "INVALID_ARGUMENT" && JOB_ID_REJECTION.test(error.message))
+    if (error.code === "INVALID_ARGUMENT" && JOB_ID_REJECTION.test(error.message)) {
       return jobIdUnsupported(error);
+    }
     if (error.code === "INVALID_ARGUMENT" && OLD_SERVER.test(error.message)) {
       const message = `delayed outputs, runBatch, perKey, ratePerSecond and groupConcurrency require a proglog version newer than 0.3.0: upgrade all servers`;
       return reworded(error, message);

@@ -20,7 +20,7 @@ export function routeOf(path: string): Route {
   if (method.startsWith("Produce") || method === "CreateProducer" || method.startsWith("Work")) {
     return "leader";
   }
-  if (method === "Schedule") return "leader";
+  if (method.startsWith("Schedule")) return "leader";
   const reads = method.startsWith("Consume") || method === "GetOffsets" || method === "Search";
   return reads ? "follower" : "any";
 }

@@ -2,28 +2,32 @@ import { onAbort, ProglogError } from "#base";
 import type { Connection, DuplexCall } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 
+type Method = "WorkStream" | "ScheduleStream";
+
 interface Waiter {
   readonly resolve: (response: Buffer) => void;
   readonly reject: (caught: unknown) => void;
 }
 
 /**
- * A pool of gRPC streams over which busy workers send their `Work` requests. Reusing a stream avoids the cost of a
+ * A pool of gRPC streams for frequent `Work` or `Schedule` requests. Reusing a stream avoids the cost of a
  * unary call, which takes more CPU time than handling 64 records. A stream carries one request at a time, and closes
  * after an error or a short idle period.
  */
 export class WorkStreams {
   readonly #connection: Connection;
+  readonly #method: Method;
   readonly #idle = new Set<ClientWorkStream>();
 
-  constructor(connection: Connection) {
+  constructor(connection: Connection, method: Method = "WorkStream") {
+    this.#method = method;
     this.#connection = connection;
   }
 
   /** Sends one request. There is no timeout, so the caller must abort the signal to give up. */
   async call(request: Buffer, signal: AbortSignal): Promise<Buffer> {
     const [idle] = this.#idle;
-    const stream = idle ?? new ClientWorkStream(this.#connection, this.#idle);
+    const stream = idle ?? new ClientWorkStream(this.#connection, this.#method, this.#idle);
     const unsubscribe = onAbort(signal, () => stream.cancel());
     try {
       return await stream.send(request);
@@ -47,8 +51,8 @@ class ClientWorkStream {
   readonly #timer: NodeJS.Timeout;
   #waiter: Waiter | undefined;
 
-  constructor(connection: Connection, idle: Set<ClientWorkStream>) {
-    const { call, release } = connection.duplex("WorkStream");
+  constructor(connection: Connection, method: Method, idle: Set<ClientWorkStream>) {
+    const { call, release } = connection.duplex(method);
     this.#call = call;
     this.#idle = idle;
     this.cancel = release;
@@ -56,7 +60,7 @@ class ClientWorkStream {
     call.on("data", (response: Buffer) => this.#onResponse(response));
     call.on("error", (error) => this.#ended(error));
     call.on("end", () => {
-      this.#ended(new ProglogError("UNAVAILABLE", "the server ended the worker's stream"));
+      this.#ended(new ProglogError("UNAVAILABLE", "the server ended the stream"));
     });
   }
 

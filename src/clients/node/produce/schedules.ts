@@ -1,12 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import {
-  decodeScheduleResponse,
-  encodeChange,
-  encodeScheduleRequest,
-  explainJobId,
-  explainOverlap,
-} from "#api/codecs";
+import { encodeChange, encodeScheduleRequest, explainJobId, explainOverlap } from "#api/codecs";
 import type { BatchResponse, RequestedTarget } from "#api/codecs";
 import {
   checkSchedule,
@@ -41,6 +35,7 @@ import type { Connection } from "../connection/connection.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { warnings } from "../warnings.ts";
+import { ScheduleCalls } from "./schedule-calls.ts";
 import { withTrace } from "./trace-headers.ts";
 
 /**
@@ -86,6 +81,8 @@ interface Waiting {
 export class Schedules {
   readonly #calls: Calls;
   readonly #queues = new Map<string, Deque<Waiting>>();
+  /** Created on first use, because the client has no connection yet when it creates this object. */
+  #sender: ScheduleCalls | undefined;
   /** Random bytes are costly, so the tokens of one RPC share theirs. */
   #tokenPrefix: string | undefined;
   #tokenCount = 0;
@@ -204,7 +201,9 @@ export class Schedules {
         changes,
       );
       sentMs = performance.now();
-      return calls.connection.unary("Schedule", request, decodeScheduleResponse, { timeoutMs });
+      const areJobs = open.every(({ change }) => change.jobId !== undefined);
+      this.#sender ??= new ScheduleCalls(calls.connection);
+      return this.#sender.send(request, timeoutMs, areJobs);
     };
     const nowMs = performance.now();
     const isLate = ({ deadlineMs }: Waiting): boolean => deadlineMs <= nowMs;

@@ -37,8 +37,11 @@ export function typedJobs<State extends ListedState, T>(
   jobs: ClosableStream<Job<State>>,
 ): ClosableStream<Job<State, TypedJobRecord<T>>> {
   async function* typed(): AsyncGenerator<Job<State, TypedJobRecord<T>>, void, undefined> {
-    for await (const job of jobs)
-      yield { ...job, record: await decoded<JobRecord, T>(codec, job.record) };
+    for await (const job of jobs) {
+      yield withFields(job, {
+        record: await decoded<JobRecord, T>(codec, job.record),
+      }) as unknown as Job<State, TypedJobRecord<T>>;
+    }
   }
   return closable(typed(), () => void jobs.close());
 }

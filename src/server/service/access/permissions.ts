@@ -74,6 +74,7 @@ const LOG: Readonly<Record<LogMethodName, Operation>> = {
   ProduceGroups: "produce",
   ProduceAll: "produce",
   Schedule: "produce",
+  ScheduleStream: "produce",
   CreateProducer: "createProducer",
   Consume: "consume",
   ConsumeStream: "consume",

@@ -1,0 +1,53 @@
+import { decodeScheduleResponse } from "#api/codecs";
+import { hasCode, ProglogError, type ScheduleResult } from "#base";
+import { type Connection, decodeServerResponse } from "../connection/connection.ts";
+import { WorkStreams } from "../consume/work-streams.ts";
+import * as limits from "../limits.ts";
+
+/** Makes single attempts of `Schedule` calls. Jobs that follow each other closely share a stream, which is cheaper. */
+export class ScheduleCalls {
+  readonly #connection: Connection;
+  readonly #streams: WorkStreams;
+  #jobsAcceptedAtMs = -Infinity;
+
+  constructor(connection: Connection) {
+    this.#connection = connection;
+    this.#streams = new WorkStreams(connection, "ScheduleStream");
+  }
+
+  /**
+   * `areJobs` means that every change has a `jobId`. Other changes use no stream: one that ends can leave the outcome
+   * of a request unknown, and not all of them can be retried then.
+   */
+  async send(request: Buffer, timeoutMs: number, areJobs: boolean): Promise<ScheduleResult[]> {
+    const isBusy = areJobs && performance.now() - this.#jobsAcceptedAtMs < limits.workStreamIdleMs;
+    const results = await (isBusy
+      ? this.#streamed(request, timeoutMs)
+      : this.#unary(request, timeoutMs));
+    if (areJobs) this.#jobsAcceptedAtMs = performance.now();
+    return results;
+  }
+
+  #unary(request: Buffer, timeoutMs: number): Promise<ScheduleResult[]> {
+    return this.#connection.unary("Schedule", request, decodeScheduleResponse, { timeoutMs });
+  }
+
+  async #streamed(request: Buffer, timeoutMs: number): Promise<ScheduleResult[]> {
+    const timeout = new AbortController();
+    const timer = setTimeout(() => timeout.abort(), Math.ceil(timeoutMs));
+    try {
+      return decodeServerResponse(
+        decodeScheduleResponse,
+        await this.#streams.call(request, timeout.signal),
+      );
+    } catch (error) {
+      this.#jobsAcceptedAtMs = -Infinity;
+      // A proxy may pass only the methods that it knows.
+      if (hasCode(error, "UNKNOWN_METHOD")) return await this.#unary(request, timeoutMs);
+      if (!timeout.signal.aborted) throw error;
+      throw new ProglogError("DEADLINE_EXCEEDED", this.#connection.timeoutMessage(timeoutMs));
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+}
