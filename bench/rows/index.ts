@@ -41,6 +41,7 @@ export type RowName =
   | "consumers-batches"
   | "jobs-idle"
   | "jobs-waits"
+  | "job-ids"
   | "delays"
   | "delays-pending"
   | "test-server"

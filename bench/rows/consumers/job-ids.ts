@@ -78,8 +78,9 @@ async function measure(side: Side, shape: Enqueue): Promise<Rates> {
     concurrency,
     seconds: DRAIN_SECONDS_MAX,
   });
-  if (records !== shape.records)
+  if (records !== shape.records) {
     throw new Error(`${records} of ${shape.records} jobs were handled`);
+  }
   return { enqueue, handle: perSecond };
 }
 
