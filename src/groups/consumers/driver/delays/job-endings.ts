@@ -2,10 +2,10 @@
 import { hasFinished } from "#groups/consumers/core";
 import type { Dispatcher, Group } from "#groups/consumers/core";
 import type { PartitionReader } from "#server/service";
-import type { ActiveGroups } from "../active-groups.ts";
 import { readChunk } from "../jobs/read-chunk.ts";
 import * as limits from "../limits.ts";
 import type { Dependencies } from "../options.ts";
+import type { RecordCache } from "../record-cache.ts";
 import { UNPLACED } from "./job-row.ts";
 import type { Whereabouts } from "./job-row.ts";
 import type { PendingLog } from "./pending-log.ts";
@@ -87,7 +87,7 @@ function hasPassed(group: Group, partition: number, offset: number, keyHash: num
 }
 
 export function jobProgressOf(
-  { cache }: ActiveGroups,
+  { cache }: { readonly cache: RecordCache },
   hasEnded: JobProgress["hasEnded"],
 ): JobProgress {
   return {
@@ -97,7 +97,7 @@ export function jobProgressOf(
         readBytes: limits.headReadBytes,
         subject,
       });
-      const kind = chunk?.recordAt(offset)?.kind;
+      const kind = chunk?.recordAt(offset).kind;
       return kind === "record" || kind === "unfit";
     },
   };
