@@ -240,3 +240,23 @@ test("the command line and Kafka clients select priorities, and a mirror keeps t
   await copy.topic("q").produce(JOB, HIGH);
   assert.deepEqual(await countsIn(copy, "q"), [1, 2, 1]);
 });
+
+test("later calls do not overtake one whose topic is still being looked up", async (t) => {
+  const { agent } = await start(t);
+  for (const isWhole of [false, true]) {
+    const client = connect(agent.rpcAddress);
+    t.after(() => client.close());
+    const jobs = isWhole ? client.topic("jobs", ALL) : client.topic("jobs");
+    const jobId = String(isWhole);
+    const [, , first, second] = await Promise.all([
+      jobs.produce(JOB, { id: "later", delayMs: 600_000, ...HIGH }),
+      jobs.cancel("later"),
+      jobs.produce(JOB, { jobId, ...HIGH }),
+      jobs.produce(JOB, { jobId }),
+    ]);
+    assert.deepEqual(
+      [await jobs.pending("later"), first.duplicate, second.duplicate],
+      [undefined, false, true],
+    );
+  }
+});

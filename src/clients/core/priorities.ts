@@ -78,11 +78,24 @@ export class PriorityTopics {
       return use(this.partitionOf(target, priority, answer));
     };
     const has = this.known(target.topic, priority);
-    if (has !== undefined) return place(has);
+    if (has !== undefined) return this.inOrder(target.topic, signal, () => place(has));
     const placed = new Promise<T>((resolve) =>
       this.#ask(target.topic).push((answer) => resolve(place(answer))),
     );
     return unlessAborted(placed, signal);
+  }
+
+  /** Whether calls for the topic are waiting for a lookup. Later ones must then go through `produce` or `inOrder`. */
+  hasWaiters(topic: string): boolean {
+    return this.#asking.size > 0 && (this.#asking.get(topic)?.length ?? 0) > 0;
+  }
+
+  /** Starts `call` after the earlier calls that are waiting for a lookup, or at once if there are none. */
+  inOrder<T>(topic: string, signal: AbortSignal | undefined, call: () => Promise<T>): Promise<T> {
+    if (!this.hasWaiters(topic)) return call();
+    const start = async (): Promise<T> => await call();
+    const started = new Promise<T>((resolve) => this.#ask(topic).push(() => resolve(start())));
+    return unlessAborted(started, signal);
   }
 
   /** Whether the priority applies in the topic. If that is not known yet, starts to find out, and returns undefined. */
@@ -130,7 +143,7 @@ export class PriorityTopics {
     const { priority, ...rest } = options;
     const has = this.known(target.topic, priority);
     // The caller may reuse its buffers while this call waits for a lookup.
-    const record = has === false ? input : copyOf(input);
+    const record = has === false && !this.hasWaiters(target.topic) ? input : copyOf(input);
     const append = async (partition: number | undefined): Promise<Result> => {
       const result = await topicAt(partition).produce(record, rest);
       // A duplicate already has the partition of its job, whose priority can differ.

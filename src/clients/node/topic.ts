@@ -147,7 +147,10 @@ export class Topic {
     input: ProducerRecord,
     options: ProduceOptions = {},
   ): Promise<ProduceAnswer | ScheduleAnswer> {
-    if ((options as ProduceOptions | null)?.priority !== undefined) {
+    if (
+      (options as ProduceOptions | null)?.priority !== undefined ||
+      this.#calls.priorities.hasWaiters(this.name)
+    ) {
       const target = { topic: this.name, partition: this.#target.partition };
       return this.#calls.priorities.produce<ProduceAnswer>(target, input, options, (partition) =>
         partition === undefined
@@ -211,7 +214,9 @@ export class Topic {
    */
   async cancel(id: string, options: CallOptions = {}): Promise<void> {
     warnings.ofOptions("cancel()", options, CALL_OPTIONS);
-    await this.#calls.schedules.change(this.#target, { id, cancel: true }, options.signal);
+    await this.#calls.priorities.inOrder(this.name, options.signal, () =>
+      this.#calls.schedules.change(this.#target, { id, cancel: true }, options.signal),
+    );
   }
 
   /** Returns the delayed record or schedule with this id, if any. Requires the `consume` permission. */

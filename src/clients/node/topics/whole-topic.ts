@@ -100,7 +100,7 @@ export class WholeTopic {
     input: ProducerRecord,
     options: CallOptions & PriorityOptions = {},
   ): Promise<TopicProduceAnswer | ScheduleAnswer> {
-    if (options.priority !== undefined) {
+    if (options.priority !== undefined || this.#calls.priorities.hasWaiters(this.name)) {
       return this.#calls.priorities.produce({ topic: this.name }, input, options, (partition) =>
         partition === undefined
           ? this
@@ -134,7 +134,9 @@ export class WholeTopic {
   /** Cancels the delayed record or schedule with this id. A record that was already appended stays in the topic. */
   async cancel(id: string, options: CallOptions = {}): Promise<void> {
     warnings.ofOptions("cancel()", options, CALL_OPTIONS);
-    await this.#calls.schedules.change(this.#target, { id, cancel: true }, options.signal);
+    await this.#calls.priorities.inOrder(this.name, options.signal, () =>
+      this.#calls.schedules.change(this.#target, { id, cancel: true }, options.signal),
+    );
   }
 
   /** Returns the delayed record or schedule with this id, if any. Requires the `consume` permission. */
