@@ -18,7 +18,7 @@ import { leaseLost } from "./call.ts";
 import type { PendingResponse, Call } from "./call.ts";
 import { writeDeadLetters } from "./dead-letter-writer.ts";
 import type { Delays, OutputTopics } from "./delays/delays.ts";
-import type { Draft } from "./delays/job-plans.ts";
+import { type Draft, Undecided } from "./delays/job-plans.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 import { noRoom, type PlaceOutputs, targetsOf } from "./waiting-results.ts";
@@ -255,6 +255,7 @@ export class ConsumerRound {
       const full = this.#groups.waitingResults.rejection(group, targetsOf(outputs), room);
       if (full !== undefined && this.#defer(group, call, result, full)) return true;
       placed = full ? noRoom(result, full) : this.#place(group, outputs, call.outputTopics);
+      if (placed instanceof Undecided && this.#defer(group, call, result, placed)) return true;
     }
     const error = placed instanceof ProglogError ? placed : undefined;
     const attachments = placed instanceof ProglogError ? undefined : placed;
@@ -311,9 +312,18 @@ export class ConsumerRound {
     opened?: OutputTopics,
   ): Attachment[] | ProglogError {
     let draft: Draft | undefined;
-    return placeOutputs(this.#groups.deps.topics, outputs, group.context.serial, (output, delay) =>
-      this.#delays.planOutput(output, delay, opened, (draft ??= new Map())),
-    );
+    let undecided: Undecided | undefined;
+    const { topics } = this.#groups.deps;
+    const placed = placeOutputs(topics, outputs, group.context.serial, (output, delay) => {
+      try {
+        return this.#delays.planOutput(output, delay, opened, (draft ??= new Map()));
+      } catch (caught) {
+        // `placeOutputs` reports every error as a fault of the outputs, which costs an attempt.
+        if (caught instanceof Undecided) undecided = caught;
+        throw caught;
+      }
+    });
+    return undecided ?? placed;
   }
 
   #enter(group: Group, call: Call): void {

@@ -1,5 +1,6 @@
 /**
- * Holds the results whose outputs do not fit yet, because a disk is nearly full or a topic's backlog is too large.
+ * Holds the results whose outputs do not fit yet, because a disk is nearly full or a topic's backlog is too large. A
+ * result also waits here, briefly, while the `jobId` of an output is `Undecided`.
  *
  * The lease of such a result ends without using an attempt, and its lane is not leased again (`Group.deferred`). The
  * result stays in the leader's memory, and is applied once there is room, so the handler does not run twice. Nothing
@@ -12,6 +13,7 @@ import type { Dispatcher, Group, Lane } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import type { Topics } from "#server/service";
 import type { Attachment, Attachments } from "./attachments.ts";
+import { Undecided } from "./delays/job-plans.ts";
 import { isErasedIn } from "./gone-heads.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
@@ -167,6 +169,7 @@ export class WaitingResults {
           continue lanes;
         }
         const placed = outputs && place(outputs);
+        if (placed instanceof Undecided) continue lanes;
         // If the outputs have become invalid, the record runs again, and its worker gets the error.
         if (placed === undefined || placed instanceof ProglogError) break;
         if (

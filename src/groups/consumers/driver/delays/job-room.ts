@@ -96,8 +96,12 @@ export class JobRoom {
       left -= tombstones.length;
       return true;
     };
+    const { clock } = this.#deps;
     for (const rows of this.#swept) {
-      while (this.#isUsable(rows) && remove(rows.expired(limits.removedRowsPerStep)));
+      const endMs = clock.monotonic() + limits.reviewMsMax;
+      while (this.#isUsable(rows) && remove(rows.expired(limits.removedRowsPerStep))) {
+        if (clock.monotonic() >= endMs) break;
+      }
     }
     this.#swept.clear();
     if (this.#rowCount > max) this.#largest(({ size }) => size)?.reviewOldest(limits.sweptRowsMin);

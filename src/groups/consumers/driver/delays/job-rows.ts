@@ -154,10 +154,12 @@ export class JobRows implements AttachmentIndex {
   /** Reviews the oldest unfinished jobs, which are the likeliest to have ended. */
   reviewOldest(missesMax: number = limits.reviewMissesMax): void {
     for (const list of [UNFINISHED, FOLLOWED]) {
+      const isOver = this.#timeLimit();
       let slot = this.#table.firstOf(list);
       for (let left = limits.reviewedRowsMax, misses = 0; slot !== NONE && left > 0; left--) {
         const next = this.#table.after(slot);
         if (this.#review(slot) !== "ended" && ++misses === missesMax) break;
+        if (left % limits.reviewsPerClockRead === 1 && isOver()) break;
         slot = next;
       }
     }
@@ -169,9 +171,14 @@ export class JobRows implements AttachmentIndex {
    * a row out of their way.
    */
   reviewBelow(end: number, count: number): number {
-    const to = Math.min(end, this.size);
-    const from = Math.max(0, to - count);
-    for (let slot = from; slot < to; slot++) void this.#review(slot);
+    const isOver = this.#timeLimit();
+    let from = Math.min(end, this.size);
+    for (const last = Math.max(0, from - count); from > last && !isOver();) {
+      // Each step runs upwards, so that older jobs tend to be listed as ended, and thus evicted, first.
+      const to = from;
+      from = Math.max(last, to - limits.reviewsPerClockRead);
+      for (let slot = from; slot < to; slot++) void this.#review(slot);
+    }
     this.account();
     return from;
   }
@@ -232,6 +239,12 @@ export class JobRows implements AttachmentIndex {
     }
     this.account();
     return tombstones;
+  }
+
+  #timeLimit(): () => boolean {
+    const { clock } = this.#options.deps;
+    const endMs = clock.monotonic() + limits.reviewMsMax;
+    return () => clock.monotonic() >= endMs;
   }
 
   #tombstoneAt(slot: number): Attachment {

@@ -10,6 +10,9 @@ export const topicShareOfFree = 7;
 export const ownerShareOfFree = 15;
 /** The most rows of a topic that are checked for ended jobs in one turn of the event loop. */
 export const reviewedRowsMax = 16_384;
+/** Each row costs a question to every group of its topic, so a run of reviews also ends after this time. */
+export const reviewMsMax = 10;
+export const reviewsPerClockRead = 16;
 /** A check of the oldest rows stops after this many unfinished jobs. */
 export const reviewMissesMax = 256;
 /** Each sweep checks this fraction of a topic's rows, but at least `sweptRowsMin`. */
