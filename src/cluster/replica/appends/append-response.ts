@@ -1,6 +1,6 @@
 /** Builds the response to an accepted append, and chooses the timestamps that are stored and reported. */
 import { hasAppendTimes, isGapBatch, stampAppendTime, topicEpochOf } from "#base";
-import type { AppendResponse, RecordInput } from "#base";
+import type { AppendResponse, BatchPlace, RecordInput } from "#base";
 import type { TargetPartition } from "../target-partition.ts";
 import type { DecisionRound } from "./append-rules.ts";
 
@@ -15,6 +15,16 @@ export function responseOf(
   return topicEpoch === undefined
     ? { baseOffset, recordCount, term, timestampMs, duplicate, receipt }
     : { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch, receipt };
+}
+
+export function placeOf(
+  baseOffset: number,
+  receipt: string,
+  { topic }: TargetPartition,
+  round: DecisionRound,
+): BatchPlace {
+  const appendTimeMs = hasAppendTimes(topic.settings) ? round.appendedAt : undefined;
+  return { baseOffset, receipt, appendTimeMs };
 }
 
 /** Writes the append time into the batch if its topic is configured for that. Returns the same batch. */

@@ -117,12 +117,10 @@
 import {
   assert,
   BatchBuilder,
-  hasAppendTimes,
   isGapBatch,
   LARGE_RECORDS_LEVEL,
   placementCountOf,
   ProglogError,
-  putU32,
   reported,
   stampBatch,
   TRANSACTIONS_LEVEL,
@@ -165,7 +163,7 @@ import { levelOf, partitionCountRejection, reasonOf, TopicRules } from "./topic-
 import type { CleanupContent, NewTopics, OlderServers } from "./topic-rules.ts";
 import { missedValidation } from "./schema-validation.ts";
 import type { Receipts } from "../receipts.ts";
-import { responseOf, timeOf, timed } from "./append-response.ts";
+import { placeOf, responseOf, timeOf, timed } from "./append-response.ts";
 
 export interface DeciderDeps {
   readonly log: Pick<Log, "control" | "topics">;
@@ -531,12 +529,8 @@ export class Decider {
         this.#reject(proposal, round, error, this.#entries.lastIndex);
         return;
       }
-      const completed = complete?.({
-        baseOffset,
-        receipt: this.#receipts.of(round.term, this.#entries.lastIndex + 1),
-        appendTimeMs: hasAppendTimes(partition.topic.settings) ? round.appendedAt : undefined,
-      });
-      const batch = completed ?? given;
+      const receipt = this.#receipts.of(round.term, this.#entries.lastIndex + 1);
+      const batch = complete?.(placeOf(baseOffset, receipt, partition, round)) ?? given;
       stampBatch(batch, baseOffset, round.term);
       offsets.set(partition, offsetsOf(batch).to);
       const { topicId, partition: number } = partition;
@@ -720,9 +714,7 @@ export class Decider {
     if (Math.max(this.#log.control.featureLevel, this.#raisedLevel) >= level) return;
     this.#raisedLevel = level;
     this.lastRise = { kind: "level", level, reason };
-    const payload = new Uint8Array(4);
-    putU32(payload, 0, level);
-    this.#entries.add(ENTRY_TYPE.featureLevel, payload);
+    this.#entries.addLevel(level);
   }
 
   // --- results -------------------------------------------------------------------------------------

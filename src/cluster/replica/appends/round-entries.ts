@@ -1,3 +1,4 @@
+import { putU32 } from "#base";
 import { encodeParts, ENTRY_TYPE, offsetsOf, partsOf } from "#storage/log";
 import type { EntryType, Partition, TopicPart } from "#storage/log";
 import type { NewEntry } from "#cluster/raft";
@@ -124,6 +125,12 @@ export class RoundEntries {
   add(type: EntryType, payload: Uint8Array): void {
     this.#closeOpen();
     this.#close(type, payload, 0);
+  }
+
+  addLevel(level: number): void {
+    const payload = new Uint8Array(4);
+    putU32(payload, 0, level);
+    this.add(ENTRY_TYPE.featureLevel, payload);
   }
 
   /**
