@@ -18,6 +18,7 @@
  * `tiering` is `compaction` with cold segments. `years` adds busy expiring traffic beside permanent records.
  * `slow` is `cluster` with slow disks, a slow network, or links that drop large messages.
  * `queues` runs replicas with both kinds of groups, on topics that keep unfinished records.
+ * `jobs` compares their job ids, states, cancellations and priorities with a model.
  *
  * Exits with status 1 if a rule was violated, and prints the command that repeats the run.
  */

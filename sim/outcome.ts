@@ -16,6 +16,7 @@ export type Subject =
   | "batches"
   | "delays"
   | "queues"
+  | "jobs"
   | "archive"
   | "transactions"
   | "compaction"

@@ -20,6 +20,7 @@ const REQUIRED: Readonly<Record<Subject, readonly string[]>> = {
   compaction: [...STORAGE_EVENTS, "switches", "droppedReplaced", "readsOfCopies"],
   tiering: [...STORAGE_EVENTS, "coldSegments"],
   years: [...STORAGE_EVENTS, "merges", "pieces", "forgottenRanges"],
+  jobs: [...STORAGE_EVENTS, "duplicates", "releases", "cancel.waiting", "overtakes"],
   queues: [
     ...STORAGE_EVENTS,
     "removals.age",

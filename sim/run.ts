@@ -23,6 +23,7 @@ export const SUBJECTS: readonly Subject[] = [
   "tiering",
   "years",
   "queues",
+  "jobs",
 ];
 
 /** The others run above a model of the log. */
@@ -36,6 +37,7 @@ export const SUBJECTS_WITH_LOG: readonly Subject[] = [
   "tiering",
   "years",
   "queues",
+  "jobs",
 ];
 
 /** Runs one seed. */
@@ -90,6 +92,10 @@ async function runOnce(options: RunOptions): Promise<RunResult> {
     case "queues": {
       const { runQueues } = await import("./queues/run.ts");
       return runQueues(options);
+    }
+    case "jobs": {
+      const { runJobs } = await import("./jobs/run.ts");
+      return runJobs(options);
     }
     case "years": {
       const { runYears } = await import("./years/run.ts");

@@ -24,6 +24,7 @@ const SEEDS = {
   tiering: 1,
   years: 1,
   queues: 1,
+  jobs: 1,
 } as const;
 
 for (const subject of SUBJECTS) {

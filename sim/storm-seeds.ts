@@ -18,6 +18,7 @@ export const MINUTES: Readonly<Record<Subject, number>> = {
   tiering: 0.03,
   years: 0.03,
   queues: 0.05,
+  jobs: 0.1,
 };
 
 /**

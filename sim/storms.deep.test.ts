@@ -22,6 +22,7 @@ const SEEDS = {
   tiering: 2,
   years: 2,
   queues: 4,
+  jobs: 2,
 } as const;
 
 for (const subject of SUBJECTS) {

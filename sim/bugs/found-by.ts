@@ -274,4 +274,9 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "outputs-use-whole-reserve": { rule: "U9", by: "sim", subject: "queues", minutes: 0.1, seed: 4, replicas: 3 },
   "waiting-result-fails": { rule: "U8", by: "sim", subject: "queues", minutes: 0.1, seed: 1, replicas: 3 },
   "outputs-ignore-backlog": { rule: "U10", by: "sim", subject: "queues", minutes: 0.1, seed: 1, replicas: 3 },
+  "id-ignores-redrive": { rule: "J1", by: "sim", subject: "jobs", minutes: 0.5, seed: 1, replicas: 3 },
+  "reused-id-forgets-call": { rule: "J1", by: "sim", subject: "jobs", minutes: 0.5, seed: 1, replicas: 3 },
+  "rewrite-drops-cancellations": { rule: "J2", by: "sim", subject: "jobs", minutes: 0.5, seed: 1, replicas: 3 },
+  "priority-skips-read": { rule: "J4", by: "sim", subject: "jobs", minutes: 0.5, seed: 1, replicas: 3 },
+  "key-runs-at-two-priorities": { rule: "J4", by: "sim", subject: "jobs", minutes: 0.5, seed: 1, replicas: 3 },
 };

@@ -18,6 +18,7 @@ import { DELAY_BUGS } from "./delay-bugs.ts";
 import { DISK_BUGS } from "./disk-bugs.ts";
 import { FOUND_BY } from "./found-by.ts";
 import { GROUP_BUGS } from "./group-bugs.ts";
+import { JOB_BUGS } from "./job-bugs.ts";
 import { QUEUE_BUGS } from "./queue-bugs.ts";
 import { REPLICA_BUGS } from "./replica-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
@@ -49,6 +50,7 @@ export const MISTAKES: readonly Mistake[] = [
   ...TIERING_BUGS,
   ...YEARS_BUGS,
   ...QUEUE_BUGS,
+  ...JOB_BUGS,
 ];
 
 /** The bugs that have a finder. */

@@ -6,6 +6,7 @@ import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { BATCH_BUGS, CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { DELAY_BUGS } from "./delay-bugs.ts";
 import { DISK_BUGS } from "./disk-bugs.ts";
+import { JOB_BUGS } from "./job-bugs.ts";
 import { QUEUE_BUGS } from "./queue-bugs.ts";
 import { brokenRule } from "./rule.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
@@ -33,6 +34,7 @@ const SCRIPT_PREFIXES: Partial<Record<Subject, string>> = {
   tiering: "tiering-",
   years: "years-",
   queues: "queues-",
+  jobs: "jobs-",
 };
 
 /** The smallest subject that runs the mistake, and the simulated minutes of each seed. */
@@ -49,6 +51,7 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
   if (COMPACTION_BUGS.includes(bug)) return { subject: "compaction", minutes: 0.07 };
   if (TIERING_BUGS.includes(bug)) return { subject: "tiering", minutes: 0.03 };
   if (QUEUE_BUGS.includes(bug)) return { subject: "queues", minutes: 0.1 };
+  if (JOB_BUGS.includes(bug)) return { subject: "jobs", minutes: 0.5 };
   if (YEARS_BUGS.includes(bug)) return { subject: "years", minutes: 0.05 };
   if (bug.file.includes("/core/modern/")) return { subject: "modern-groups", minutes: 1 };
   if (bug.file.startsWith("src/groups/kafka/core")) return { subject: "groups", minutes: 1 };

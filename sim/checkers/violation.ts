@@ -74,6 +74,8 @@
  *
  * Queues: U1 to U11, see `sim/queues/run.ts`.
  *
+ * Jobs: J1 to J6, see `sim/jobs/run.ts`.
+ *
  * The chaos run uses a code only for the same rule. Its own rules have names, such as `stale-end`.
  */
 export interface Violation {

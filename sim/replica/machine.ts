@@ -314,6 +314,8 @@ export class ReplicaMachine extends DiskMachine {
   replica: Replica | undefined;
   log: Log | undefined;
   companion: Companion | undefined;
+  /** The highest feature level that all other servers claim to support. */
+  peersLevel: number = Infinity;
   #served: ServedReplica | undefined;
   #producers: ProducerTable = new ProducerTable();
   /** The configuration of an empty log. */
@@ -433,10 +435,12 @@ export class ReplicaMachine extends DiskMachine {
       compaction: this.companion?.compaction,
       lastSource: this.companion?.lastSource,
       totalRetention: this.companion?.totalRetention,
-      olderServers: (level) =>
-        this.#holdsLevel && level >= SPARSE_LEVEL
+      olderServers: (level) => {
+        if (level > this.peersLevel) return [{ name: "older", hasAnswered: true }];
+        return this.#holdsLevel && level >= SPARSE_LEVEL
           ? [{ name: this.name, hasAnswered: true, isHolding: true }]
-          : [],
+          : [];
+      },
       schedule: (task) => void clock.after(0, task),
       peers: {
         send: (message) => {

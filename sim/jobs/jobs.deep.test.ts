@@ -1,0 +1,48 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { run } from "../run.ts";
+import { assertClean } from "../storm-seeds.ts";
+
+/** Names in `RunResult.counts`, most of them from `rare-states.ts`. One run does not reach them all. */
+const RARE_STATES = [
+  ...["waiting", "active", "retrying", "finished", "dead", "cancelled", "unknown"].map(
+    (name) => `state.${name}`,
+  ),
+  ...["race", "delay", "oneGroup", "redrive"].map((name) => `heldBy.${name}`),
+  ...["race", "finished", "dead", "cancelled", "deleted", "erased"].map(
+    (name) => `freedBy.${name}`,
+  ),
+  ...["delayed", "waiting", "retrying", "redriven"].map((name) => `cancel.${name}`),
+  "activeNotCancelled",
+  "retry.retrying",
+  "retry.dead",
+  "retriesAfterEnd",
+  "retriesAfterReuse",
+  "receiptsAfterReuse",
+  "deduplicated",
+  "resetCancelled",
+  "redrives",
+  "deletedEnded",
+  "erasedDelayed",
+  "overtakes",
+  "redrivenOvertakes",
+  "keysAtTwoPriorities",
+  "checkedLists",
+  "uncertainSteps",
+  "lostDelayedJobs",
+  "replacedJobs",
+  "rejectedForOlderServer",
+  "resultsWithoutReceipt",
+];
+const SEEDS_MAX = 40;
+
+test("the storms of jobs reach every rare state", async (t) => {
+  let missing = RARE_STATES;
+  for (let seed = 3; seed <= SEEDS_MAX && missing.length > 0; seed++) {
+    const result = await run({ subject: "jobs", seed, replicas: 3, minutes: 0.5 });
+    assertClean(result);
+    missing = missing.filter((name) => !(name in result.counts));
+    t.diagnostic(`missing after seed ${seed}: ${missing.join(", ")}`);
+  }
+  assert.deepEqual(missing, []);
+});

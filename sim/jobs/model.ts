@@ -1,0 +1,150 @@
+/**
+ * The jobs of one topic, as the manual describes them. Unlike the server, the model stores a state for every job and
+ * group. It never reads the stored state of groups or ids. Its values are immutable.
+ */
+import type { JobReport } from "../../src/base/index.ts";
+
+/** Named after their `order`. */
+export const GROUPS = ["key", "none"] as const;
+export type Group = (typeof GROUPS)[number];
+
+/** The options of one `produce()` call. Its record has them as its value. */
+export interface Order {
+  readonly serial: number;
+  readonly partition: number;
+  readonly key?: string | undefined;
+  readonly jobId?: string | undefined;
+  readonly dedupeId?: string | undefined;
+  readonly delayMs?: number | undefined;
+  /** It was made while a server was older, so its result may lack a receipt. */
+  readonly isBeforeUpgrade?: true | undefined;
+}
+
+/** A job in one group. */
+export interface Progress {
+  /** `rejected`: its dead letter is not written yet. `unknown`: a reset has skipped it. */
+  readonly state: JobReport["state"] | "rejected";
+  /** Its next attempt is after the end of the run. */
+  readonly isAsleep?: boolean;
+  /** Its newest dead letter. Unless the job is dead, it has been redriven. */
+  readonly letter?: number;
+  readonly isLetterGone?: boolean;
+  /** The group has lost a record or a letter, so it may be unable to infer this job's success. */
+  readonly isObscured?: boolean;
+  /** It had ended when a reset moved the group behind it. */
+  readonly isBeforeReset?: boolean;
+}
+
+export interface Job extends Order {
+  /** `cancelled`: during its delay. */
+  readonly stage: "delayed" | "cancelled" | "appended";
+  /** In its partition once it is appended, and before that among the delayed records. */
+  readonly offset: number;
+  readonly dueAtMs?: number;
+  readonly gone?: "deleted" | "erased" | undefined;
+  readonly in: Readonly<Record<Group, Progress>>;
+}
+
+/** In the order of their creation. */
+export type Model = readonly Job[];
+
+export const WAITING: Progress = { state: "waiting" };
+/** By partition. */
+const URGENCY = [1, 2, 0];
+
+export function jobOf(model: Model, serial: number): Job | undefined {
+  return model.findLast((job) => job.serial === serial);
+}
+
+export function newestWith(model: Model, jobId: string | undefined): Job | undefined {
+  const job = jobId === undefined ? undefined : model.findLast((each) => each.jobId === jobId);
+  return job?.gone === "erased" ? undefined : job;
+}
+
+export function holderOf(model: Model, jobId: string | undefined): Job | undefined {
+  const job = newestWith(model, jobId);
+  return job !== undefined && isUnfinished(job) ? job : undefined;
+}
+
+export function isUnfinished(job: Job): boolean {
+  return GROUPS.some((group) => isOpen(job, group));
+}
+
+/** Whether the group has not ended the job. */
+export function isOpen(job: Job, group: Group): boolean {
+  const hasEnded = ["finished", "dead", "cancelled", "unknown"].includes(job.in[group].state);
+  return !hasEnded && !isLost(job, group);
+}
+
+/** Whether the record or letter from which the group would run the job is gone. */
+export function isLost(job: Job, group: Group): boolean {
+  const { letter, isLetterGone = false } = job.in[group];
+  return letter === undefined ? job.gone !== undefined : isLetterGone;
+}
+
+export function isRedriven(job: Job, group: Group): boolean {
+  return job.in[group].letter !== undefined && isOpen(job, group);
+}
+
+export function isQueued(job: Job, group: Group): boolean {
+  const { state } = job.in[group];
+  return (state === "waiting" || state === "retrying") && !isLost(job, group);
+}
+
+/** The states that a lookup may report. The first is the true one. */
+export function statesOf(job: Job | undefined, group: Group): JobReport["state"][] {
+  if (job === undefined) return ["unknown"];
+  const { state, isObscured = false, isBeforeReset = false } = job.in[group];
+  if (isLost(job, group) && ["waiting", "retrying", "dead"].includes(state)) return ["unknown"];
+  const mayBeUnknown =
+    job.gone === "erased" ||
+    isBeforeReset ||
+    (isObscured && (state === "finished" || job.gone !== undefined || isLost(job, group)));
+  const shown = state === "rejected" ? "active" : state;
+  return mayBeUnknown ? [shown, "unknown"] : [shown];
+}
+
+/** Whether the group may lease the job, if priorities are ignored. */
+export function mayRun(model: Model, job: Job, group: Group): boolean {
+  const { isAsleep = false, letter } = job.in[group];
+  if (job.stage !== "appended" || !isQueued(job, group) || isAsleep) return false;
+  const isAhead = (other: Job): boolean =>
+    (letter ?? other.in[group].letter) === undefined &&
+    other.partition === job.partition &&
+    other.offset < job.offset &&
+    isOpen(other, group);
+  return !twinsOf(model, job, group).some(
+    (other) => other.in[group].state === "active" || isAhead(other),
+  );
+}
+
+/** The jobs that the group must prefer to less urgent ones. A redriven job may wait for any job with its key. */
+export function readyIn(model: Model, group: Group): Job[] {
+  return model.filter(
+    (job) =>
+      mayRun(model, job, group) &&
+      !(isRedriven(job, group) && twinsOf(model, job, group).some((other) => isOpen(other, group))),
+  );
+}
+
+export function outranks(job: Order, other: Order): boolean {
+  return (URGENCY[job.partition] as number) > (URGENCY[other.partition] as number);
+}
+
+/** The other appended jobs with the same key, if the group orders them. */
+export function twinsOf(model: Model, job: Job, group: Group): Job[] {
+  if (group === "none" || job.key === undefined) return [];
+  return model.filter((each) => each !== job && each.key === job.key && each.stage === "appended");
+}
+
+export function withProgress(job: Job, group: Group, change: Partial<Progress>): Job {
+  return { ...job, in: { ...job.in, [group]: { ...job.in[group], ...change } } };
+}
+
+export function withJob(model: Model, job: Job): Model {
+  return model.map((each) => (each.serial === job.serial ? job : each));
+}
+
+export function orderIn(value: Uint8Array | null | undefined): Order {
+  return JSON.parse(Buffer.from(value ?? []).toString()) as Order;
+}

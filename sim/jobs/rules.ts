@@ -1,0 +1,146 @@
+/** What each call does to the model, and which responses the model allows. */
+import type { JobPosition, JobReport, ScheduleResult } from "../../src/base/index.ts";
+import { obscured } from "./log-events.ts";
+import {
+  holderOf,
+  isLost,
+  isQueued,
+  jobOf,
+  mayRun,
+  newestWith,
+  outranks,
+  readyIn,
+  statesOf,
+  WAITING,
+  withJob,
+  withProgress,
+} from "./model.ts";
+import type { Group, Job, Model, Order, Progress } from "./model.ts";
+
+/** Longer than any run. */
+export const SLEEP_MS = 86_400_000;
+
+export interface Reference {
+  readonly sent: JobPosition;
+  /** The job that it means. Without this, it means the newest job with its id. */
+  readonly serial?: number;
+}
+
+export function resolve(model: Model, { sent, serial }: Reference): Job | undefined {
+  return serial === undefined ? newestWith(model, sent.jobId) : jobOf(model, serial);
+}
+
+export function isResultFor(job: Job, { partition, offset, atMs }: ScheduleResult): boolean {
+  if (offset === undefined) return job.dueAtMs === atMs;
+  return job.stage === "appended" && job.partition === partition && job.offset === offset;
+}
+
+/** The log shows whether the call has added a job, so its result changes nothing. */
+export function allowsResult(model: Model, order: Order, result: ScheduleResult): boolean {
+  const { serial, jobId, dedupeId } = order;
+  let job = jobOf(model, serial);
+  if (result.duplicate && dedupeId !== undefined) {
+    job = model.find((each) => each.dedupeId === dedupeId);
+  } else if (result.duplicate) {
+    // A retry must find its own job, unless an erasure has removed all traces of that.
+    if (job !== undefined && job.gone !== "erased") return false;
+    job = holderOf(model, jobId);
+  }
+  if (job === undefined) return false;
+  return result.receipt === undefined ? job.isBeforeUpgrade === true : isResultFor(job, result);
+}
+
+export function allowsReport(
+  job: Job | undefined,
+  group: Group,
+  report: JobReport,
+  nowMs: number,
+): boolean {
+  const { state, partition, offset, nextAttemptAtMs = 0 } = report;
+  if (!statesOf(job, group).includes(state)) return false;
+  if (job === undefined || state === "unknown") return true;
+  if (job.stage === "cancelled") return report.noPosition === true;
+  const { letter, isAsleep = false } = job.in[group];
+  const mayLackId = job.gone !== undefined || isLost(job, group);
+  if (report.jobId !== job.jobId && !(mayLackId && report.jobId === undefined)) return false;
+  if (job.stage === "delayed") return report.noPosition === true && nextAttemptAtMs === job.dueAtMs;
+  return (
+    partition === job.partition &&
+    offset === job.offset &&
+    report.letterOffset === (state === "dead" ? letter : undefined) &&
+    nextAttemptAtMs > nowMs + SLEEP_MS / 2 === isAsleep
+  );
+}
+
+/** The job after `cancelJob`, or undefined if the call must not change it. */
+export function cancelled(job: Job, group: Group): Job | undefined {
+  if (!isQueued(job, group)) return undefined;
+  const progress: Progress = { state: "cancelled", isAsleep: false };
+  if (job.stage === "appended") return withProgress(job, group, progress);
+  return { ...job, stage: "cancelled", in: { key: progress, none: progress } };
+}
+
+/** The job after `retryJob`, or undefined if the call must not change it. */
+export function retried(job: Job, group: Group): Job | undefined {
+  const [state] = statesOf(job, group);
+  if (state === "retrying") return withProgress(job, group, { isAsleep: false });
+  if (state !== "dead") return undefined;
+  return withProgress(job, group, { state: "waiting", isBeforeReset: false });
+}
+
+/** `response` is undefined if the outcome of the call is unknown. */
+export function changed(
+  model: Model,
+  group: Group,
+  reference: Reference,
+  change: typeof cancelled,
+  response: boolean | undefined,
+): Model[] {
+  const job = resolve(model, reference);
+  const after = job && change(job, group);
+  const ifTrue = after === undefined ? [] : [withJob(model, after)];
+  if (response === undefined) return [model, ...ifTrue];
+  if (response) return ifTrue;
+  return after === undefined || statesOf(job, group).includes("unknown") ? [model] : [];
+}
+
+export function leased(
+  model: Model,
+  group: Group,
+  serial: number,
+  hasPriorities: boolean,
+): Model[] {
+  const job = jobOf(model, serial);
+  if (job === undefined || !mayRun(model, job, group)) return [];
+  if (hasPriorities && readyIn(model, group).some((other) => outranks(other, job))) return [];
+  return [withJob(model, withProgress(job, group, { state: "active" }))];
+}
+
+export function reported(model: Model, group: Group, serial: number, progress: Progress): Model[] {
+  const job = jobOf(model, serial);
+  if (job?.in[group].state !== "active") return [];
+  return [withJob(model, withProgress(job, group, progress))];
+}
+
+/** Without `letters`, all dead jobs are redriven. */
+export function redriven(model: Model, group: Group, letters?: readonly number[]): Model {
+  return model.map((job) => {
+    const { state, letter = -1 } = job.in[group];
+    const isChosen = state === "dead" && letters?.includes(letter) !== false;
+    return (isChosen && retried(job, group)) || job;
+  });
+}
+
+export function reset(model: Model, group: Group, partition: number, offset: number): Model {
+  const isHere = (job: Job): boolean => job.stage === "appended" && job.partition === partition;
+  const after = model.map((job): Job => {
+    if (!isHere(job)) return job;
+    const { state, isObscured = false } = job.in[group];
+    if (job.offset >= offset && job.gone !== "deleted") {
+      return { ...job, in: { ...job.in, [group]: { ...WAITING, isObscured } } };
+    }
+    const hasEnded = ["finished", "dead", "cancelled"].includes(state);
+    return withProgress(job, group, hasEnded ? { isBeforeReset: true } : { state: "unknown" });
+  });
+  return obscured(after, partition);
+}

@@ -1,0 +1,168 @@
+/**
+ * The subject `jobs`: compares job ids, states, cancellation and priorities with a model, on the servers of `queues`.
+ *
+ * - J1: `produce()` adds a job exactly if its id is free, and at most once. Otherwise it returns the id's holder.
+ * - J2: lookups and lists report the model's state, also after a restore.
+ * - J3: `cancelJob` and `retryJob` change exactly the jobs that they should. A cancelled delayed job is never appended.
+ * - J4: a leased job is due and has not ended. Its key is free, and no ready job is more urgent.
+ * - J5: after the faults, every call gets a response, and every job ends.
+ * - J6: while a server is older, the log gets no ids, cancellations or priorities, and keeps its feature level.
+ */
+import { PRIORITIES_ENABLED } from "../../src/base/index.ts";
+import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
+import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
+import { KEEP } from "../queues/clients.ts";
+import { Stage } from "../queues/stage.ts";
+import { finale } from "../replica/finale.ts";
+import { startStorageFaults } from "../replica/storage-faults.ts";
+import { CALLER, Clients, PLAIN, PRIORITIZED, workRequest } from "./clients.ts";
+import { Endpoint, FENCES } from "./endpoint.ts";
+import { LogEvents } from "./log-events.ts";
+import { GROUPS, isUnfinished, type Job } from "./model.ts";
+import { Workload } from "./workload.ts";
+
+const LINES_SHOWN = 120;
+const SETTLE_MS = 120_000;
+const OLDER_LEVEL = 7;
+/** Without a limit, a fast cluster would cost many times the CPU time of a slow one. */
+const STEP_MS_MIN = 300;
+/** With tiny segments, storage would take most of the CPU time. */
+const SIZES = { segmentBytesMax: 32_768, freeBytesMin: 0 };
+const RESTORE_CHANCE = 0.012;
+
+export async function runJobs(options: RunOptions): Promise<RunResult> {
+  const world = worldOf(options);
+  const logs = [PLAIN, PRIORITIZED].map((topic) => new LogEvents(topic));
+  // The model learns of entries from the messages between replicas.
+  const stage = new Stage(world, Math.max(2, options.replicas), (entry) => {
+    for (const log of logs) log.committed(entry);
+  });
+  stage.resize(SIZES);
+  const { cluster, counts } = stage;
+  const workloads = logs.map(
+    (log) => new Workload(stage, new Clients(stage, new Endpoint(stage), log)),
+  );
+  const play = new Play(cluster, true);
+  const finish = async (what: string, tasks: readonly Promise<void>[]): Promise<void> => {
+    let running = tasks.length;
+    for (const task of tasks) void task.then(() => (running -= 1));
+    await play.run(SETTLE_MS, () => running === 0);
+    if (running === 0 || play.violations.length > 0) return;
+    const left = workloads.map(({ clients }) => [
+      clients.endpoint.lastError,
+      clients.model.filter(isUnfinished),
+    ]);
+    cluster.report("J5", `not reached without faults: ${what}; ${JSON.stringify(left)}`);
+  };
+  const restore = collectRejections((error) => play.violations.push(violationOf(error)));
+  try {
+    const stormMs = 60_000 * options.minutes;
+    const upgrade = options.seed % 3 === 0 ? holdLevel(stage, workloads) : undefined;
+    const endpoint = new Endpoint(stage);
+    await finish("the topics are created", [
+      createTopic(endpoint, FENCES),
+      createQueue(endpoint, PLAIN),
+    ]);
+    const nemesis = new Nemesis(cluster);
+    startStorageFaults(cluster);
+    startUpkeep(stage);
+    const storms = workloads.map((workload) => storm(stage, workload));
+    await play.run(stormMs / 4);
+    upgrade?.();
+    await play.run((3 * stormMs) / 4);
+    stage.isStormy = false;
+    cluster.endFaults();
+    nemesis.stop();
+    await finish("all calls end", storms);
+    await finale(play);
+    if (play.violations.length === 0) {
+      await finish(
+        "all jobs end",
+        workloads.map((workload) => workload.drain()),
+      );
+    }
+  } catch (error) {
+    play.violations.push(violationOf(error));
+  }
+  const violations = [...play.violations];
+  await new Promise(setImmediate);
+  restore();
+  return {
+    simulatedMs: world.nowMs,
+    violations,
+    transcript: world.transcript.hash(),
+    lastEvents: violations.length > 0 ? world.transcript.tail(LINES_SHOWN) : [],
+    events: play.events,
+    appends: counts["produces"] ?? 0,
+    acknowledged: counts["results"] ?? 0,
+    topicRecords: workloads.reduce((sum, { clients }) => sum + clients.model.length, 0),
+    leaders: cluster.watch.elections.leaders.size,
+    counts: { ...counts, ...cluster.counts },
+  };
+}
+
+async function storm(stage: Stage, workload: Workload): Promise<void> {
+  const { endpoint, topic } = workload.clients;
+  const restores: Promise<void>[] = [];
+  await createQueue(endpoint, topic);
+  while (stage.isStormy) {
+    const pause = stage.sleep(STEP_MS_MIN);
+    await workload.advance();
+    if (stage.chance(RESTORE_CHANCE)) restores.push(workload.restoreLater());
+    await pause;
+  }
+  await Promise.all(restores);
+}
+
+function startUpkeep(stage: Stage): void {
+  const random = stage.world.random("transfers");
+  stage.isStormy = true;
+  stage.every(15, () => stage.atLeader(({ replica }) => replica.retention.look()));
+  stage.every(15, () => stage.atLeader(({ consumers }) => consumers.rewrite()));
+  // A transfer makes a leader load all state, without the idle time of other elections.
+  stage.world.every(random, 20, () => {
+    if (stage.isStormy) stage.cluster.transferLeadership(random);
+  });
+}
+
+function createTopic(endpoint: Endpoint, name: string): Promise<void> {
+  const retention = { ...KEEP, "retention.ms": "4000" };
+  const shape =
+    name === PRIORITIZED
+      ? { partitions: 3, settings: { ...retention, [PRIORITIES_ENABLED]: "true" } }
+      : { partitions: 2, settings: name === PLAIN ? retention : {} };
+  return endpoint.surely(async ({ replica }) => {
+    if (replica.topicTable.named(name) !== undefined) return;
+    await replica.appends.changeTopic({ kind: "create", name, ...shape });
+  });
+}
+
+async function createQueue(endpoint: Endpoint, topic: string): Promise<void> {
+  await createTopic(endpoint, topic);
+  await endpoint.surely(({ consumers }) =>
+    Promise.all(GROUPS.map((group) => consumers.work(workRequest(group, topic), CALLER))),
+  );
+}
+
+/** Makes every leader see a server of the previous release. Returns a function that checks J6, and upgrades it. */
+function holdLevel({ cluster }: Stage, workloads: readonly Workload[]): () => void {
+  cluster.onChange = (machine) => (machine.peersLevel = OLDER_LEVEL);
+  for (const workload of workloads) workload.isBeforeUpgrade = true;
+  return () => {
+    const isNew = (job: Job): boolean =>
+      job.jobId !== undefined || GROUPS.some((group) => job.in[group].state === "cancelled");
+    for (const workload of workloads) {
+      const { models, topic } = workload.clients;
+      if (models.every((model) => model.some((job) => isNew(job) || topic === PRIORITIZED))) {
+        cluster.report("J6", `${topic} has jobs that the older server would mishandle`);
+      }
+      workload.isBeforeUpgrade = false;
+    }
+    cluster.onChange = undefined;
+    for (const machine of cluster.machines) {
+      const level = machine.replica?.levels.current ?? 0;
+      if (level > OLDER_LEVEL) cluster.report("J6", `${machine.name} has feature level ${level}`);
+      machine.peersLevel = Infinity;
+    }
+  };
+}

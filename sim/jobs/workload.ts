@@ -1,0 +1,261 @@
+/** Chooses the steps for one topic. Few ids and keys make the calls collide. */
+import type { Entry } from "../../src/base/index.ts";
+import { restoreTo } from "../queues/restores.ts";
+import type { Stage } from "../queues/stage.ts";
+import { Clients, PRIORITIZED } from "./clients.ts";
+import { Endpoint } from "./endpoint.ts";
+import { LogEvents } from "./log-events.ts";
+import { GROUPS, isOpen, isRedriven, isUnfinished, jobOf, statesOf } from "./model.ts";
+import type { Group, Job, Order } from "./model.ts";
+import { type Reference, SLEEP_MS } from "./rules.ts";
+
+const IDS = 6;
+const KEYS = 3;
+/** With more unfinished jobs, all new ones have ids, which limits their number. */
+const BACKLOG_JOBS = 8;
+const RECENT_JOBS = 15;
+const UNANSWERED_MAX = 8;
+const RESTORED_STEPS = 15;
+/** Long enough for the archive to get an entry, and short enough for it to keep it. */
+const RESTORE_AGE_MS = 2_500;
+
+export class Workload {
+  isBeforeUpgrade = false;
+  readonly clients: Clients;
+  readonly #stage: Stage;
+  #serial = 0;
+  /** The groups with letters from before a reset. Those are not jobs any more, so the model cannot redrive them. */
+  #resetGroups = new Set<Group>();
+
+  constructor(stage: Stage, clients: Clients) {
+    this.#stage = stage;
+    this.clients = clients;
+  }
+
+  /** One step that changes jobs, and often one that reads them. */
+  async advance(): Promise<void> {
+    const { clients } = this;
+    const stage = this.#stage;
+    const group = stage.pick(...GROUPS);
+    const job = this.#anyJob();
+    if (job !== undefined && stage.chance(0.06)) {
+      // No poll races with these. If its response were lost, nobody would learn of a lease on a missing record.
+      await clients.step(
+        this.#remove(job, group),
+        this.#soon(() => this.#produce(job)),
+      );
+      await clients.step(this.#produce(job));
+    } else if (job?.stage === "appended" && stage.chance(0.03)) {
+      await this.#reset(job, group);
+    } else {
+      const calls = Array.from({ length: 2 + stage.below(3) }, () =>
+        this.#soon(() => this.#call(job, group)),
+      );
+      await clients.step(...calls);
+    }
+    if (clients.models.length === 1 && stage.chance(0.5)) return;
+    const isUncertain = (each: Job): boolean =>
+      clients.models.some(
+        (model) => JSON.stringify(jobOf(model, each.serial)) !== JSON.stringify(each),
+      );
+    const uncertain = clients.models.length > 1 ? clients.model.filter(isUncertain) : [];
+    await this.#audit([job, this.#anyOf(clients.model), ...uncertain]);
+  }
+
+  /** J5: without faults, the workers get every job that is due. */
+  async drain(): Promise<void> {
+    const { clients } = this;
+    await this.#audit(clients.model);
+    while (clients.model.some(isUnfinished) || clients.leases.length > 0) {
+      for (const group of GROUPS) {
+        const sleepers = clients.model.filter(
+          (job) => isOpen(job, group) && (job.in[group].isAsleep || job.delayMs === SLEEP_MS),
+        );
+        const sleeper = this.#anyOf(sleepers);
+        if (sleeper) {
+          await clients.step(clients.change("cancel", group, this.#referenceTo(sleeper)));
+        }
+        await clients.step(clients.poll(group, 4));
+        await this.#finishLeases(group);
+      }
+      await this.#stage.sleep(100);
+    }
+    await clients.step(...GROUPS.map((group) => clients.poll(group, 1)));
+    await this.#audit(clients.model.slice(-RECENT_JOBS));
+  }
+
+  /** Call this right after a step. It later restores that moment, and continues from the model of that moment. */
+  async restoreLater(): Promise<void> {
+    const stage = this.#stage;
+    const { topic, models, model, checkedIndex: index } = this.clients;
+    const leases = [...this.clients.leases];
+    const unanswered = this.clients.unanswered.filter(({ order }) => jobOf(model, order.serial));
+    await stage.sleep(RESTORE_AGE_MS);
+    if (index >= (stage.objects.head?.packsEnd ?? 0)) return;
+    const log = new LogEvents(topic);
+    for (let at = 1; at <= index; at++) log.committed(stage.cluster.fullLog.entryAt(at) as Entry);
+    log.take();
+    await restoreTo(stage, index, {
+      hasErasures: true,
+      committed: (entry) => log.committed(entry),
+      check: async (served) => {
+        const clients = new Clients(
+          stage,
+          new Endpoint(stage, served),
+          log,
+          `${topic} restored to ${index}`,
+        );
+        // If a job was still delayed, the restore has lost the record that a later result names.
+        const results = this.clients.results.map((each) => {
+          const isKept =
+            each.sent.offset === undefined || jobOf(model, each.serial ?? -1)?.stage === "appended";
+          return isKept ? each : { ...each, serial: -1 };
+        });
+        Object.assign(clients, { models, leases, unanswered, results });
+        const lost = results.filter(({ serial = -1 }) => jobOf(model, serial) === undefined);
+        const restored = new Workload(stage, clients);
+        restored.#serial = this.#serial;
+        restored.#resetGroups = new Set(this.#resetGroups);
+        await clients.step();
+        await restored.#audit(model.slice(-RECENT_JOBS));
+        for (let step = 0; step < RESTORED_STEPS; step++) await restored.advance();
+        await clients.step(...lost.map((each) => clients.lookUp(stage.pick(...GROUPS), each)));
+        await clients.step(
+          ...lost.slice(0, 3).map((each) => clients.change("cancel", "key", each)),
+        );
+      },
+    });
+  }
+
+  async #call(job: Job | undefined, group: Group): Promise<void> {
+    const { clients } = this;
+    const stage = this.#stage;
+    const draw = stage.below(100);
+    if (job === undefined || draw < 26) return this.#produce(stage.chance(0.4) ? job : undefined);
+    if (draw < 30) return this.#retryProduce();
+    if (draw < 38) return clients.change("cancel", group, this.#referenceTo(job));
+    if (draw < 42) return clients.lookUp(group, this.#referenceTo(job));
+    if (draw < 44) return this.#redrive(group);
+    if (draw < 51) {
+      const failed = clients.model.filter((each) =>
+        ["retrying", "dead"].includes(statesOf(each, group).join()),
+      );
+      return clients.change(
+        "retry",
+        group,
+        this.#referenceTo(this.#anyOf([job, ...failed]) ?? job),
+      );
+    }
+    const lease = this.#anyOf(clients.leases);
+    if (lease === undefined || draw < 70) return clients.poll(group, stage.pick(1, 1, 2));
+    // A new leader cannot always tell a postponed job with earlier failures from a retrying one.
+    const setback = stage.pick("reject", "reject", "fail", lease.attempt > 1 ? "fail" : "postpone");
+    return clients.report(lease, stage.chance(0.65) ? "done" : setback);
+  }
+
+  #produce(rival: Job | undefined): Promise<void> {
+    const { clients, isBeforeUpgrade } = this;
+    const stage = this.#stage;
+    const serial = ++this.#serial;
+    const key = stage.below(KEYS + 1);
+    const isFull = clients.model.filter(isUnfinished).length >= BACKLOG_JOBS;
+    const hasId = isFull || rival?.jobId !== undefined || stage.chance(isBeforeUpgrade ? 0.2 : 0.7);
+    const delayMs = hasId && stage.chance(0.2) ? SLEEP_MS : 1 + stage.below(stage.pick(100, 1_500));
+    const order: Order = {
+      serial,
+      partition: clients.topic === PRIORITIZED ? stage.below(3) : key % 2,
+      key: key === KEYS ? undefined : `k${key}`,
+      jobId: hasId ? (rival?.jobId ?? `id${stage.below(IDS)}`) : undefined,
+      dedupeId: !hasId && stage.chance(0.4) ? `d${serial >> 4}` : undefined,
+      delayMs: stage.chance(0.3) ? delayMs : undefined,
+      isBeforeUpgrade: isBeforeUpgrade || undefined,
+    };
+    return clients.produce(order);
+  }
+
+  async #retryProduce(): Promise<void> {
+    const { clients } = this;
+    const call = this.#anyOf(clients.unanswered);
+    clients.unanswered = clients.unanswered.filter((each) => each !== call).slice(-UNANSWERED_MAX);
+    if (call !== undefined) await clients.produce(call.order, call.sentAtMs);
+  }
+
+  async #redrive(group: Group): Promise<void> {
+    const { clients } = this;
+    if (!this.#resetGroups.has(group)) return clients.redrive(group);
+    const dead = clients.model.filter((job) => statesOf(job, group).join() === "dead");
+    if (dead.length > 0) {
+      await clients.redrive(
+        group,
+        dead.map((job) => job.in[group].letter ?? 0),
+      );
+    }
+  }
+
+  #remove(job: Job, group: Group): Promise<void> {
+    const stage = this.#stage;
+    if (job.stage === "appended" && stage.chance(0.4)) return this.clients.deleteThrough(job);
+    return this.clients.erase(job, stage.chance(0.5) ? group : undefined);
+  }
+
+  /** A reset needs a group without leases. It would not stop a redrive, whose letters the model would lose track of. */
+  async #reset(job: Job, group: Group): Promise<void> {
+    const { clients } = this;
+    await this.#finishLeases(group);
+    for (const each of clients.model.filter((other) => isRedriven(other, group))) {
+      await clients.step(clients.change("cancel", group, this.#referenceTo(each)));
+    }
+    if (clients.models.flat().some((each) => isRedriven(each, group))) return;
+    this.#resetGroups.add(group);
+    const offset = Math.max(0, job.offset + 1 - this.#stage.below(5));
+    await clients.step(
+      clients.reset(group, job.partition, offset),
+      this.#soon(() => this.#produce(job)),
+    );
+  }
+
+  async #finishLeases(group: Group): Promise<void> {
+    const { clients } = this;
+    for (const lease of clients.leases.filter((each) => each.group === group)) {
+      await clients.step(clients.report(lease, "done"));
+    }
+  }
+
+  #audit(jobs: readonly (Job | undefined)[]): Promise<void> {
+    const { clients } = this;
+    const stage = this.#stage;
+    return clients.step(
+      ...jobs.flatMap((job) =>
+        job === undefined
+          ? []
+          : GROUPS.map((group) => clients.lookUp(group, this.#referenceTo(job))),
+      ),
+      clients.list(stage.pick(...GROUPS), stage.pick("waiting", "active", "retrying", "dead")),
+    );
+  }
+
+  #referenceTo({ serial, jobId, stage, partition, offset }: Job): Reference {
+    const results = this.clients.results.filter((each) => each.serial === serial);
+    const positions = stage === "appended" ? [{ serial, sent: { partition, offset } }] : [];
+    const known = this.#anyOf([...results, ...positions]);
+    if (known !== undefined && (jobId === undefined || this.#stage.chance(0.6))) return known;
+    return { sent: { jobId: jobId ?? "unused" } };
+  }
+
+  #anyJob(): Job | undefined {
+    const { model } = this.clients;
+    return this.#anyOf(
+      this.#stage.chance(0.8) ? model.filter(isUnfinished) : model.slice(-RECENT_JOBS),
+    );
+  }
+
+  #anyOf<T>(all: readonly T[]): T | undefined {
+    return all[this.#stage.below(Math.max(1, all.length))];
+  }
+
+  /** Calls share an entry, or meet while one is in flight. */
+  #soon(call: () => Promise<void>): Promise<void> {
+    const stage = this.#stage;
+    return stage.sleep(stage.below(stage.pick(1, 5, 30))).then(call);
+  }
+}
