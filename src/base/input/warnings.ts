@@ -79,6 +79,15 @@ export class Warnings {
     }
   }
 
+  /** Returns the `create` option of `topic()`. An object counts as true, with a warning about its settings. */
+  ofCreate(create: boolean | undefined): boolean | undefined {
+    if (!create || typeof create !== "object") return create;
+    this.once(
+      'the settings in "create" are ignored: use createTopic(name, { ifMissing: true, … })',
+    );
+    return true;
+  }
+
   #checkField(record: Record<string, unknown>, name: string, topicCall: string): void {
     rejectDelayField(name, record[name]);
     const isRead = "offset" in record && "timestampMs" in record && FIELDS_OF_READ.includes(name);

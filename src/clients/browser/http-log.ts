@@ -238,7 +238,8 @@ export class HttpLog extends Admin {
   topic(name: string, options: TopicOptions | WholeTopicOptions = {}): HttpLog | HttpWholeTopic {
     checkTopicName(name);
     this.#endpoint.warnings.ofOptions("topic()", options, TOPIC_OPTIONS);
-    const { partition = this.#endpoint.defaultPartition, create = false } = options;
+    const { partition = this.#endpoint.defaultPartition } = options;
+    const create = this.#endpoint.warnings.ofCreate(options.create) ?? false;
     checkScalar("partition", 'a number or "all"', partition);
     return partition === ALL_PARTITIONS
       ? new HttpWholeTopic(this.#endpoint, name, create, (at) =>

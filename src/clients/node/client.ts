@@ -98,7 +98,8 @@ export class Client extends Topic implements AsyncDisposable {
   topic(name: string, options: AnyTopicOptions): Topic | WholeTopic;
   topic(name: string, options: AnyTopicOptions = {}): Topic | WholeTopic {
     warnings.ofOptions("topic()", options, TOPIC_OPTIONS);
-    const { partition = this.#calls.defaultPartition, create } = options;
+    const { partition = this.#calls.defaultPartition } = options;
+    const create = warnings.ofCreate(options.create);
     if (partition === ALL_PARTITIONS) {
       return new WholeTopic(this.#calls, checkTarget({ log: name, partition: 0, create }));
     }

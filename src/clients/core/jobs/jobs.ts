@@ -96,7 +96,13 @@ export class JobCalls {
     checkOptions(method === "CancelJob" ? "cancelJob()" : "retryJob()", options, { signal: true });
     checkConsumerName(group);
     const job = referenceOf(given, of.partition);
-    if (job === undefined) return false;
+    if (job === undefined) {
+      // A bare false would suggest that the job has already run.
+      this.#ports.warnings.once(
+        "a delayed or deduplicated job from below feature level 8 cannot be cancelled or retried by its result: while it is delayed, use cancel(result.id)",
+      );
+      return false;
+    }
     return (await this.#ports.call(method, { log: of.topic, group, ...job }, options.signal))
       .changed;
   }
