@@ -139,7 +139,7 @@ async function checkJobs(stage: Stage, served: Served, checker: QueueChecker): P
         const batch = encodeBatch([{ value: valueOf(0) }], { nowMs: stage.world.clock().now() });
         const to = { topic, partition };
         const other = await served.replica.appends.appendBatch(batch, { to }).catch(worldsError);
-        if ("baseOffset" in other && other.baseOffset >= offset) stage.count("replacedJobs");
+        if ("baseOffset" in other && other.baseOffset >= (offset ?? 0)) stage.count("replacedJobs");
       }
       const state = await stateAt(position);
       expect(state === "unknown", `is lost, but reads ${state}`);

@@ -1,8 +1,7 @@
 /** Processes with the client's real worker loop, and handlers that follow the manual. */
 import { type ConsumerOrder, type RecordInput, seededRandom } from "../../src/base/index.ts";
-import type { Delivery } from "../../src/clients/core/worker/consumer-types.ts";
-import { GroupConsumer } from "../../src/clients/core/worker/group-consumer.ts";
-import type { WorkerPorts } from "../../src/clients/core/worker/ports.ts";
+import { GroupConsumer } from "../../src/clients/core/index.ts";
+import type { Delivery, WorkerPorts } from "../../src/clients/core/index.ts";
 import { Process } from "../world/index.ts";
 import { GROUP_OF, idOf, jobName, type JobTopic, ORDERS, PARCELS, valueOf } from "./jobs.ts";
 import type { Stage } from "./stage.ts";

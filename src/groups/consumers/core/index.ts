@@ -74,3 +74,4 @@ export {
 } from "./state.ts";
 export { DEAD_LETTERS, type Outcomes, type Ranges, type StoredGroups } from "./values.ts";
 export { endLease } from "./leases.ts";
+export { hasPrioritizedLanes, hasReservedLane } from "./priorities.ts";

@@ -1,11 +1,16 @@
 /** The work that remains for the workers. Only a test server uses this. */
-import { hasCapacityForLane, isRedriveDue, waitsForAttempt } from "#groups/consumers/core";
+import {
+  hasCapacityForLane,
+  hasPrioritizedLanes,
+  hasReservedLane,
+  isRedriveDue,
+  waitsForAttempt,
+} from "#groups/consumers/core";
 import type { Group, Source } from "#groups/consumers/core";
 import type { ActiveGroups } from "./active-groups.ts";
 import * as limits from "./limits.ts";
 import { roomIn } from "./options.ts";
 import { partitionsOf, topicOf, workerProgressOf } from "./progress.ts";
-import { hasPrioritizedLanes, hasReservedLane } from "../core/priorities.ts";
 
 export interface GroupName {
   readonly topic: string;
