@@ -8,6 +8,7 @@ import * as driverLimits from "../limits.ts";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
 import { bytes, headersOf, KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
+import { JobRoom } from "./job-room.ts";
 import * as limits from "./limits.ts";
 
 /** One topic's share is 14 ids. */
@@ -158,12 +159,13 @@ test("a retry fails if its job may have been forgotten", () =>
     assert.equal((await retry("new", 1_000))[0]?.offset, 24);
   }));
 
-test("a full topic rejects only its own new ids, and ended ids give way", () =>
+test("a full topic rejects only its own new ids, and ended ids give way", (t) =>
   withRig(async (rig) => {
     await rig.failOver(FEW_IDS);
     await addMany(rig, "a", 14);
     await assert.rejects(add(rig, { jobId: "more" }), FULL);
-    assert.equal(await isHeld(rig, "a0"), true);
+    const searches = t.mock.method(JobRoom.prototype, "make");
+    assert.deepEqual([await isHeld(rig, "a0"), searches.mock.callCount()], [true, 0]);
     await add(rig, { jobId: "a" }, "other");
     for (const prefix of ["b", "c", "d"]) {
       await finish(rig);

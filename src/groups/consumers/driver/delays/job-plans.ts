@@ -147,7 +147,11 @@ export async function prepareClaims(
   }
   await rows.loaded(signal);
   if (ids.length === 0) return;
-  await host.jobRoom.make(topic, rows, ids.length);
+  if (topic.exists && !host.jobRoom.admits(topic, ids.length)) {
+    // Duplicates need no room, so they must not wait for a search of all rows.
+    const needed = ids.map(keyOf).filter((key) => !isHeld(rows, key)).length;
+    if (needed > 0) await host.jobRoom.make(topic, rows, needed);
+  }
   const isCompacted = hasCompactPolicy(host.deps.topics.withId(source.id)?.settings ?? {});
   if (!isCompacted && ![...host.groups.reading(source.name)].some(isRedriving)) return;
   for (const key of ids.map(keyOf)) {
@@ -165,6 +169,10 @@ export async function prepareClaims(
       rows.markGone({ key, ticket: row.ticket });
     }
   }
+}
+
+function isHeld(rows: JobRows, key: Uint8Array): boolean {
+  return rows.get(key) !== undefined && rows.endingOf(key) === "unfinished";
 }
 
 export function withJobId(

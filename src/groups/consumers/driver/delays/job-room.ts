@@ -112,14 +112,14 @@ export class JobRoom {
     }
   }
 
-  #admits({ source, owner }: Topic, count: number): boolean {
+  admits({ source, owner }: Topic, count: number): boolean {
     return this.#byTopic.admits(source.name, count) && this.#byOwner.admits(owner, count);
   }
 
   #admitsSoon(topic: Topic, rows: JobRows, count: number): boolean {
-    if (this.#admits(topic, count)) return true;
+    if (this.admits(topic, count)) return true;
     if (this.#isUsable(rows)) rows.reviewOldest();
-    return this.#admits(topic, count);
+    return this.admits(topic, count);
   }
 
   #isUsable(rows: JobRows): boolean {
