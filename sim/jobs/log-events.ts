@@ -119,9 +119,11 @@ function withoutRecords(
 ): Model {
   const isHere = (job: Job): boolean =>
     place === (job.stage === "appended" ? job.partition : "delayed");
-  const isHit = (job: Job): boolean =>
-    isHere(job) && has(job.offset) && job.gone !== "erased" && job.gone !== gone;
-  const after = model.map((job) => (isHit(job) ? { ...job, gone } : job));
+  const after = model.map((job): Job => {
+    if (!isHere(job) || !has(job.offset)) return job;
+    if (gone === "erased") return { ...job, gone };
+    return job.isBelowLowest ? job : { ...job, gone: job.gone ?? gone, isBelowLowest: true };
+  });
   return place === "delayed" ? after : obscured(after, place);
 }
 

@@ -42,6 +42,8 @@ export interface Job extends Order {
   readonly offset: number;
   readonly dueAtMs?: number;
   readonly gone?: "deleted" | "erased" | undefined;
+  /** No reset reaches it. An erased job stays `erased` when it is deleted. */
+  readonly isBelowLowest?: boolean;
   readonly in: Readonly<Record<Group, Progress>>;
 }
 

@@ -136,7 +136,7 @@ export function reset(model: Model, group: Group, partition: number, offset: num
   const after = model.map((job): Job => {
     if (!isHere(job)) return job;
     const { state, isObscured = false } = job.in[group];
-    if (job.offset >= offset && job.gone !== "deleted") {
+    if (job.offset >= offset && !job.isBelowLowest) {
       return { ...job, in: { ...job.in, [group]: { ...WAITING, isObscured } } };
     }
     const hasEnded = ["finished", "dead", "cancelled"].includes(state);
