@@ -78,7 +78,7 @@ interface Demands {
 export interface PartitionAnswer {
   readonly partition: number;
   readonly offset: number;
-  /** See {@link ProduceAnswer.receipt}. `produceAll` returns none. */
+  /** See `ProduceAnswer.receipt`. `produceAll` returns none. */
   readonly receipt?: string;
 }
 
