@@ -346,8 +346,9 @@ test("frequent jobs share a stream, which reports errors, breaks and timeouts", 
       true,
     );
   };
-  for (let offset = 0; offset < 3; offset++)
+  for (let offset = 0; offset < 3; offset++) {
     assert.equal((await send(`${offset}`))[0]?.offset, offset);
+  }
   await assert.rejects(send("x".repeat(257)), { code: "INVALID_ARGUMENT", notAppended: true });
   assert.equal(unary.callCount(), 1);
   await send("0");

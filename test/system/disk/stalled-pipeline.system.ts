@@ -84,8 +84,9 @@ test(
     for (let count = 0; rejections < 100; count++) {
       assert.ok(count < CAMPAIGNS_MAX, "the pipeline never stalls");
       const rejection = await append("campaigns", VALUE_BYTES);
-      if (rejection !== undefined)
+      if (rejection !== undefined) {
         assert.match(rejection, /disk space is low.*the group "expander"/);
+      }
       rejections = rejection !== undefined && (await hasWaits()) ? rejections + 1 : 0;
     }
     const campaigns = await endOf("campaigns");
