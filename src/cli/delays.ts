@@ -89,7 +89,13 @@ export async function produceScheduled(
       const due =
         result.id &&
         `${printable(String(schedule.jobId ?? result.id))} is due at ${result.at.toISOString()}`;
-      context.print(result, result.duplicate ? DROPPED : due || "the record was appended");
+      const { partition, offset } = result;
+      const position = offset === undefined ? "" : ` (partition ${partition}, offset ${offset})`;
+      context.print(
+        result,
+        (result.duplicate ? DROPPED : due || "the record was appended") +
+          (schedule.jobId === undefined ? "" : position),
+      );
     } catch (caught) {
       failedNumbers.push(number);
       failed.abort(caught);

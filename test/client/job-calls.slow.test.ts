@@ -411,7 +411,7 @@ test("typed jobs follow the test server's clock, and clear() frees their ids", a
 
 test("proglog job shows, lists, cancels and retries jobs", async (t) => {
   const { cli, drain } = await start(t, "node");
-  await cli("produce --value hello --job-id a");
+  assert.match(await cli("produce --value hello --job-id a"), /partition 0, offset 0/);
   assert.match(await cli("produce --value hello --job-id a"), /duplicate/);
   await assert.rejects(cli("produce --value 1 --value 2 --job-id b"), /a single record/);
   await drain(async (record) => {

@@ -158,6 +158,8 @@ function bytesIn(given: JsonObject, name: string): unknown {
 
 function textOf(value: unknown, name: string, path?: string): string {
   if (typeof value === "string") return value;
+  // As in the clients. Parsing may have rounded any other number, which would merge different ids.
+  if (name === "job_id" && Number.isSafeInteger(value)) return String(value);
   throw mustBe(path, name, "a string", value);
 }
 
