@@ -103,6 +103,37 @@ export function addRecord(lane: Lane, offset: number): void {
   if (lane.changedBytes === 0) source.group.context.changes.lane(lane);
 }
 
+/**
+ * Whether `insertRecord` is possible. Results are cumulative and attempts belong to the first record, so nothing can go
+ * before a record that is leased or has been tried.
+ */
+export function canInsert(lane: Lane, offset: number): boolean {
+  if (!lane.hasHead || lane.known >= lane.source.group.context.limits.laneOffsetsMax) return false;
+  if (offset > lane.from) return offset >= lane.leasedTo;
+  return lane.lease === undefined && !isWaiting(lane) && !lane.isSuspect;
+}
+
+/** Adds a record that the cursor has passed, in offset order. The lane must not be in `Source.behind`. */
+export function insertRecord(lane: Lane, offset: number): void {
+  const { source, later, from } = lane;
+  const { order, context } = source.group;
+  if (order !== "partition") {
+    const offsets = [Math.max(from, offset), ...(later?.slice(0, later.length) ?? [])];
+    forgetBelow(lane, Infinity);
+    for (const each of offsets.toSorted((a, b) => a - b)) keepOffset(lane, each);
+  }
+  lane.count += 1;
+  source.pending += 1;
+  if (offset < from) {
+    lane.from = lane.leasedTo = offset;
+    lane.storedFrom = undefined;
+    lane.sinceMs = lane.suspectTo = 0;
+    lane.endedSerial = context.serial - 1;
+    requeue(lane);
+  }
+  context.changes.lane(lane);
+}
+
 /** Caches the offset of the lane's next record. Returns false if a limit on cached offsets is reached. */
 export function remember(lane: Lane, offset: number): boolean {
   if (!lane.hasHead) {

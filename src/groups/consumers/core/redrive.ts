@@ -2,7 +2,15 @@
 import { firstIndexWhere, limitError, ProglogError, rejected } from "#base";
 import type { GroupRange } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
-import { hasCapacityForLane, laneKeyOf, lowestOf, openLane, requeue } from "./lanes.ts";
+import {
+  canInsert,
+  hasCapacityForLane,
+  insertRecord,
+  laneKeyOf,
+  lowestOf,
+  openLane,
+  requeue,
+} from "./lanes.ts";
 import { markDiscarded } from "./outcomes.ts";
 import { rangesIn, sizeOf, unionOf, within, without } from "./ranges.ts";
 import { gapRange, indexAt } from "./records.ts";
@@ -82,28 +90,36 @@ export function chooseLetters(
 }
 
 /**
- * Redrives one unsettled dead letter that is behind a running redrive, which `chooseLetters` rejects. Opens a lane for
- * it instead of moving the cursor back. Returns false, and changes nothing, if that is unnecessary or impossible.
+ * Redrives one unsettled dead letter that is behind a running redrive, which `chooseLetters` rejects. Puts it into a
+ * lane instead of moving the cursor back. Returns false, and changes nothing, if that is unnecessary or impossible.
  */
 export function redriveBehind(group: Group, offset: number, keyHash: number): boolean {
   const { dead, context, choice: before } = group;
   const key = laneKeyOf(group, offset, keyHash);
   if (before === undefined || offset >= dead.cursor || dead.lanes.size === 0) return false;
-  if (dead.lanes.has(key) || dead.behind.size > 0 || !hasCapacityForLane(group)) return false;
+  const shared = dead.lanes.get(key);
+  const fits = shared === undefined ? hasCapacityForLane(group) : canInsert(shared, offset);
+  if (!fits || dead.behind.size > 0) return false;
   // Deselect the finished letters. Those with the same key would otherwise seem to belong to the new lane.
   const open = [...dead.lanes.values()].flatMap(({ hasHead, from, later }) =>
-    hasHead ? [from, ...(later?.slice(0, later.length) ?? [])] : [],
+    hasHead && group.order !== "partition" ? [from, ...(later?.slice(0, later.length) ?? [])] : [],
   );
   if (open.length > baseLimits.letterRangesMax) return false;
   const rangeOf = (from: number): GroupRange => ({ from, to: from + 1 });
-  const unread = within(before.redriven, dead.cursor, Infinity);
+  // With the order "partition", the lane does not list its offsets.
+  const restFrom = group.order === "partition" && shared ? shared.from : dead.cursor;
+  const rest = within(before.redriven, restFrom, Infinity);
   const choice = {
     settled: unionOf(...before.settled, rangeOf(offset)),
-    redriven: unionOf(...open.map(rangeOf), ...unread, rangeOf(offset)),
+    redriven: unionOf(...open.map(rangeOf), ...rest, rangeOf(offset)),
   };
   checkCapacity(group, choice);
   setChoice(group, choice);
   context.changes.group(group);
+  if (shared !== undefined) {
+    insertRecord(shared, offset);
+    return true;
+  }
   const lane = openLane(dead, key, offset);
   context.changes.lane(lane);
   requeue(lane);

@@ -21,7 +21,7 @@ import type { Delays, OutputTopics } from "./delays/delays.ts";
 import { type Draft, Undecided } from "./delays/job-plans.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
-import { noRoom, type PlaceOutputs, targetsOf } from "./waiting-results.ts";
+import { IdsFull, noRoom, type PlaceOutputs, targetsOf } from "./waiting-results.ts";
 import { originOfLetter } from "./dead-letter.ts";
 
 /**
@@ -255,7 +255,8 @@ export class ConsumerRound {
       const full = this.#groups.waitingResults.rejection(group, targetsOf(outputs), room);
       if (full !== undefined && this.#defer(group, call, result, full)) return true;
       placed = full ? noRoom(result, full) : this.#place(group, outputs, call.outputTopics);
-      if (placed instanceof Undecided && this.#defer(group, call, result, placed)) return true;
+      const wait = placed instanceof Undecided || placed instanceof IdsFull ? placed : undefined;
+      if (wait !== undefined && this.#defer(group, call, result, wait)) return true;
     }
     const error = placed instanceof ProglogError ? placed : undefined;
     const attachments = placed instanceof ProglogError ? undefined : placed;
@@ -312,18 +313,28 @@ export class ConsumerRound {
     opened?: OutputTopics,
   ): Attachment[] | ProglogError {
     let draft: Draft | undefined;
-    let undecided: Undecided | undefined;
+    let wait: Undecided | IdsFull | undefined;
     const { topics } = this.#groups.deps;
     const placed = placeOutputs(topics, outputs, group.context.serial, (output, delay) => {
       try {
         return this.#delays.planOutput(output, delay, opened, (draft ??= new Map()));
       } catch (caught) {
         // `placeOutputs` reports every error as a fault of the outputs, which costs an attempt.
-        if (caught instanceof Undecided) undecided = caught;
+        if (caught instanceof Undecided) wait = caught;
+        else wait = this.#waitForIds(group, output.topic, caught);
         throw caught;
       }
     });
-    return undecided ?? placed;
+    return wait ?? placed;
+  }
+
+  /** An output waits at the limit on job ids only if its topic has ids that can end meanwhile. */
+  #waitForIds(group: Group, topic: string, caught: unknown): IdsFull | undefined {
+    if (!(caught instanceof ProglogError) || caught.details["limit"] !== "job_ids")
+      return undefined;
+    const hasIds = (this.#delays.topics.find(topic)?.rows?.idCount ?? 0) > 0;
+    if (!hasIds || this.#groups.waitingResults.dependsOn(topic, group)) return undefined;
+    return new IdsFull(topic, caught);
   }
 
   #enter(group: Group, call: Call): void {

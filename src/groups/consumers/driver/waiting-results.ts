@@ -1,6 +1,6 @@
 /**
  * Holds the results whose outputs do not fit yet, because a disk is nearly full or a topic's backlog is too large. A
- * result also waits here, briefly, while the `jobId` of an output is `Undecided`.
+ * result also waits here while the `jobId` of an output has no room (`IdsFull`) or is `Undecided`.
  *
  * The lease of such a result ends without using an attempt, and its lane is not leased again (`Group.deferred`). The
  * result stays in the leader's memory, and is applied once there is room, so the handler does not run twice. Nothing
@@ -15,6 +15,7 @@ import type { Topics } from "#server/service";
 import type { Attachment, Attachments } from "./attachments.ts";
 import { Undecided } from "./delays/job-plans.ts";
 import { isErasedIn } from "./gone-heads.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 
@@ -25,6 +26,8 @@ interface WaitingResult {
   /** Undefined if they did not fit into memory. The record is then redelivered once there is room. */
   readonly outputs: readonly WorkOutput[] | undefined;
   readonly bytes: number;
+  /** Dropped outputs cannot be tested against the limit on job ids, so their record waits until this time. */
+  readonly rerunAtMs?: number;
 }
 
 interface WaitingGroup {
@@ -37,6 +40,16 @@ interface WaitingGroup {
 }
 
 export type PlaceOutputs = (outputs: readonly WorkOutput[]) => Attachment[] | ProglogError;
+
+/** An output's topic has no room for another `jobId` until some of its jobs end. */
+export class IdsFull extends ProglogError {
+  readonly topic: string;
+
+  constructor(topic: string, { code, message, details }: ProglogError) {
+    super(code, message, { details: { ...details, topic } });
+    this.topic = topic;
+  }
+}
 
 export class WaitingResults {
   readonly #core: Dispatcher;
@@ -105,6 +118,18 @@ export class WaitingResults {
     return false;
   }
 
+  /** Whether `group` reads the topic, or the topic's groups wait for it, directly or through other groups. */
+  dependsOn(topic: string, group: Group): boolean {
+    const topics = new Set([topic]);
+    for (const each of topics) {
+      for (const reader of this.#core.reading(each)) {
+        const next = this.errorOf(reader)?.details["topic"];
+        if (next !== undefined && topics.size < limits.waitingCycleGroupsMax) topics.add(next);
+      }
+    }
+    return topics.has(group.topic);
+  }
+
   /** Holds the result for the first record of a lane that was just deferred. */
   begin(lane: Lane, result: WorkResult, error: ProglogError): void {
     const { group } = lane.source;
@@ -116,6 +141,7 @@ export class WaitingResults {
       error,
     };
     this.#groups.set(group, waiting);
+    waiting.error = error;
     waiting.lanes.set(lane, []);
     this.add(lane, result);
     group.wake();
@@ -143,6 +169,8 @@ export class WaitingResults {
         targets: targets.slice(0, limits.waitingTargetsMax),
         outputs: undefined,
         bytes: 0,
+        rerunAtMs:
+          waiting.error instanceof IdsFull ? group.context.nowMs + baseLimits.backoffMsMax : 0,
       });
       waiting.hasDropped = true;
     }
@@ -154,6 +182,10 @@ export class WaitingResults {
     if (waiting === undefined) return 0;
     const { changes, nowMs } = group.context;
     let steps = 0;
+    // Planning is expensive, so only the oldest result probes a topic that has no room for ids.
+    const fullTopics = new Set<string>();
+    const lacksId = ({ topic, delay }: WorkOutput): boolean =>
+      delay?.jobId !== undefined && fullTopics.has(topic);
     lanes: for (const [lane, results] of waiting.lanes) {
       // The lane leaves the list if its record is skipped, deleted or erased, or if the group is reset.
       for (
@@ -161,14 +193,20 @@ export class WaitingResults {
         next !== undefined && lane.list === group.deferred;
         next = results[0]
       ) {
-        const { offset, targets, outputs } = next;
+        const { offset, targets, outputs, rerunAtMs = 0 } = next;
         if (offset < lane.from || isErasedIn(this.#topics, lane.source, offset)) break;
         const error = this.rejection(group, targets, entry.room);
         if (error !== undefined) {
           waiting.error = error;
           continue lanes;
         }
+        if (nowMs < rerunAtMs || outputs?.some(lacksId) === true) continue lanes;
         const placed = outputs && place(outputs);
+        if (placed instanceof IdsFull) {
+          fullTopics.add(placed.topic);
+          waiting.error = placed;
+          continue lanes;
+        }
         if (placed instanceof Undecided) continue lanes;
         // If the outputs have become invalid, the record runs again, and its worker gets the error.
         if (placed === undefined || placed instanceof ProglogError) break;

@@ -91,12 +91,27 @@ export class JobChanges {
     if (found.state !== "dead") return false;
     check(caller, "letters");
     await allowControls(this.#host);
-    return groups.deps.pinning(deadTopic, () =>
-      this.#change(
-        call,
-        ({ letter }, group) => letter !== undefined && redriveLetter(groups, group, letter),
-      ),
-    );
+    return groups.deps.pinning(deadTopic, () => this.#redrive(call));
+  }
+
+  /** A letter cannot go before a later one that is running in its lane, so this gives that one time to end. */
+  async #redrive(call: Call): Promise<boolean> {
+    const { groups } = this.#host;
+    const { clock } = groups.deps;
+    const untilMs = clock.monotonic() + limits.busyLaneWaitMsMax;
+    for (;;) {
+      try {
+        return await this.#change(
+          call,
+          ({ letter }, group) => letter !== undefined && redriveLetter(groups, group, letter),
+        );
+      } catch (caught) {
+        const isBusy = caught instanceof ProglogError && caught.code === "GROUP_IN_USE";
+        if (!isBusy || clock.monotonic() >= untilMs) throw caught;
+        await new Promise<void>((resolve) => void clock.after(limits.busyLaneCheckMs, resolve));
+        if (call.caller.signal?.aborted === true) throw caught;
+      }
+    }
   }
 
   #find(call: Call): Promise<Finding> {

@@ -83,7 +83,7 @@ export class JobView {
   readonly #letters: PartitionReader | undefined;
   readonly #basis: string;
   readonly #lowest = new Map<Source, number>();
-  /** Whether to read unfinished records, so that an offset without a record is not taken for a job. */
+  /** Whether to read unfinished records, so that a transaction's gap is not taken for a job. */
   readonly #checksGaps: boolean;
 
   constructor(
@@ -108,13 +108,13 @@ export class JobView {
     const { log, offset } = job;
     if (offset >= log.highWatermark) return UNKNOWN;
     const source = this.#group?.partitions[log.partition];
-    if (source === undefined) return this.#beforeFirstPoll(job);
+    if (source === undefined) return this.#ifPresent(job, this.#beforeFirstPoll(job));
     if (job.basis !== this.#basis) {
       job.basis = this.#basis;
       job.letter = job.lettersEnd = undefined;
     }
     const unfinished = this.#unlessPassed(source, job);
-    if (unfinished !== undefined) return this.#unlessPresent(job) ?? unfinished;
+    if (unfinished !== undefined) return this.#ifPresent(job, unfinished);
     // Drop the cached content, because compaction may have removed the record since an earlier lookup read it.
     if (!job.isPassed && log.isCompacted === true) job.content = undefined;
     job.isPassed = true;
@@ -149,12 +149,15 @@ export class JobView {
     return typeof found === "function" ? undefined : found;
   }
 
-  #unlessPresent(job: Job): Finding | Read | undefined {
+  /** Returns `found`, unless the job is queued at an offset that has no record. */
+  #ifPresent(job: Job, found: Finding | Read): Finding | Read {
     const { log, offset, content } = job;
-    if (!this.#checksGaps || offset >= log.stableOffset) return undefined;
-    if (log.isCompacted !== true && log.hasHiddenOffsets !== true) return undefined;
+    if (typeof found === "function" || offset >= log.stableOffset) return found;
+    if (found.state !== "waiting" && found.state !== "retrying") return found;
+    const mayBeHidden = this.#checksGaps && log.hasHiddenOffsets === true;
+    if (log.isCompacted !== true && !mayBeHidden) return found;
     if (content === undefined) return this.#readOf(job);
-    return content === "gone" ? UNKNOWN : undefined;
+    return content === "gone" ? UNKNOWN : found;
   }
 
   /**

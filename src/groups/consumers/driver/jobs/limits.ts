@@ -17,3 +17,7 @@ export const listedRecordBytesMax: number = 1_088 * KiB;
 /** The size that each listed job, and each of its headers, adds to a page besides its content. */
 export const listedJobBytes = 128;
 export const listedHeaderBytes = 16;
+
+/** How long a retry waits for a later dead letter that occupies its lane, and how often it checks. */
+export const busyLaneWaitMsMax = 3_000;
+export const busyLaneCheckMs = 100;
