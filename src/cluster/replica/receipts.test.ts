@@ -9,7 +9,7 @@ import { Receipts } from "./receipts.ts";
 /** Without `term`, retention has deleted all entries, so that only the lineage decides. */
 function validIn(lineage: Lineage, given: readonly string[], term?: number): string[] {
   const receipts = new Receipts({
-    log: { control: { lineage } },
+    log: { control: { lineage }, repairs: { damage: [] } },
     consensus: { lastIndex: 1_000, termAt: () => term },
     clusterId: () => lineage.cluster,
   });
@@ -35,4 +35,15 @@ test("a full lineage forgets the oldest cluster", () => {
     lineage = lineageAfter(lineage, { clusterId: `c${at}`, formerIds: [] }, { term: 4, index: 20 });
   }
   assert.deepEqual(validIn(lineage, ["a-1-3", "b-3-11"]), ["b-3-11"]);
+});
+
+test("a receipt stays valid while the term of its damaged entry is guessed", () => {
+  const receipts = new Receipts({
+    log: { control: {}, repairs: { damage: [{ fromIndex: 14, toIndex: 88 }] } },
+    consensus: { lastIndex: 100, termAt: () => 8 },
+    clusterId: () => "c",
+  });
+  const given = ["c-6-13", "c-6-14", "c-6-88", "c-6-89", "c-9-50"];
+  const valid = given.filter((receipt) => receipts.hasEntry(decodeReceipt(receipt)));
+  assert.deepEqual(valid, ["c-6-14", "c-6-88"]);
 });

@@ -4,7 +4,10 @@ import { inherits } from "#storage/log";
 import type { Lineage } from "#storage/log";
 
 export interface ReceiptsDeps {
-  readonly log: { readonly control: { readonly lineage?: Lineage | undefined } };
+  readonly log: {
+    readonly control: { readonly lineage?: Lineage | undefined };
+    readonly repairs: { readonly damage: readonly { fromIndex: number; toIndex: number }[] };
+  };
   readonly consensus: { readonly lastIndex: number; termAt(index: number): number | undefined };
   readonly clusterId: () => string;
 }
@@ -29,10 +32,18 @@ export class Receipts {
   /** See `Topics.hasEntry`. */
   hasEntry(id: EntryId): boolean {
     const { log, consensus } = this.#deps;
-    const { cluster, term, index } = id;
+    const { cluster, index } = id;
     // A data directory that was restored from a disk snapshot keeps its cluster id, so only the term reveals the loss.
-    if (index > consensus.lastIndex || (consensus.termAt(index) ?? term) !== term) return false;
+    if (index > consensus.lastIndex || this.#hasOtherTerm(id)) return false;
     return cluster === this.#cluster || inherits(log.control.lineage, id);
+  }
+
+  #hasOtherTerm({ term, index }: EntryId): boolean {
+    const { log, consensus } = this.#deps;
+    const known = consensus.termAt(index) ?? term;
+    if (known <= term) return known < term;
+    // A damaged entry is assumed to have the term of the next intact one, which is only an upper bound.
+    return !log.repairs.damage.some((each) => each.fromIndex <= index && index <= each.toIndex);
   }
 
   get #cluster(): string {
