@@ -232,9 +232,13 @@ export class Clients {
   async poll(group: Group, maxLeases: number): Promise<void> {
     const requestId = String(this.#stage.below(2 ** 30));
     const request = { ...workRequest(group, this.topic), requestId, maxLeases, runRecords: 1 };
-    const { leases } = await this.endpoint.surely(({ consumers }) =>
-      consumers.work(request, CALLER),
-    );
+    let hasPriorities = this.topic === PRIORITIZED;
+    const { leases } = await this.endpoint.surely(({ consumers, replica }) => {
+      // Urgent records that the leader cannot read do not stop the others.
+      const { machines } = this.#stage.cluster;
+      hasPriorities &&= !machines.some((each) => each.replica === replica && each.wasDamaged);
+      return consumers.work(request, CALLER);
+    });
     const given = leases.flatMap(({ lease, attempt, records }) =>
       records.map(({ offset, value }) => ({
         group,
@@ -245,7 +249,6 @@ export class Clients {
       })),
     );
     const serials = given.map(({ serial }) => serial);
-    const hasPriorities = this.topic === PRIORITIZED;
     const first = jobOf(this.model, serials[0] ?? -1);
     if (hasPriorities && first !== undefined) this.#count(rare.ofLease(this.model, first, group));
     // The response to a repeated poll can have another order.

@@ -4,7 +4,8 @@
  * - J1: `produce()` adds a job exactly if its id is free, and at most once. Otherwise it returns the id's holder.
  * - J2: lookups and lists report the model's state, also after a restore.
  * - J3: `cancelJob` and `retryJob` change exactly the jobs that they should. A cancelled delayed job is never appended.
- * - J4: a leased job is due and has not ended. Its key is free, and no ready job is more urgent.
+ * - J4: a leased job is due and has not ended. Its key is free, and no ready job is more urgent, unless the
+ *   leader's disk has been damaged.
  * - J5: after the faults, every call gets a response, and every job ends.
  * - J6: while a server is older, the log gets no ids, cancellations or priorities, and keeps its feature level.
  */
