@@ -41,7 +41,7 @@ test("the storms of jobs reach every rare state", async (t) => {
   for (let seed = 3; seed <= SEEDS_MAX && missing.length > 0; seed++) {
     const result = await run({ subject: "jobs", seed, replicas: 3, minutes: 0.5 });
     assertClean(result);
-    missing = missing.filter((name) => !(name in result.counts));
+    missing = missing.filter((name) => !(name in (result.counts ?? {})));
     t.diagnostic(`missing after seed ${seed}: ${missing.join(", ")}`);
   }
   assert.deepEqual(missing, []);

@@ -190,9 +190,9 @@ test("outputs, dead letters, leases and commands each have their own part of the
   assert.equal((await rig.work({ topic: "mails", results })).refused.length, 1);
 
   await setFree(0.7);
-  assert.deepEqual(await rig.report(withOutput(await rig.leaseOne(), "mails")), WAITS);
   await rig.report(resultOf(await rig.leaseOne(), "reject"));
   await rig.until(() => endOf(DEAD_TOPIC) === 1);
+  assert.deepEqual(await rig.report(withOutput(await rig.leaseOne(), "mails")), WAITS);
 
   await setFree(0.4);
   await rig.report(resultOf(await rig.leaseOne(), "reject"));
@@ -203,7 +203,7 @@ test("outputs, dead letters, leases and commands each have their own part of the
   assert.deepEqual(await rig.report(resultOf(running)), []);
   assert.deepEqual([endOf(DEAD_TOPIC), rig.summary.lagRecords], [1, 3]);
   const table = await rig.consumers.loaded();
-  await table.skip(KEY, { topic: "orders", partition: 0, offset: 1 });
+  await table.skip(KEY, { topic: "orders", partition: 0, offset: 2 });
   assert.equal(endOf(DEAD_TOPIC), 2);
   const other = { ...KEY, topic: "mails" };
   await table.change({ ...other, paused: true });
@@ -240,4 +240,24 @@ test("a cycle does not lift backlog.bytes.max", async (t) => {
   assert.deepEqual(await rig.report(withOutput(await rig.leaseOne(), "retries")), WAITS);
   const results = [withOutput(await rig.leaseOne({ topic: "retries" }), "orders")];
   assert.equal((await rig.work({ topic: "retries", results })).refused.length, 1);
+});
+
+test("a dead letter does not take the room that earlier records need to free its original", async (t) => {
+  const { rig, setFree, endOf } = await startRoom(t, { orders: KEEP, mails: {} });
+  await rig.produce(["a", "b", "c", "d", "e"]);
+  const [a, b, c, d, e] = (await rig.lease()) as Leases;
+  await rig.report(resultOf(c, "reject"));
+  await rig.until(() => endOf(DEAD_TOPIC) === 1);
+  await setFree(0.45);
+  assert.deepEqual(await rig.report(withOutput(e, "mails"), resultOf(d, "reject")), WAITS);
+  assert.deepEqual(await rig.report(withOutput(a, "mails"), resultOf(b, "reject")), []);
+  assert.deepEqual([endOf("mails"), endOf(DEAD_TOPIC), rig.summary.lagRecords], [1, 2, 2]);
+});
+
+test("the outputs of one round stop at their part of the reserve", async (t) => {
+  const { rig, setFree, endOf } = await startRoom(t, { orders: KEEP, mails: {} });
+  await rig.produce(["a", "b", "c"]);
+  await setFree(0.8);
+  await rig.report(...(await rig.lease()).map((lease) => withOutput(lease, "mails", 10_000)));
+  assert.equal(endOf("mails"), 2);
 });

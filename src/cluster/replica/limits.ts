@@ -391,7 +391,12 @@ export const holdReadsMax = 1_000;
 export const lossLogIntervalMs: number = 10 * 60_000;
 export const lossesLoggedMax = 1_000;
 /** The fraction of the disk reserve that each kind of data must leave free. See `admission/admission.ts`. */
-export const reserveLeftFractions = { outputs: 0.75, deadLetters: 0.5, progress: 0.25 } as const;
+export const reserveLeftFractions = {
+  outputs: 0.75,
+  deadLetters: 0.5,
+  unblocking: 0.375,
+  progress: 0.25,
+} as const;
 /** Low disk space never stops a topic that keeps less than this fraction of the reserve, such as a healthy queue. */
 export const keptReserveFractionMin: number = 1 / 32;
 /** While disk space is low, outputs wait once this fraction of the reserve has been used within one interval. */

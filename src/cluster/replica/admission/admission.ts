@@ -7,6 +7,7 @@
  *     1 reserve     all records
  *     3/4           outputs of workers that drain a topic with `retention.unfinished=keep`
  *     1/2           dead letters
+ *     3/8           both, for records that precede a dead-lettered one (see `DiskUse`)
  *     1/4           the progress of groups
  *
  * The rest is for operators' commands and for the entries that delete records, which are never rejected. Whatever the
@@ -60,6 +61,7 @@ export class Admission {
   room(): Room {
     const { log } = this.#deps;
     const { full, freeBytes } = this.#space();
+    let leftBytes = freeBytes;
     let byTopic: Map<string, readonly Allowance[]> | undefined;
     const allowancesOf = (name: string): readonly Allowance[] => {
       const known = byTopic?.get(name);
@@ -72,14 +74,17 @@ export class Admission {
     return {
       diskRejection: (use: DiskUse) => {
         if (use === "records") return full;
-        if (freeBytes < log.space.reserveBytes * limits.reserveLeftFractions[use]) return full;
-        return use === "outputs" ? this.#surgeRejection(freeBytes) : undefined;
+        if (leftBytes < log.space.reserveBytes * limits.reserveLeftFractions[use]) return full;
+        return use === "outputs" || use === "unblocking"
+          ? this.#surgeRejection(freeBytes)
+          : undefined;
       },
       backlogRejection: (topic) => {
         const exceeded = allowancesOf(topic).find(isExceeded);
         return exceeded && (exceeded.error ??= backlogError(exceeded));
       },
       take: (topic, bytes) => {
+        leftBytes -= bytes;
         for (const allowance of byTopic?.get(topic) ?? UNLIMITED) allowance.takenBytes += bytes;
       },
     };

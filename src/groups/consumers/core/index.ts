@@ -75,3 +75,4 @@ export {
 export { DEAD_LETTERS, type Outcomes, type Ranges, type StoredGroups } from "./values.ts";
 export { endLease } from "./leases.ts";
 export { hasPrioritizedLanes, hasReservedLane } from "./priorities.ts";
+export { readToken } from "./token.ts";

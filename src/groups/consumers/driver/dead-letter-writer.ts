@@ -4,10 +4,10 @@
  * unavailable dead-letter topic can lose the record or copy it twice.
  */
 import { deadTopicOf } from "#base";
-import type { ProglogError } from "#base";
+import type { ProglogError, Room } from "#base";
 import { isUnreadable } from "#storage/compression";
 import { finish, markUnknown, requeue } from "#groups/consumers/core";
-import type { Group } from "#groups/consumers/core";
+import type { Group, Lane } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
 import type { Attachments } from "./attachments.ts";
@@ -29,14 +29,10 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
   const { records } = groups.use(group);
   const { changes, nowMs } = group.context;
   const mayBeLarge = groups.deps.topics.takesLargeRecords === true;
-  const isFull = entry.room.diskRejection("deadLetters") !== undefined;
   let steps = 0;
-  const { doomed } = group;
-  for (let lane = doomed.first; lane !== undefined; lane = doomed.first) {
-    if (isFull && groups.skipped.get(lane) !== lane.from) {
-      group.wakeAt(nowMs + limits.roomCheckMs);
-      break;
-    }
+  const next = (from: Lane | undefined): Lane | undefined =>
+    firstWithRoom(from, groups, entry.room);
+  for (let lane = next(group.doomed.first); lane !== undefined;) {
     const found = records.of(lane.source).recordAt(lane.from, "front");
     if (found === undefined) break;
     if (found.kind === "unreadable" && !isLasting(found.error)) {
@@ -59,10 +55,31 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
     if (found.kind !== "record" && lane.source === group.dead) {
       markUnknown(group.dead.outcomes, lane.from + 1);
     }
+    const following = lane.next;
     finish(lane, lane.from + 1, found.kind === "gone" ? "skipped" : "dead");
     requeue(lane);
+    lane = next(following);
   }
   return steps;
+}
+
+/** Returns the first doomed lane from `from` on whose dead letter fits on the disk. The others are tried again later. */
+function firstWithRoom(
+  from: Lane | undefined,
+  { skipped }: ActiveGroups,
+  room: Room,
+): Lane | undefined {
+  if (from === undefined || room.diskRejection("deadLetters") === undefined) return from;
+  const { group } = from.source;
+  group.wakeAt(group.context.nowMs + limits.roomCheckMs);
+  const mayUnblock = room.diskRejection("unblocking") === undefined;
+  for (let lane: Lane | undefined = from; lane !== undefined; lane = lane.next) {
+    if (skipped.get(lane) === lane.from) return lane;
+    // The lanes that an operator has skipped come first in the list.
+    if (!mayUnblock) break;
+    if (lane.from < lane.source.outcomes.deadBelow) return lane;
+  }
+  return undefined;
 }
 
 /**

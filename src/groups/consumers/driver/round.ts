@@ -9,7 +9,13 @@ import {
   UsageBySubject,
 } from "#base";
 import type { WorkOutput, WorkResult } from "#base";
-import { applyResult, deferResult, leasesOfRequest, Offer } from "#groups/consumers/core";
+import {
+  applyResult,
+  deferResult,
+  leasesOfRequest,
+  Offer,
+  readToken,
+} from "#groups/consumers/core";
 import type { Changes, Group, Lane } from "#groups/consumers/core";
 import { topicDeleted } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
@@ -252,7 +258,9 @@ export class ConsumerRound {
       // Earlier results get the room first.
       if (!this.#resumed.has(group)) this.#resume(group);
       const { room } = this.attachments;
-      const full = this.#groups.waitingResults.rejection(group, targetsOf(outputs), room);
+      const source = readToken(group, lease)?.source;
+      const wanted = { offset: result.offset, targets: targetsOf(outputs) };
+      const full = source && this.#groups.waitingResults.rejection(source, wanted, room);
       if (full !== undefined && this.#defer(group, call, result, full)) return true;
       placed = full ? noRoom(result, full) : this.#place(group, outputs, call.outputTopics);
       const wait = placed instanceof Undecided || placed instanceof IdsFull ? placed : undefined;

@@ -9,7 +9,7 @@
 import { keepsUnfinished, NO_ROOM, ProglogError, Quota, recordSize } from "#base";
 import type { GroupWait, Room, WorkOutput, WorkResult } from "#base";
 import { finish, requeue } from "#groups/consumers/core";
-import type { Dispatcher, Group, Lane } from "#groups/consumers/core";
+import type { Dispatcher, Group, Lane, Source } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import type { Topics } from "#server/service";
 import type { Attachment, Attachments } from "./attachments.ts";
@@ -85,16 +85,21 @@ export class WaitingResults {
 
   /** Whether a result of the group could be applied now. */
   canResume(group: Group, room: Room): boolean {
-    const lanes = [...(this.#groups.get(group)?.lanes.values() ?? [])];
-    return lanes.some(([first]) => this.rejection(group, first?.targets ?? [], room) === undefined);
+    const lanes = [...(this.#groups.get(group)?.lanes ?? [])];
+    return lanes.some(([{ source }, [first]]) => first && !this.rejection(source, first, room));
   }
 
-  /** Returns the reason why the group cannot append outputs to these topics now. */
-  rejection(group: Group, targets: readonly string[], room: Room): ProglogError | undefined {
+  /** Returns the reason why the outputs of a source's record cannot be appended now. */
+  rejection(
+    { group, outcomes }: Source,
+    { offset, targets }: Pick<WaitingResult, "offset" | "targets">,
+    room: Room,
+  ): ProglogError | undefined {
     if (targets.length === 0) return undefined;
     // Outputs may use the disk reserve only if finishing their record lets retention free space.
     const freesSpace = keepsUnfinished(this.#topics.withId(group.topicId)?.settings);
-    const full = room.diskRejection(freesSpace ? "outputs" : "records");
+    const use = offset < outcomes.deadBelow ? "unblocking" : "outputs";
+    const full = room.diskRejection(freesSpace ? use : "records");
     if (full !== undefined) return full;
     for (const topic of targets) {
       // A group that waited for the backlog of its own topic would wait forever.
@@ -193,9 +198,9 @@ export class WaitingResults {
         next !== undefined && lane.list === group.deferred;
         next = results[0]
       ) {
-        const { offset, targets, outputs, rerunAtMs = 0 } = next;
+        const { offset, outputs, rerunAtMs = 0 } = next;
         if (offset < lane.from || isErasedIn(this.#topics, lane.source, offset)) break;
-        const error = this.rejection(group, targets, entry.room);
+        const error = this.rejection(lane.source, next, entry.room);
         if (error !== undefined) {
           waiting.error = error;
           continue lanes;
