@@ -223,9 +223,12 @@ export class Clients {
       (await consumers.jobs())[method](key, reference.sent, CALLER),
     );
     this.#count(rare.ofChange(rules.resolve(this.model, reference), group, method, response));
+    // An id is resolved before the change, so a concurrent call may reuse it while its dead job is being redriven.
+    const earlier = method === "retry" ? rules.resolve(this.model, reference) : undefined;
+    const meanings = earlier ? [reference, { ...reference, serial: earlier.serial }] : [reference];
     const change = method === "cancel" ? rules.cancelled : rules.retried;
     this.#write("J3", [method, group, reference, response], (model) =>
-      rules.changed(model, group, reference, change, response),
+      meanings.flatMap((each) => rules.changed(model, group, each, change, response)),
     );
   }
 
@@ -330,7 +333,10 @@ export class Clients {
   }
 
   #allows(job: Job | undefined, group: Group, report: JobReport): boolean {
-    return rules.allowsReport(job, group, report, this.#stage.world.clock().now());
+    // A report lacks the id if the leader cannot read the record.
+    const mayLackId = this.#stage.cluster.machines.some(({ wasDamaged }) => wasDamaged);
+    const filled = mayLackId && job?.jobId ? { jobId: job.jobId, ...report } : report;
+    return rules.allowsReport(job, group, filled, this.#stage.world.clock().now());
   }
 
   #read(rule: string, call: readonly unknown[], allows: (model: Model) => boolean): void {
