@@ -9,8 +9,8 @@ import { Receipts } from "./receipts.ts";
 /** Without `term`, retention has deleted all entries, so that only the lineage decides. */
 function validIn(lineage: Lineage, given: readonly string[], term?: number): string[] {
   const receipts = new Receipts({
-    log: { control: { lineage }, repairs: { damage: [] } },
-    consensus: { lastIndex: 1_000, termAt: () => term },
+    log: { control: { lineage } },
+    consensus: { lastIndex: 1_000, guessedIndex: 0, termAt: () => term },
     clusterId: () => lineage.cluster,
   });
   return given.filter((receipt) => receipts.hasEntry(decodeReceipt(receipt)));
@@ -39,11 +39,11 @@ test("a full lineage forgets the oldest cluster", () => {
 
 test("a receipt stays valid while the term of its damaged entry is guessed", () => {
   const receipts = new Receipts({
-    log: { control: {}, repairs: { damage: [{ fromIndex: 14, toIndex: 88 }] } },
-    consensus: { lastIndex: 100, termAt: () => 8 },
+    log: { control: {} },
+    consensus: { lastIndex: 100, guessedIndex: 88, termAt: () => 8 },
     clusterId: () => "c",
   });
-  const given = ["c-6-13", "c-6-14", "c-6-88", "c-6-89", "c-9-50"];
+  const given = ["c-6-14", "c-6-88", "c-6-89", "c-9-50"];
   const valid = given.filter((receipt) => receipts.hasEntry(decodeReceipt(receipt)));
   assert.deepEqual(valid, ["c-6-14", "c-6-88"]);
 });

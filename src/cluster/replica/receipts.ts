@@ -6,9 +6,12 @@ import type { Lineage } from "#storage/log";
 export interface ReceiptsDeps {
   readonly log: {
     readonly control: { readonly lineage?: Lineage | undefined };
-    readonly repairs: { readonly damage: readonly { fromIndex: number; toIndex: number }[] };
   };
-  readonly consensus: { readonly lastIndex: number; termAt(index: number): number | undefined };
+  readonly consensus: {
+    readonly lastIndex: number;
+    readonly guessedIndex: number;
+    termAt(index: number): number | undefined;
+  };
   readonly clusterId: () => string;
 }
 
@@ -39,11 +42,10 @@ export class Receipts {
   }
 
   #hasOtherTerm({ term, index }: EntryId): boolean {
-    const { log, consensus } = this.#deps;
+    const { consensus } = this.#deps;
     const known = consensus.termAt(index) ?? term;
-    if (known <= term) return known < term;
-    // A damaged entry is assumed to have the term of the next intact one, which is only an upper bound.
-    return !log.repairs.damage.some((each) => each.fromIndex <= index && index <= each.toIndex);
+    // A guessed term is only an upper bound.
+    return index <= consensus.guessedIndex ? known < term : known !== term;
   }
 
   get #cluster(): string {

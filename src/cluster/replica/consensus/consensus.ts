@@ -214,6 +214,10 @@ export class Consensus {
   termAt(index: number): number | undefined {
     return this.#core.termAt(index);
   }
+  /** See `RaftStorage.guessedIndex`. */
+  get guessedIndex(): number {
+    return this.#storage.guessedIndex;
+  }
   /** The offset after the last committed record. */
   get commitOffset(): number {
     return this.#commitOffset;

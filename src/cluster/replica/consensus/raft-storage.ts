@@ -52,6 +52,8 @@ interface Chunk {
  * - The core never receives a skip entry.
  */
 export class RaftStorage implements Storage {
+  /** Up to this index, a cached term may be too high, because a damaged entry gets the term of the next intact one. */
+  guessedIndex = 0;
   readonly #log: StorageLog;
   readonly #deps: RaftStorageDeps;
   readonly #pace: CatchUpPace;
@@ -93,6 +95,7 @@ export class RaftStorage implements Storage {
     end: number,
   ): Promise<RaftStorage> {
     const storage = new RaftStorage(deps, initial, await deps.log.entries.termRuns(), end);
+    storage.#noteGuesses();
     storage.#cutRuns(end + 1);
     return storage;
   }
@@ -108,6 +111,7 @@ export class RaftStorage implements Storage {
     this.#chunks = [];
     this.#countLarge();
     this.#runs = await this.#log.entries.termRuns();
+    this.#noteGuesses();
     this.#lastIndex = end;
     this.#cutRuns(end + 1);
   }
@@ -171,7 +175,15 @@ export class RaftStorage implements Storage {
     const { repairs, commitIndex } = this.#log;
     if (repairs.damage.some(({ toIndex }) => toIndex >= commitIndex)) return;
     this.#runs = runs;
+    this.#noteGuesses();
     this.#cutRuns(this.#lastIndex + 1);
+  }
+
+  /** Call this after loading the terms. A leader keeps its cached terms even after the damage is repaired. */
+  #noteGuesses(): void {
+    for (const { toIndex } of this.#log.repairs.damage) {
+      this.guessedIndex = Math.max(this.guessedIndex, Math.min(toIndex, this.#log.lastIndex));
+    }
   }
 
   /** Cancels pending reads. */
@@ -364,6 +376,7 @@ export class RaftStorage implements Storage {
     const earlier = (await this.#log.entries.termRuns()).filter(({ term }) => term <= termMax);
     if (generation === this.#generation) {
       this.#runs = [...earlier, ...this.#runs.filter(({ term }) => term > termMax)];
+      this.#noteGuesses();
     }
   }
 
