@@ -73,6 +73,8 @@ export class Clients {
   #events: Event<Model>[] = [];
   #afterStep: (() => void)[] = [];
   #hasLogEvents = false;
+  /** The number of failed disk calls before this step. */
+  #failedCalls: number | undefined;
 
   constructor(stage: Stage, endpoint: Endpoint, log: LogEvents, name: string = log.topic) {
     this.#stage = stage;
@@ -115,6 +117,7 @@ export class Clients {
     }
     this.#count(rare.ofStep(this.model, states));
     this.models = states;
+    this.#failedCalls = stage.cluster.counts["failedCalls"];
     this.checkedIndex = this.#log.index;
     for (const action of this.#afterStep.splice(0)) action();
   }
@@ -334,7 +337,9 @@ export class Clients {
 
   #allows(job: Job | undefined, group: Group, report: JobReport): boolean {
     // A report lacks the id if the leader cannot read the record.
-    const mayLackId = this.#stage.cluster.machines.some(({ wasDamaged }) => wasDamaged);
+    const { counts, machines } = this.#stage.cluster;
+    const mayLackId =
+      counts["failedCalls"] !== this.#failedCalls || machines.some(({ wasDamaged }) => wasDamaged);
     const filled = mayLackId && job?.jobId ? { jobId: job.jobId, ...report } : report;
     return rules.allowsReport(job, group, filled, this.#stage.world.clock().now());
   }
