@@ -338,8 +338,9 @@ export class ConsumerRound {
 
   /** An output waits at the limit on job ids only if its topic has ids that can end meanwhile. */
   #waitForIds(group: Group, topic: string, caught: unknown): IdsFull | undefined {
-    if (!(caught instanceof ProglogError) || caught.details["limit"] !== "job_ids")
+    if (!(caught instanceof ProglogError) || caught.details["limit"] !== "job_ids") {
       return undefined;
+    }
     const hasIds = (this.#delays.topics.find(topic)?.rows?.idCount ?? 0) > 0;
     if (!hasIds || this.#groups.waitingResults.dependsOn(topic, group)) return undefined;
     return new IdsFull(topic, caught);

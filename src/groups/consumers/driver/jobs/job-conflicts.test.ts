@@ -11,7 +11,7 @@ import { DEAD_TOPIC, KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
 import { busyLaneCheckMs } from "./limits.ts";
 
-for (const order of ["key", "partition"] as const)
+for (const order of ["key", "partition"] as const) {
   for (const failsOver of [false, true]) {
     test(`order ${order}: dead jobs of one lane are retried in any order (new leader: ${failsOver})`, () =>
       withRig(async (rig) => {
@@ -43,6 +43,7 @@ for (const order of ["key", "partition"] as const)
         assert.deepEqual([await rig.lease(), rig.summary.lagRecords], [[], 0]);
       }));
   }
+}
 
 async function fillIds(rig: Rig, topic: string): Promise<void> {
   await rig.createTopic("mail");
