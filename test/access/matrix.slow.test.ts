@@ -37,7 +37,7 @@ type Need =
 
 /** The permission that each method and route needs. */
 const NEEDS: readonly (readonly [RegExp, Need])[] = [
-  [/^\/log\.v1\.Log\/(Produce\w*|CreateProducer|Schedule)$/, "produce"],
+  [/^\/log\.v1\.Log\/(Produce\w*|CreateProducer|Schedule\w*)$/, "produce"],
   [/^\/log\.v1\.Log\/(Consume\w*|Work\w*|Search)$/, "consume"],
   [/^\/log\.v1\.Log\/(GetServers|GetOffsets|ListTopics)$/, "use"],
   [/^\/grpc\.health\./, "nothing"],
