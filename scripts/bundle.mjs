@@ -288,10 +288,17 @@ async function buildCommonJs(options) {
 
 /** Names stay, for stack traces, and so do the comments that name the file behind each part. */
 async function shortened(text, file) {
-  const marked = text.replace(/^\/\/ (\S+\.[cm]?[jt]s)$/gm, "//! $1");
+  const marked = withShortImports(text).replace(/^\/\/ (\S+\.[cm]?[jt]s)$/gm, "//! $1");
   const minifyIdentifiers = RENAMED.some((name) => file === path.join(out, `${name}.js`));
   const options = { minifyWhitespace: true, minifySyntax: true, minifyIdentifiers, lineLimit: 200 };
   return (await transform(marked, options)).code;
+}
+
+/** Shortens esbuild's variables for imported modules, such as `import_base132`, which no stack trace shows. */
+function withShortImports(text) {
+  const declared = text.matchAll(/^var (import_\w+) = require\("\.\//gm);
+  const names = new Map(Array.from(declared, ([, name], at) => [name, `m$${at.toString(36)}`]));
+  return text.replace(/\bimport_\w+/g, (name) => names.get(name) ?? name);
 }
 
 /** Leaves one import in the output, with the path that it has there. */
