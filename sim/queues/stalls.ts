@@ -131,6 +131,12 @@ export class Stalls {
     const script = this.#script;
     const { workers } = this.#pipeline;
     await script.runJobs("U11", workers);
+    // A full disk seals its active segment only from `earlySealBytesMin` on. That is at most 1/64 of a server's reserve,
+    // but half of the simulated one, so deleted records could keep this small disk full.
+    for (const machine of this.#stage.cluster.members()) {
+      const { log } = machine;
+      if (log?.space.isFull === true) machine.run(() => void log.repairs.endSegment(), true);
+    }
     await script.repeat("U11", "stage two accepts a job", async (served) => {
       await served.replica.retention.look();
       return this.#pipeline.produce(served, PARCELS);
