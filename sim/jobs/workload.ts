@@ -39,7 +39,7 @@ export class Workload {
     const group = stage.pick(...GROUPS);
     const job = this.#anyJob();
     if (job !== undefined && stage.chance(0.06)) {
-      // No poll races with these. If its response were lost, nobody would learn of a lease on a missing record.
+      // No poll races with these. If its response were lost, the model would miss a lease on a deleted record.
       await clients.step(
         this.#remove(job, group),
         this.#soon(() => this.#produce(job)),

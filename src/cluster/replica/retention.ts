@@ -93,7 +93,7 @@ export class Retention {
     this.#loop = new BackgroundLoop({ name: "replica.retention", clock: deps.clock, step });
   }
 
-  /** Starts running a retention pass every `retentionIntervalMs`. */
+  /** Starts running a retention pass every `retentionIntervalMs`, or more often while disk space is low. */
   start(): void {
     this.#loop.start(baseLimits.retentionIntervalMs);
     this.#log.retention.reclaim.sorter.onLevelNeeded = () => this.#loop.wake();
