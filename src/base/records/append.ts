@@ -34,6 +34,8 @@ export interface AppendStream {
 export interface AppendOrigin {
   /** The authenticated client's name. The ACL is checked for this name, and new producers are registered under it. */
   readonly subject: string;
+  /** The name that the client gives itself. The client ids of one subject take turns. */
+  readonly clientId?: string | undefined;
   /** The client's deadline in milliseconds since 1970; undefined if there is none. */
   readonly deadlineMs: number | undefined;
   /**

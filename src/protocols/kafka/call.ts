@@ -168,7 +168,8 @@ export class KafkaCall {
 
   /** The client's name and connection, which are passed to the log with each append. */
   get origin(): AppendOrigin {
-    return { subject: this.subject, deadlineMs: undefined, connection: this.connection.name };
+    const { subject, clientId, connection } = this;
+    return { subject, clientId, deadlineMs: undefined, connection: connection.name };
   }
 
   /** The access checks for this request, or for another API; undefined without access control. */

@@ -27,6 +27,13 @@ export {
 } from "./access/permissions.ts";
 export { appendPacked, appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
 export type { BackupControl } from "./backup-control.ts";
+export type { AppliedQuota, ClientQuotas, QuotaKey } from "./clients/client-quotas.ts";
+export type {
+  ClientCounters,
+  ClientUsage,
+  ClientUsageSource,
+  Traffic,
+} from "./clients/client-usage.ts";
 export { checkOffsets, consume, readRecord, type ReadRequest } from "./consume.ts";
 export type {
   ConsumerChange,
