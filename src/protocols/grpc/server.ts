@@ -9,6 +9,7 @@ import type { StreamReceiver } from "#protocols/http";
 import { WorkCalls } from "#server/service";
 import type {
   BackupControl,
+  ClientTable,
   ClusterControl,
   ExternalPort,
   Gate,
@@ -59,6 +60,8 @@ export interface GrpcServerOptions {
   readonly external?: ExternalPort | undefined;
   /** Whether this server is connected to the named server. Default: always true. */
   readonly isConnected?: ((name: string) => boolean) | undefined;
+  /** Counts the traffic of each client, and applies the quotas. Default: a table of its own, without quotas. */
+  readonly clients?: ClientTable | undefined;
   /** Tracks the memory used by client requests. Default: the process-wide meter. */
   readonly meter?: Meter | undefined;
   /** Handles non-gRPC requests on the same connections. Default: they get status 415. */

@@ -15,6 +15,7 @@ import { METHODS } from "#api/methods";
 import { OPERATIONS, permissionOfRoute, WorkCalls } from "#server/service";
 import type {
   Caller,
+  ClientTable,
   ClusterControl,
   ExternalPort,
   Gate,
@@ -76,6 +77,8 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly limits?: Partial<HttpLimits>;
   /** Checks permissions. Default: every caller may call everything. */
   readonly gate?: Gate | undefined;
+  /** Counts the traffic of each client, and applies the quotas. Default: a table of its own, without quotas. */
+  readonly clients?: ClientTable | undefined;
   /** Tracks the memory used by client requests. Default: the process-wide meter. */
   readonly meter?: Meter | undefined;
 }

@@ -6,6 +6,7 @@ import { NO_TOPIC_ID, OPERATIONS, permissionOfKafka, TopicIds } from "#server/se
 import type {
   CallAccess,
   ClientSoftware,
+  ClientTable,
   ClusterControl,
   Gate,
   KafkaApiName,
@@ -56,6 +57,8 @@ export interface KafkaServices {
   /** Returns the ACL rules as subject, object and action, or undefined unless the ACL uses the built-in model. */
   readonly accessLines?: (() => readonly (readonly string[])[] | undefined) | undefined;
   readonly observer: Observer;
+  /** Counts the traffic of each client, and applies the quotas. If undefined, clients are neither counted nor slowed. */
+  readonly clients?: ClientTable | undefined;
   readonly intercept?: Interceptor | undefined;
   /**
    * Counts the socket against the authenticated client's connection limit until the socket closes. Returns false if

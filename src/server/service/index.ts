@@ -28,6 +28,7 @@ export {
 export { appendPacked, appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
 export type { BackupControl } from "./backup-control.ts";
 export type { AppliedQuota, ClientQuotas, QuotaKey } from "./clients/client-quotas.ts";
+export { ClientTable } from "./clients/client-table.ts";
 export type {
   ClientCounters,
   ClientUsage,
