@@ -13,6 +13,12 @@ export const electionTimeoutMsMin = 100;
 export const electionTimeoutMsMax = 60_000;
 /** The interval of checks for servers to add or to promote. */
 export const reconcileIntervalMs = 200;
+/** How long a busy partition keeps its metrics at least. */
+export const busyPartitionHoldMs: number = 60 * 60_000;
+/** The shortest time over which partitions are ranked. Scrapes in quick succession would rank them by chance. */
+export const busyPartitionWindowMsMin = 5_000;
+/** A partition is flooded if it receives this many times the bytes of the median busy partition. */
+export const busyPartitionFloodFactor = 10;
 /** The interval at which the leader checks for permanently lost servers. */
 export const autopilotIntervalMs = 10_000;
 /** The minimum time without a message before a server is considered permanently lost. */

@@ -173,6 +173,10 @@ export const errorTextCharsMax = 1_024;
 export const policyDecisionsPerTurn = 200;
 /** The maximum number of series per metric. Further series are merged under the label value `other`. */
 export const metricSeriesMax = 200;
+/** The additional series for partitions that are far busier than those that hold the regular ones. */
+export const floodedPartitionSeriesMax = 50;
+/** The series of a topic metric: the oldest partitions, the busiest ones, and flooded ones. */
+export const partitionSeriesMax: number = 2 * metricSeriesMax + floodedPartitionSeriesMax;
 
 /**
  * The maximum number of distinct warnings of one kind that a program emits. Warnings can depend on the data, so their

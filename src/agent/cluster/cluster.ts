@@ -124,7 +124,7 @@ export class Cluster {
     const ownRemoval = new OwnRemoval(clock);
     const metrics = [
       new ClusterMetrics(replica, observer),
-      new TopicMetrics(() => replica.topicTable, observer),
+      new TopicMetrics(() => replica.topicTable, observer, clock),
     ];
     const removals = new Removals({
       replica,

@@ -1,6 +1,7 @@
-import type { Labels, Observer } from "#base";
+import type { Clock, Labels, Observer } from "#base";
 import type { Partition, TopicTable } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
+import { BusyPartitions } from "./busy-partitions.ts";
 
 interface Shown {
   readonly labels: Labels;
@@ -9,17 +10,19 @@ interface Shown {
 
 /**
  * Reports topic metrics. There may be 100,000 topics, so per-partition metrics are reported only for the oldest
- * partitions. Choosing by age keeps the set of time series stable. It also favours manually created topics, which are
- * usually older than those that an application creates for each of its customers.
+ * partitions and the busiest ones. Choosing by age keeps the set of time series stable. It also favours manually
+ * created topics, which are usually older than those that an application creates for each of its customers.
  */
 export class TopicMetrics {
   readonly #topics: () => TopicTable;
   readonly #observer: Observer;
+  readonly #busy: BusyPartitions;
   #shown: ReadonlyMap<string, Shown> = new Map();
 
-  constructor(topics: () => TopicTable, observer: Observer) {
+  constructor(topics: () => TopicTable, observer: Observer, clock: Pick<Clock, "monotonic">) {
     this.#topics = topics;
     this.#observer = observer;
+    this.#busy = new BusyPartitions(topics(), clock);
   }
 
   /** Updates the gauges. */
@@ -28,7 +31,8 @@ export class TopicMetrics {
     this.#observer.gauge("topics", topics.size);
     this.#observer.gauge("topic_partitions", topics.partitionCount);
     const shown = new Map<string, Shown>();
-    for (const partition of oldestPartitions(topics)) {
+    const oldest = new Set(oldestPartitions(topics));
+    for (const partition of [...oldest, ...this.#busy.choose(topics, oldest)]) {
       const { topic, partition: number } = partition;
       const name = `${topic.name}/${number}`;
       const labels = this.#shown.get(name)?.labels ?? {

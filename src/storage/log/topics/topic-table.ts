@@ -187,6 +187,11 @@ export class StoredTopic {
     return this.place.length / ROW_BYTES;
   }
 
+  /** `Partition.appendedBytes`, for scans of all topics, which must not create the partitions' objects. */
+  appendedBytesOf(partition: number): number {
+    return getU64(this.rows.bytes, this.place.at + partition * ROW_BYTES + ROW.appendedBytes);
+  }
+
   get partitions(): readonly Partition[] {
     const known = this.#partitions;
     if (known.length === this.partitionCount) return known;

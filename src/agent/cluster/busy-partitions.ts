@@ -1,0 +1,116 @@
+import { Firsts } from "#base";
+import type { Clock } from "#base";
+import type { Partition, PartitionId, TopicTable } from "#storage/log";
+import * as baseLimits from "../../base/limits.ts";
+import * as limits from "../limits.ts";
+
+interface Ranked extends PartitionId {
+  /** The bytes appended between two rankings, per millisecond. */
+  readonly rate: number;
+}
+
+interface Chosen extends Ranked {
+  readonly chosenAtMs: number;
+  /** The last ranking in which the partition was among the busiest. `rate` is from that ranking. */
+  readonly rankedAtMs: number;
+}
+
+/** The appended bytes of all partitions, ordered by topic id and partition. Arrays, because there may be 100,000. */
+interface Totals {
+  readonly atMs: number;
+  readonly topicIds: Float64Array;
+  readonly bytes: Float64Array;
+}
+
+/**
+ * Chooses the partitions that receive the most bytes. Each change of the choice costs the monitoring system new time
+ * series, so a partition stays for at least `limits.busyPartitionHoldMs`, and then until another one needs its slot.
+ *
+ * All slots can be held by nearly idle partitions when a flood begins. A few extra slots are therefore reserved for
+ * partitions that are far busier than the chosen ones.
+ */
+export class BusyPartitions {
+  readonly #clock: Pick<Clock, "monotonic">;
+  readonly #chosen = new Map<string, Chosen>();
+  #totals: Totals;
+
+  constructor(topics: TopicTable, clock: Pick<Clock, "monotonic">) {
+    this.#clock = clock;
+    this.#totals = totalsOf(topics, clock.monotonic());
+  }
+
+  /** Returns the chosen partitions. Those in `excluded` are never added. */
+  choose(topics: TopicTable, excluded: ReadonlySet<Partition>): Partition[] {
+    for (const [key, id] of this.#chosen) if (!topics.partition(id)) this.#chosen.delete(key);
+    const nowMs = this.#clock.monotonic();
+    if (nowMs - this.#totals.atMs >= limits.busyPartitionWindowMsMin) {
+      this.#admit(this.#rank(topics, excluded, nowMs), nowMs);
+    }
+    return Array.from(this.#chosen.values(), (id) => topics.partition(id) as Partition);
+  }
+
+  /** Returns the busiest partitions since the previous ranking, the busiest first. */
+  #rank(topics: TopicTable, excluded: ReadonlySet<Partition>, nowMs: number): readonly Ranked[] {
+    const before = this.#totals;
+    const now = (this.#totals = totalsOf(topics, nowMs));
+    const busiest = new Firsts<Ranked>(
+      baseLimits.metricSeriesMax + excluded.size,
+      (a, b) => b.rate - a.rate,
+    );
+    let partition = 0;
+    let firstBefore = 0;
+    for (let at = 0; at < now.bytes.length; at++) {
+      const topicId = now.topicIds[at] as number;
+      partition = now.topicIds[at - 1] === topicId ? partition + 1 : 0;
+      while ((before.topicIds[firstBefore] ?? Infinity) < topicId) firstBefore++;
+      const existed = before.topicIds[firstBefore + partition] === topicId;
+      const earlier = existed ? (before.bytes[firstBefore + partition] as number) : 0;
+      const bytes = (now.bytes[at] as number) - earlier;
+      if (bytes > 0) busiest.add({ topicId, partition, rate: bytes / (nowMs - before.atMs) });
+    }
+    return busiest
+      .take()
+      .filter((id) => !excluded.has(topics.partition(id) as Partition))
+      .slice(0, baseLimits.metricSeriesMax);
+  }
+
+  #admit(busiest: readonly Ranked[], nowMs: number): void {
+    const chosen = this.#chosen;
+    const candidates: Ranked[] = [];
+    for (const ranked of busiest) {
+      const known = chosen.get(keyOf(ranked));
+      if (known === undefined) candidates.push(ranked);
+      else chosen.set(keyOf(ranked), { ...known, rate: ranked.rate, rankedAtMs: nowMs });
+    }
+    const replaceable = [...chosen.values()]
+      .filter((each) => each.rankedAtMs < nowMs)
+      .filter((each) => nowMs - each.chosenAtMs >= limits.busyPartitionHoldMs)
+      .sort((a, b) => a.rankedAtMs - b.rankedAtMs || a.rate - b.rate);
+    const excess = Math.max(0, chosen.size + candidates.length - baseLimits.metricSeriesMax);
+    for (const id of replaceable.slice(0, excess)) chosen.delete(keyOf(id));
+    const rates = Array.from(chosen.values(), ({ rate }) => rate).sort((a, b) => a - b);
+    const floodRate = limits.busyPartitionFloodFactor * (rates[rates.length >> 1] ?? Infinity);
+    for (const ranked of candidates) {
+      const reserve = ranked.rate >= floodRate ? baseLimits.floodedPartitionSeriesMax : 0;
+      if (chosen.size >= baseLimits.metricSeriesMax + reserve) return;
+      chosen.set(keyOf(ranked), { ...ranked, chosenAtMs: nowMs, rankedAtMs: nowMs });
+    }
+  }
+}
+
+function keyOf({ topicId, partition }: PartitionId): string {
+  return `${topicId}/${partition}`;
+}
+
+function totalsOf({ all, partitionCount }: TopicTable, atMs: number): Totals {
+  const topicIds = new Float64Array(partitionCount);
+  const bytes = new Float64Array(partitionCount);
+  let at = 0;
+  for (const topic of all) {
+    for (let partition = 0; partition < topic.partitionCount; partition++, at++) {
+      topicIds[at] = topic.id;
+      bytes[at] = topic.appendedBytesOf(partition);
+    }
+  }
+  return { atMs, topicIds, bytes };
+}
