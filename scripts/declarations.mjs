@@ -9,6 +9,13 @@ import { createHash } from "node:crypto";
 import * as fs from "node:fs";
 import { createRequire } from "node:module";
 import * as path from "node:path";
+import {
+  combineDeclarations,
+  COMMENT,
+  DECLARATION,
+  RELATIVE_IMPORT,
+  STAR,
+} from "./declaration-files.mjs";
 import { bundleFolder, ENTRIES, root, write } from "./layout.mjs";
 
 const require = createRequire(import.meta.url);
@@ -17,18 +24,10 @@ const source = path.join(root, "src");
 const cacheFile = path.join(root, "node_modules", ".cache", "proglog-declarations.json");
 const tools = require("typescript/package.json").version + fs.readFileSync(import.meta.filename);
 
-const RELATIVE_IMPORT = /(from |import\(|^import )"(\.[^"]+)\.ts"/gm;
 const LAYER_IMPORT = /(from |import\()"#([^"]+)"/g;
-const COMMENT = /\/\*[^]*?\*\//g;
-const DECLARATION =
-  /^(?:import |export |declare |abstract )*(?:class|interface|type|const|function|\* as) ([\w$]+)/;
 /** String literals, and the names of properties, methods and parameters. None of them refers to a declaration. */
 const NON_REFERENCE = /"[^"\n]*"|[\w$]+\??[:(]/g;
 const NAMED_STATEMENT = /^(?:import|export) (?:type )?\{([^}]*)\} from "([^"]+)";$/;
-const STAR = /^export (?:type )?\* from "(\.[^"]+)";$/;
-const PACKAGE_IMPORT = /^(import|export) .*from "(?!\.|node:)[^"]+";$/gm;
-/** A package that the user has not installed gives `any`. test/package checks where that shows. */
-const OPTIONAL = "// @ts-ignore: this package is bundled, and need not be installed";
 
 const CONSTRUCTOR = /^ {4}constructor\([^]*?\);\n/gm;
 
@@ -104,7 +103,7 @@ function want(file, name) {
 
 /**
  * Programs get instances of many classes that they cannot construct. The constructor of such a class
- * would bring the types of all its dependencies into the package, each file with a block of the disk.
+ * would bring the types of all its dependencies into the package.
  */
 function withoutUnusableConstructor(text) {
   const [, name] = /^(?:export )?declare class ([\w$]+)/m.exec(text) ?? [];
@@ -164,32 +163,7 @@ function neededPart(file) {
       ? ""
       : text.replace(`{${list}}`, () => `{ ${specifiers.join(", ")} }`);
   });
-  return texts.join("").trim();
-}
-
-/** `export *` reaches files of which nothing is needed. They are not shipped, because each would take a block of the disk. */
-function withoutEmptyStars(file, text) {
-  const isEmpty = (from) => declarations.get(path.resolve(path.dirname(file), from)) === "";
-  const lines = text.split("\n").filter((line) => {
-    const star = STAR.exec(line);
-    return star === null || !isEmpty(star[1]);
-  });
-  // Without an import or export, the file would not be a module.
-  return `${lines.join("\n") || "export {};"}\n`;
-}
-
-/** Without its extension. All but the entry points share a folder, because each folder takes a block of the disk. */
-function shippedPath(file) {
-  const parts = path.relative(source, file).replace(/\.ts$/, "").split(path.sep);
-  const folder = parts.slice(0, -1).join("/");
-  const isEntry = parts.at(-1) === "index" && Object.hasOwn(ENTRIES, folder);
-  return isEntry ? `${bundleFolder(folder)}/index` : `types/${parts.join("_")}`;
-}
-
-function shippedImport(file, from) {
-  const target = shippedPath(path.resolve(path.dirname(file), from));
-  const relative = path.posix.relative(path.posix.dirname(shippedPath(file)), target);
-  return `${relative.startsWith(".") ? "" : "./"}${relative}.js`;
+  return texts.filter((text) => text !== "");
 }
 
 const cache = readCache();
@@ -202,13 +176,9 @@ while (changed.size > 0) {
   for (const file of files) declarations.set(file, neededPart(file));
 }
 const used = {};
-for (const [file, text] of declarations) {
-  used[keyOf(file)] = cache[keyOf(file)];
-  if (text === "") continue;
-  const shipped = withoutEmptyStars(file, text)
-    .replace(PACKAGE_IMPORT, `${OPTIONAL}\n$&`)
-    .replace(RELATIVE_IMPORT, (_, start, from) => `${start}"${shippedImport(file, from)}"`);
-  write(path.join(dist, "bundle", `${shippedPath(file)}.d.ts`), shipped);
+for (const file of declarations.keys()) used[keyOf(file)] = cache[keyOf(file)];
+for (const [name, text] of combineDeclarations(declarations)) {
+  write(path.join(dist, "bundle", `${name}.d.ts`), text);
 }
 for (const [folder, entry] of Object.entries(ENTRIES)) {
   write(

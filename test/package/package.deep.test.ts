@@ -158,6 +158,13 @@ test("the installed package", needsCurl, async (t) => {
     assert.equal(useEntries(cwd, server.grpc), "used\n");
   });
 
+  const tsc = join(root, "node_modules", "typescript", "bin", "tsc");
+  await t.test("has declarations for web pages that need none of Node's types", () => {
+    writeFileSync(join(cwd, "page.mts"), 'export * from "proglog/browser";');
+    const flags = "--noEmit --strict --module nodenext --lib esnext,dom --skipDefaultLibCheck";
+    runProgram(process.execPath, [tsc, ...flags.split(" "), "page.mts"], { cwd });
+  });
+
   await t.test("has declarations that need only Node's types", () => {
     const declarations = files.filter((name) => name.endsWith(".d.ts")).map(read);
     const imports = /^import .* from "((?!\.|node:).+)";$/gm;
@@ -167,7 +174,6 @@ test("the installed package", needsCurl, async (t) => {
     link(cwd, "@types/node");
     const programs = ["typed.mts", "typed.cts"];
     for (const name of programs) writeFileSync(join(cwd, name), TYPED_PROGRAM);
-    const tsc = join(root, "node_modules", "typescript", "bin", "tsc");
     const flags =
       "--noEmit --strict --module nodenext --lib es2023 --types node --skipDefaultLibCheck";
     runProgram(process.execPath, [tsc, ...flags.split(" "), ...programs], { cwd });
