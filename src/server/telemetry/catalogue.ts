@@ -1,3 +1,4 @@
+import * as baseLimits from "../../base/limits.ts";
 import { BYTES_BOUNDS, COUNT_BOUNDS, SECONDS_BOUNDS } from "./distribution.ts";
 
 export type MetricKind = "counter" | "gauge" | "histogram";
@@ -9,13 +10,13 @@ export interface Definition {
   readonly help: string;
   /** The labels of its series. Default: one series without labels. */
   readonly labels?: readonly string[] | undefined;
+  /** Default: `metricSeriesMax`. */
+  readonly seriesMax?: number | undefined;
   /** The bucket bounds of a histogram. */
   readonly bounds?: readonly number[] | undefined;
 }
 
 const CALL = ["service", "method"];
-/** Only the oldest 200 partitions have metrics of their own. */
-const TOPIC = ["topic", "partition"];
 /** The labels of per-group gauges. Each gauge exports only the (group, topic) pairs with its highest values. */
 const GROUP = ["group", "topic"];
 
@@ -167,9 +168,9 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("tiering_fetch_seconds_total", "Time spent downloading records from tiered storage."),
   gauge("topics", "Number of topics, excluding `default`."),
   gauge("topic_partitions", "Number of partitions, excluding the topic `default`."),
-  gauge("topic_lowest_offset", "The lowest offset that can be read.", TOPIC),
-  gauge("topic_next_offset", "One past the highest committed offset.", TOPIC),
-  gauge("topic_bytes", "Bytes of all appended batches that have not been removed.", TOPIC),
+  partitionGauge("topic_lowest_offset", "The lowest offset that can be read."),
+  partitionGauge("topic_next_offset", "One past the highest committed offset."),
+  partitionGauge("topic_bytes", "Bytes of all appended batches that have not been removed."),
 
   gauge(
     "consumer_group_lag_records",
@@ -383,6 +384,11 @@ function seconds(name: string, help: string, labels?: readonly string[]): Defini
 
 function counter(name: string, help: string, labels?: readonly string[]): Definition {
   return { name, kind: "counter", help, labels };
+}
+
+/** Only the oldest and the busiest partitions have series. */
+function partitionGauge(name: string, help: string): Definition {
+  return { ...gauge(name, help, ["topic", "partition"]), seriesMax: baseLimits.partitionSeriesMax };
 }
 
 function gauge(name: string, help: string, labels?: readonly string[]): Definition {

@@ -110,13 +110,14 @@ class SeriesOfMetric {
   readonly all = (): readonly Series[] => [...this.#byText.values()];
 
   #find(labels: Labels): Series {
-    if (this.#byText.size >= baseLimits.metricSeriesMax && !this.#byText.has(textOf(labels))) {
+    const { seriesMax = baseLimits.metricSeriesMax } = this.definition;
+    if (this.#byText.size >= seriesMax && !this.#byText.has(textOf(labels))) {
       return this.#findOrAdd(Object.fromEntries(Object.keys(labels).map((name) => [name, OTHER])));
     }
     const series = this.#findOrAdd(labels);
     // `#byLabels` is keyed by object identity. Some callers create a new label object for every update, so this cache
     // needs a size limit. Labels that are not cached are looked up in `#byText` instead.
-    if (this.#byLabels.size < 2 * baseLimits.metricSeriesMax) this.#byLabels.set(labels, series);
+    if (this.#byLabels.size < 2 * seriesMax) this.#byLabels.set(labels, series);
     return series;
   }
 
