@@ -9,6 +9,7 @@ import { KafkaServer, sniffKafka } from "#protocols/kafka";
 import type { Availability } from "#protocols/kafka";
 import type {
   BackupControl,
+  ClientTable,
   ClusterControl,
   ExternalPort,
   Gate,
@@ -54,6 +55,7 @@ interface ListenersOptions extends Required<
   Pick<HttpGatewayOptions, "readiness" | "metrics" | "status" | "work" | "registry">
 > {
   readonly tails: Tails;
+  readonly clients?: ClientTable | undefined;
   readonly transactions: Transactions;
   /** The name of this server. */
   readonly name: string;
@@ -123,8 +125,9 @@ export class Listeners {
     const connectionsMax = Math.min(processSlots().max, baseLimits.connectionsMax);
     this.#shares = new ConnectionShares(connectionsMax, options.observer);
     const { tails, control, status, registry, work, gate, observer, calls } = options;
-    const { name, backups, readiness, metrics, registryListener } = options;
-    const sharedOptions = { tails, control, status, registry, work, gate, observer, calls };
+    const { name, backups, readiness, metrics, registryListener, clients } = options;
+    const services = { tails, control, status, registry, work, clients };
+    const sharedOptions = { ...services, gate, observer, calls };
     const external = this.#external("externalPort", this.#addresses("externalAddress", options));
     this.#gateway = new HttpGateway({
       ...sharedOptions,
@@ -189,6 +192,7 @@ export class Listeners {
       coordinator: options.groups.start(),
       intercept: options.seam?.interceptKafka,
       topics: tails.topics,
+      clients: options.clients,
       transactions: options.transactions,
       name,
       addressOf: brokers("kafkaAddress"),

@@ -11,7 +11,7 @@ import type { JobRunner, ProglogError } from "#base";
 import type { ClusterLog } from "#cluster/replica";
 import { memoryProblems, setMemoryLimit } from "#memory";
 import { SchemaRegistry } from "#schemas/registry";
-import { Tails } from "#server/service";
+import { ClientTable, Tails } from "#server/service";
 import type { Gate } from "#server/service";
 import type { ObjectStore } from "#storage/archive";
 import * as raftLimits from "../cluster/raft/limits.ts";
@@ -328,6 +328,7 @@ interface Services {
   readonly gate: Gate | undefined;
   readonly registry: SchemaRegistry;
   readonly tails: Tails;
+  readonly clients: ClientTable;
   /** Routes admin commands to the leader. Components that start later register their command handlers here. */
   readonly methods: LeaderMethods;
 }
@@ -381,7 +382,8 @@ function startServices(
   methods.register({
     ListRefusals: (request) => registry.rejectionsOf(partitionOf(request).topic),
   });
-  return { topics, gate, registry, tails, methods };
+  const clients = new ClientTable();
+  return { topics, gate, registry, tails, clients, methods };
 }
 
 function startBothKindsOfGroups(
@@ -481,7 +483,7 @@ function createListeners(
   { config, options, stops, drains, telemetry, state, seam }: Startup,
   { data, security }: Storage,
   cluster: Cluster,
-  { topics, gate, registry, tails, methods }: Services,
+  { topics, gate, registry, tails, clients, methods }: Services,
   { groups, work }: AgentGroups,
   { report, peers }: Reports,
 ): Listeners {
@@ -489,6 +491,7 @@ function createListeners(
   const listeners = new Listeners(config, {
     status: () => report.status(),
     tails,
+    clients,
     transactions: topics.transactions,
     backups: backupsOf(data, cluster.replica),
     name: data.directory.meta.name,
