@@ -169,10 +169,8 @@ const KAFKA_CAUSES: Readonly<Partial<Record<KafkaCode, string>>> = {
 export function kafkaErrorList(): string {
   const numbers = [...new Set(KAFKA_CODES)].sort((a, b) => a - b);
   return list(
-    numbers.map((number) => {
-      const error = `${code(KAFKA_NAMES[number])} (${number})`;
-      const cause = KAFKA_CAUSES[number];
-      return cause === undefined ? error : `${error}: ${cause}.`;
-    }),
+    numbers
+      .filter((number) => KAFKA_CAUSES[number] !== undefined)
+      .map((number) => `${code(KAFKA_NAMES[number])} (${number}): ${KAFKA_CAUSES[number]}.`),
   );
 }
