@@ -85,6 +85,7 @@ export const REQUEST_PARTS: readonly string[] = [
 export const ENUM_FALLBACKS: Readonly<Record<string, string>> = {
   // A state of a later version must not look healthy.
   ArchiveState: "stopped",
+  ClientReportState: "unreachable",
   CompactionState: "disabled",
   GroupKind: "kafka",
   GroupLaneState: "failing",
@@ -100,6 +101,12 @@ type Exceptions = Readonly<Record<string, Exception>>;
 const CLUSTER_EXCEPTIONS: Exceptions = {
   "AbortTransactionRequest.first_index": { absent: "omitted" },
   "Archive.problem": { absent: "null" },
+  "ClientQuota.client_id": { absent: "omitted" },
+  "ClientQuota.consumer_byte_rate": { absent: "omitted" },
+  "ClientQuota.default_client_id": { absent: "omitted" },
+  "ClientQuota.default_user": { absent: "omitted" },
+  "ClientQuota.producer_byte_rate": { absent: "omitted" },
+  "ClientQuota.user": { absent: "omitted" },
   "DelayedRecord.overlap": { absent: "omitted" },
   "DeleteTopicRequest.topic_epoch": { absent: "omitted" },
   "DescribeGroupResponse.group_protocol": { absent: "omitted" },
@@ -138,6 +145,9 @@ const CLUSTER_EXCEPTIONS: Exceptions = {
   "JobReport.no_position": { absent: "omitted" },
   "JobReport.progress": { absent: "omitted" },
   "JobReport.receipt": { absent: "omitted" },
+  "ListClientsRequest.limit": { max: "listedClientsMax" },
+  "ListedClient.consumer_byte_rate": { absent: "omitted" },
+  "ListedClient.producer_byte_rate": { absent: "omitted" },
   "ListedJob.omitted": { absent: "omitted" },
   "ListGroupsRequest.after_value": { absent: "omitted" },
   "ListGroupsRequest.contains": { absent: "omitted" },

@@ -279,3 +279,14 @@ export const poolRestartPauseMs = 60_000;
  * The bytes charged to the memory meter for a thread's heap and code. The buffers of a job are charged to its caller.
  */
 export const poolThreadBytes: number = 16 * 1024 * 1024;
+
+/** After the stored quotas could not be read, the server tries again at this interval. */
+export const quotasRetryMs = 5_000;
+/** The maximum number of quota changes that wait on the leader for an earlier one. */
+export const quotaChangesWaitingMax = 1_000;
+/** How long a list of clients waits for the report of another server. */
+export const clientReportTimeoutMs = 3_000;
+/** The length of a list of clients if the request sets no limit. */
+export const listedClientsDefault = 100;
+/** The maximum number of topics, and of hosts and libraries, that are listed for one client. */
+export const listedClientDetailsMax = 5;

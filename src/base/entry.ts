@@ -113,6 +113,9 @@ export const JOB_IDS_LEVEL = 8;
 /** The feature level at which worker groups can store cancelled jobs. */
 export const CANCEL_LEVEL = 8;
 
+/** Allows the internal topic that stores client quotas. */
+export const QUOTAS_LEVEL = 8;
+
 /** The entry types that belong only to the on-disk format, and are not Raft entries. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);
 

@@ -48,6 +48,14 @@ export const topicNameCharsMax = 249;
 export const similarTopicsComparedMax = 200;
 /** The `segment.bytes` setting of the internal topic in which the schema registry stores its schemas. */
 export const schemasSegmentBytes: number = MiB;
+/** The `segment.bytes` setting of the internal topic that stores the client quotas. */
+export const quotasSegmentBytes: number = MiB;
+/** The maximum number of client quotas. Each change stores all of them in one record. */
+export const quotasMax = 2_000;
+/** The maximum length of the user name and of the client id in a quota. */
+export const quotaNameCharsMax = 255;
+/** The maximum number of clients in a `ListClients` response, and in the report of each server. */
+export const listedClientsMax = 1_000;
 /** The maximum number of partitions per topic, and across all topics. */
 export const topicPartitionsMax = 1_024;
 export const partitionsMax = 100_000;

@@ -6,6 +6,7 @@ import {
   delayedSegmentBytes,
   delayedSegmentMs,
   delayedTombstoneMs,
+  quotasSegmentBytes,
   schemasSegmentBytes,
   similarTopicsComparedMax,
   topicNameCharsMax,
@@ -40,6 +41,9 @@ export const CONSUMERS_TOPIC = "__proglog_consumers";
 /** The internal topic that stores the schema registry's state. */
 export const SCHEMAS_TOPIC = "__proglog_schemas";
 
+/** The internal topic that stores the client quotas. */
+export const QUOTAS_TOPIC = "__proglog_quotas";
+
 const STATE_SETTING = "proglog.state";
 
 /**
@@ -51,6 +55,14 @@ export const SCHEMAS_TOPIC_SETTINGS: TopicSettings = {
   "cleanup.policy": "compact",
   "compaction.enabled": "true",
   "segment.bytes": String(schemasSegmentBytes),
+};
+
+/** Like `SCHEMAS_TOPIC_SETTINGS`. Releases up to 0.7.0 allowed a user's topic named `QUOTAS_TOPIC`. */
+export const QUOTAS_TOPIC_SETTINGS: TopicSettings = {
+  [STATE_SETTING]: "quotas",
+  "cleanup.policy": "compact",
+  "compaction.enabled": "true",
+  "segment.bytes": String(quotasSegmentBytes),
 };
 
 /**
@@ -138,7 +150,10 @@ export function isInternalTopic({
  */
 function isReservedLater(name: string): boolean {
   return (
-    name === CONSUMERS_TOPIC || name === SCHEMAS_TOPIC || sourceIdOfDelayed(name) !== undefined
+    name === CONSUMERS_TOPIC ||
+    name === SCHEMAS_TOPIC ||
+    name === QUOTAS_TOPIC ||
+    sourceIdOfDelayed(name) !== undefined
   );
 }
 
@@ -147,6 +162,7 @@ export function internalContentOf(name: string): { what: string; command: string
   if (sourceIdOfDelayed(name) !== undefined) {
     return { what: "delayed records", command: "produce() and cancel() on the target topic" };
   }
+  if (name === QUOTAS_TOPIC) return { what: "client quotas", command: "proglog quota" };
   return name === SCHEMAS_TOPIC
     ? { what: "schemas", command: "proglog schema" }
     : { what: "consumer groups", command: "proglog group" };

@@ -85,6 +85,9 @@ const REQUESTS: {
   ChangeGroup: async (stage, id) => ({ ...(await stage.group(id)), paused: true }),
   ListTransactions: () => ({}),
   AbortTransaction: (_, transactionalId) => ({ transactionalId }),
+  ListClients: () => ({}),
+  ListQuotas: () => ({}),
+  SetQuotas: (_, user) => ({ quotas: [{ user, producerByteRate: 1_000 }] }),
 };
 
 const transfer: Change = ({ leader, next, operator }) =>

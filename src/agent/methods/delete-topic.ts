@@ -5,6 +5,7 @@ import {
   CONSUMERS_TOPIC,
   internalContentOf,
   isInternalTopic,
+  QUOTAS_TOPIC,
   rejected,
   SCHEMAS_TOPIC,
   sourceIdOfDelayed,
@@ -46,6 +47,8 @@ async function isIntact(
   try {
     if (name === SCHEMAS_TOPIC) {
       await registry.call({ method: "GET", path: "/config" }, undefined, signal);
+    } else if (name === QUOTAS_TOPIC) {
+      await methods.handlerOf("ListQuotas")({}, undefined, signal);
     } else if (sourceId !== undefined) {
       const source = replica.topicTable.withId(sourceId);
       if (source === undefined) return false;

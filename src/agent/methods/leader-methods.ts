@@ -30,7 +30,10 @@ import type { ForwardedCall } from "./forwarded-call.ts";
 import { partitionOf, topicOf } from "./request-fields.ts";
 import type { CommonFields } from "./request-fields.ts";
 
-/** The handlers that one server component provides. Except for `GetStatus`, they are called only on the leader. */
+/**
+ * The handlers that one server component provides. They are called only on the leader, except for `GetStatus` and the
+ * methods with `runsLocally`.
+ */
 export type SomeHandlers = Partial<Handlers<LeaderMethodName>>;
 
 export interface LeaderMethodsDeps {
@@ -110,6 +113,7 @@ export class LeaderMethods implements ClusterControl {
    */
   assertComplete(): void {
     for (const name of METHOD_NAMES.filter(isLeaderMethod)) {
+      if (["ListClients", "ListQuotas", "SetQuotas"].includes(name)) continue;
       assert(this.#handlers[name] !== undefined, `a part has registered a handler for ${name}`);
     }
   }
@@ -135,6 +139,7 @@ export class LeaderMethods implements ClusterControl {
     access?: CallAccess,
     signal?: AbortSignal,
   ): Promise<ControlResponse<Name>> {
+    if (METHODS[name].runsLocally) return this.handlerOf(name)(request, access, signal);
     const { replica } = this.#deps;
     for (let attempt = 1; ; attempt++) {
       const { leader } = replica;

@@ -1,5 +1,5 @@
 /** One row for each method of `cluster.v1.Cluster`, with the properties that the proto file cannot express. */
-import { checkPendingCall, checkTopicNames, invalid } from "#base";
+import { checkPendingCall, checkQuotaChanges, checkTopicNames, invalid } from "#base";
 import type { ControlMethods } from "#base";
 import { letterRangesMax } from "../../base/limits.ts";
 import { withValidJob, withValidJobQuery, withValidJobs } from "./job-requests.ts";
@@ -69,6 +69,8 @@ export interface Method<Name extends ControlMethodName> {
    * read-only. A call that is interrupted by a transfer fails with `NOT_LEADER`.
    */
   readonly yieldsToTransfer?: true;
+  /** The server that receives the call runs the leader's handler itself, instead of forwarding the call. */
+  readonly runsLocally?: true;
   /** The method may change a topic in which the server stores its own state. */
   readonly allowsInternal?: true;
   /** Checks the request against any rules beyond its field types. Runs before the request is handled or forwarded. */
@@ -128,6 +130,7 @@ const CHANGES_JOB = {
   errors: [404, 409, 429],
   anyOrigin: true,
 } as const;
+const LOCAL_METHOD = { scope: "cluster", changes: false, runsLocally: true } as const;
 const SERVER_METHOD = { scope: "server", changes: false } as const;
 
 export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
@@ -277,6 +280,16 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     errors: [404],
   },
   AbortTransaction: { ...CLUSTER_METHOD, http: "POST /v1/transactions/abort" },
+
+  ListClients: { ...LOCAL_METHOD, permission: "monitor", http: "GET /v1/clients" },
+  // The handler leaves out the quotas that the caller may not see.
+  ListQuotas: { ...LOCAL_METHOD, permission: "connect", http: "GET /v1/quotas" },
+  SetQuotas: {
+    ...CLUSTER_METHOD,
+    checked: withValidQuotas,
+    http: "POST /v1/quotas",
+    errors: [429],
+  },
 };
 
 export const METHOD_NAMES = Object.keys(METHODS) as readonly ControlMethodName[];
@@ -311,6 +324,11 @@ export function checkedRequest<Name extends ControlMethodName>(
 
 function withTopicNames(request: ControlRequest<"ListReaders">): ControlRequest<"ListReaders"> {
   checkTopicNames(request.topics ?? []);
+  return request;
+}
+
+function withValidQuotas(request: ControlRequest<"SetQuotas">): ControlRequest<"SetQuotas"> {
+  checkQuotaChanges(request.quotas);
   return request;
 }
 

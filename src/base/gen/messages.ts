@@ -22,6 +22,8 @@ export type GroupOrder = "key" | "partition" | "none";
 
 export type JobState = "waiting" | "active" | "retrying" | "finished" | "dead" | "unknown" | "cancelled";
 
+export type ClientReportState = "reported" | "unreachable" | "unsupported";
+
 /** What happened to the record at `offset`. All earlier records of the lease count as done. */
 export type WorkOutcome = "done" | "fail" | "reject" | "release" | "extend";
 
@@ -1177,6 +1179,112 @@ export interface AbortTransactionResponse {
   readonly aborted: boolean;
 }
 
+export interface ListClientsRequest {
+  /** The maximum number of clients, up to 1,000. 0 means 100. */
+  readonly limit?: number | undefined;
+}
+
+export interface ClientActivity {
+  /** Requests of all protocols. */
+  readonly requests: number;
+  /** Bytes that the servers have received. */
+  readonly bytesIn: number;
+  /** Bytes that the servers have sent. */
+  readonly bytesOut: number;
+  /** The time from the arrival of each append to its response, without `throttled_ms`. Concurrent appends add up. */
+  readonly waitedMs: number;
+  /** The time for which quotas have delayed the client. */
+  readonly throttledMs: number;
+}
+
+export interface ClientTopic {
+  /** The topic name. */
+  readonly topic: string;
+  /** The recent rate of appends. */
+  readonly bytesInPerSecond: number;
+  /** The recent rate of reads. */
+  readonly bytesOutPerSecond: number;
+}
+
+/** What one principal does under one client id, summed over the servers. */
+export interface ListedClient {
+  /** The authenticated client's name. Empty without authentication. */
+  readonly principal: string;
+  /** The name that the client gives itself, which can contain any character. Empty if it sends none. */
+  readonly clientId: string;
+  /** A few of the client's addresses. */
+  readonly hosts: readonly string[];
+  /** The libraries that the client has named, with their versions. */
+  readonly software: readonly string[];
+  /** The servers that the client has used. */
+  readonly servers: readonly string[];
+  /** The open connections. */
+  readonly connections: number;
+  /** The sums since each server began to track the client. */
+  readonly total: ClientActivity;
+  /** The recent averages. */
+  readonly perSecond: ClientActivity;
+  /** The few topics with the most recent traffic, among those that the caller may monitor. */
+  readonly topics: readonly ClientTopic[];
+  /** The quota for appends that applies on each server, in bytes per second. */
+  readonly producerByteRate?: number;
+  /** The quota for reads that applies on each server, in bytes per second. */
+  readonly consumerByteRate?: number;
+}
+
+/** One server's part in a list of clients. */
+export interface ClientReport {
+  /** The server's name. */
+  readonly name: string;
+  /** A release before 0.8.0 is `unsupported`. */
+  readonly state: ClientReportState;
+  /** The number of its least busy clients that did not fit into its report. */
+  readonly omitted: number;
+  /** How often it has dropped a client from its full table since it started. */
+  readonly evicted: number;
+}
+
+export interface ClientList {
+  /** The busiest first, by their recent bytes per second. */
+  readonly clients: readonly ListedClient[];
+  /** The number of clients that the servers have reported, including those beyond the limit. */
+  readonly total: number;
+  /** All servers of the cluster. The figures include only those with the state `reported`. */
+  readonly servers: readonly ClientReport[];
+}
+
+export type ListQuotasRequest = object;
+
+/** The byte rates that each server allows a user, a client id, or a combination of both. */
+export interface ClientQuota {
+  /** The authenticated client's name, or `anonymous`. */
+  readonly user?: string;
+  /** Instead of `user`: the quota applies to each user separately. */
+  readonly defaultUser?: boolean;
+  /** The name that the client gives itself. */
+  readonly clientId?: string;
+  /** Instead of `client_id`: the quota applies to each client id separately. */
+  readonly defaultClientId?: boolean;
+  /** The bytes per second that may be appended. A whole number. */
+  readonly producerByteRate?: number;
+  /** The bytes per second that may be read. A whole number. */
+  readonly consumerByteRate?: number;
+}
+
+export interface QuotaList {
+  /** Sorted by user, then by client id. */
+  readonly quotas: readonly ClientQuota[];
+}
+
+export interface SetQuotasRequest {
+  /** Required. The changes, which are applied together. An absent rate stays as it is, and a rate of 0 is deleted. */
+  readonly quotas: readonly ClientQuota[];
+  /** Checks the changes without applying them. */
+  readonly validateOnly?: boolean | undefined;
+}
+
+export type SetQuotasResponse = object;
+
 /** A server of the cluster. */
 export interface ServerInfo {
   /** The server name. */
@@ -1504,4 +1612,10 @@ export interface ControlMethods {
   ListTransactions: { readonly request: ListTransactionsRequest; readonly response: OpenTransactions };
   /** Aborts an open transaction and fences its producer, as the timeout would. */
   AbortTransaction: { readonly request: AbortTransactionRequest; readonly response: AbortTransactionResponse };
+  /** Lists the busiest clients of all servers. It needs the permission `monitor`. */
+  ListClients: { readonly request: ListClientsRequest; readonly response: ClientList };
+  /** Lists the client quotas. Without the permission `monitor`, it lists only those of the caller and the defaults. */
+  ListQuotas: { readonly request: ListQuotasRequest; readonly response: QuotaList };
+  /** Sets or deletes client quotas. The first quota raises the log to feature level 8. */
+  SetQuotas: { readonly request: SetQuotasRequest; readonly response: SetQuotasResponse };
 }

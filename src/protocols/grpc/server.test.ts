@@ -320,6 +320,9 @@ const REQUESTS: { readonly [Name in LeaderMethodName]: ControlRequest<Name> } = 
   SkipRecord: { group: "readers", offset: 0 },
   ListTransactions: { inTopic: "", limit: 0 },
   AbortTransaction: { transactionalId: "transfer" },
+  ListClients: { limit: 0 },
+  ListQuotas: {},
+  SetQuotas: { quotas: [{ user: "ann", producerByteRate: 1 }], validateOnly: false },
 };
 
 /** The size of a PING frame (RFC 9113, section 6.7). */

@@ -66,15 +66,6 @@ export async function askAsOperator(interview: Interview): Promise<void> {
     });
   }
 
-  const components = [{ entityType: "user", matchType: 0, match: "ann" }];
-  await interview.askInAll("DescribeClientQuotas", kafka.DESCRIBE_CLIENT_QUOTAS, { components });
-  const entity = [{ entityType: "user", entityName: "ann" }];
-  const entries = [{ entity, ops: [{ key: "producer_byte_rate", value: 1e6, remove: false }] }];
-  await interview.askInAll("AlterClientQuotas", kafka.ALTER_CLIENT_QUOTAS, {
-    entries,
-    validateOnly: true,
-  });
-
   const some = [{ name: "ann" }, { name: "bob" }, { name: "bob" }];
   for (const [title, users] of Object.entries({ all: null, some })) {
     await interview.ask(

@@ -24,10 +24,38 @@ const CONNECTIONS: readonly Reason[] = [
     differences: each(versions("ApiVersions", 0, 5), { others: [ANY, []] }),
   },
   {
-    reason: "There are no quotas, and users are in a file.",
-    differences: each([...versions("AlterClientQuotas", 0, 1), "AlterUserScramCredentials"], {
-      errorCode: [0, 44],
-    }),
+    reason: "Quotas limit only the byte rates of users and client ids.",
+    differences: each(
+      ["AlterClientQuotas of an address", "AlterClientQuotas of the request time"],
+      {
+        errorCode: [0, 42],
+      },
+    ),
+  },
+  {
+    reason: "Kafka reads these lists into maps, which drop a repeated element.",
+    differences: {
+      "AlterClientQuotas with two users": {
+        errorCode: [0, 42],
+        entity: [[{ entityType: "user", entityName: "bob" }], ANY],
+      },
+      "AlterClientQuotas with a repeated entity": {
+        entries: [
+          [
+            {
+              errorCode: 42,
+              errorMessage: "a text",
+              entity: [{ entityType: "user", entityName: "ann" }],
+            },
+          ],
+          ANY,
+        ],
+      },
+    },
+  },
+  {
+    reason: "Users are in a file.",
+    differences: { AlterUserScramCredentials: { errorCode: [0, 44] } },
   },
   {
     reason: "Kafka's text only repeats the code.",

@@ -6,6 +6,7 @@ import {
   askAsTwoMembers,
 } from "./ask-groups.ts";
 import { askAsOperator, askForPages } from "./ask-operators.ts";
+import { askAboutQuotas } from "./ask-quotas.ts";
 import { askAsProducer, askForOffsets, askToFetch, askToProduce } from "./ask-records.ts";
 import { askInSessions } from "./ask-sessions.ts";
 import {
@@ -43,6 +44,7 @@ const PARTS: readonly ((interview: Interview) => Promise<void>)[] = [
   askAboutTools,
   askForPages,
   askAsOperator,
+  askAboutQuotas,
   askWithOddBytes,
   askAboutOddRecords,
   askAboutOddTopics,

@@ -43,6 +43,9 @@ export const SIGNATURES: Readonly<Record<keyof ControlMethods, Signature>> = {
   ListJobs: {"request":"ListJobsRequest","response":"JobPage"},
   ListTransactions: {"request":"ListTransactionsRequest","response":"ListTransactionsResponse"},
   AbortTransaction: {"request":"AbortTransactionRequest","response":"AbortTransactionResponse"},
+  ListClients: {"request":"ListClientsRequest","response":"ClientList"},
+  ListQuotas: {"request":"ListQuotasRequest","response":"QuotaList"},
+  SetQuotas: {"request":"SetQuotasRequest","response":"SetQuotasResponse"},
 };
 
 export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
@@ -718,6 +721,64 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
   ],
   "AbortTransactionResponse": [
     [1, "aborted", "bool"],
+  ],
+  "ListClientsRequest": [
+    [1, "limit", "uint32", { max: limits.listedClientsMax }],
+  ],
+  "ClientActivity": [
+    [1, "requests", "double"],
+    [2, "bytes_in", "double"],
+    [3, "bytes_out", "double"],
+    [4, "waited_ms", "double"],
+    [5, "throttled_ms", "double"],
+  ],
+  "ClientTopic": [
+    [1, "topic", "string"],
+    [2, "bytes_in_per_second", "double"],
+    [3, "bytes_out_per_second", "double"],
+  ],
+  "ListedClient": [
+    [1, "principal", "string"],
+    [2, "client_id", "string"],
+    [3, "hosts", "string", { isList: true }],
+    [4, "software", "string", { isList: true }],
+    [5, "servers", "string", { isList: true }],
+    [6, "connections", "uint32"],
+    [7, "total", "message", { message: "ClientActivity" }],
+    [8, "per_second", "message", { message: "ClientActivity" }],
+    [9, "topics", "message", { message: "ClientTopic", isList: true }],
+    [10, "producer_byte_rate", "double", { isOptional: true, absent: "omitted" }],
+    [11, "consumer_byte_rate", "double", { isOptional: true, absent: "omitted" }],
+  ],
+  "ClientReport": [
+    [1, "name", "string"],
+    [2, "state", "enum", { words: ["reported","unreachable","unsupported"], fallback: "unreachable" }],
+    [3, "omitted", "uint32"],
+    [4, "evicted", "uint64"],
+  ],
+  "ClientList": [
+    [1, "clients", "message", { message: "ListedClient", isList: true }],
+    [2, "total", "uint32"],
+    [3, "servers", "message", { message: "ClientReport", isList: true }],
+  ],
+  "ListQuotasRequest": [
+  ],
+  "ClientQuota": [
+    [1, "user", "string", { absent: "omitted" }],
+    [2, "default_user", "bool", { absent: "omitted" }],
+    [3, "client_id", "string", { absent: "omitted" }],
+    [4, "default_client_id", "bool", { absent: "omitted" }],
+    [5, "producer_byte_rate", "double", { isOptional: true, absent: "omitted" }],
+    [6, "consumer_byte_rate", "double", { isOptional: true, absent: "omitted" }],
+  ],
+  "QuotaList": [
+    [1, "quotas", "message", { message: "ClientQuota", isList: true }],
+  ],
+  "SetQuotasRequest": [
+    [1, "quotas", "message", { message: "ClientQuota", isList: true, isRequired: true }],
+    [2, "validate_only", "bool"],
+  ],
+  "SetQuotasResponse": [
   ],
   "GetServersRequest": [
   ],

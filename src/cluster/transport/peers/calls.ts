@@ -55,6 +55,8 @@ export const PEER_METHODS = {
   fingerprint: 25,
   /** A forwarded read-only request that waits at the leader. In other respects it is the same as `control`. */
   longPoll: 26,
+  /** Asks for the busiest clients of a server. */
+  clients: 27,
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;
 

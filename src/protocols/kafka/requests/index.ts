@@ -27,6 +27,7 @@ import { alterPartitionReassignments, listPartitionReassignments } from "./reass
 import { describeTopicPartitions } from "./topic-pages.ts";
 import * as topics from "./topics.ts";
 import * as transactions from "./transactions.ts";
+import * as quotas from "./quotas.ts";
 import * as users from "./users.ts";
 import { FEATURES, identityError } from "./versions.ts";
 
@@ -200,8 +201,10 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
       responseBytes: sizes.describeUsers,
     }),
     handler(apis.ALTER_USER_SCRAM_CREDENTIALS, users.alterUserScramCredentials),
-    handler(apis.DESCRIBE_CLIENT_QUOTAS, users.describeClientQuotas),
-    handler(apis.ALTER_CLIENT_QUOTAS, users.alterClientQuotas),
+    handler(apis.DESCRIBE_CLIENT_QUOTAS, quotas.describeClientQuotas, {
+      responseBytes: sizes.describeQuotas,
+    }),
+    handler(apis.ALTER_CLIENT_QUOTAS, afterElection(quotas.alterClientQuotas)),
     handler(apis.DESCRIBE_TOPIC_PARTITIONS, describeTopicPartitions, {
       responseBytes: sizes.describeTopicPartitions,
     }),

@@ -2,6 +2,7 @@
  * Estimates the memory of responses that can be much larger than their requests, counting objects and encoded bytes.
  * The memory is allocated before the response is built. The estimates ignore permissions, so they can be too high.
  */
+import { QUOTAS_TOPIC } from "#base";
 import type { TopicState } from "#base";
 import { NO_TOPIC_ID } from "#server/service";
 import type { PartitionReader } from "#server/service";
@@ -100,6 +101,12 @@ export function describeAcls(_request: unknown, call: KafkaCall): Promise<number
 
 export function describeUsers(_request: unknown, call: KafkaCall): number {
   return (call.services.authentication?.users().size ?? 0) * limits.kafkaElementBytes;
+}
+
+/** A quota has up to five rows: its entry, two names and two rates. All names together fit into one record. */
+export function describeQuotas(_request: unknown, call: KafkaCall): number {
+  if (call.topics.named(QUOTAS_TOPIC) === undefined) return 0;
+  return baseLimits.quotasMax * 5 * ROW_BYTES + baseLimits.recordBytesMax;
 }
 
 function allTopics(call: KafkaCall): Promise<number> {

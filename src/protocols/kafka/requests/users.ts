@@ -1,11 +1,9 @@
-/** The admin requests for users and quotas. Users are defined in a file, and proglog has no quotas. */
+/** The admin requests for users, which are defined in a file. */
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type {
-  ALTER_CLIENT_QUOTAS,
   ALTER_USER_SCRAM_CREDENTIALS,
-  DESCRIBE_CLIENT_QUOTAS,
   DESCRIBE_USER_SCRAM_CREDENTIALS,
 } from "../messages/index.ts";
 import { mapElements } from "./elements.ts";
@@ -62,17 +60,4 @@ export async function alterUserScramCredentials(
   const users = new Set<string>();
   await mapElements(call, [...deletions, ...upsertions], ({ name }) => users.add(name));
   return { results: Array.from(users, (user) => ({ user, errorCode, errorMessage })) };
-}
-
-export function describeClientQuotas(): ResponseOf<typeof DESCRIBE_CLIENT_QUOTAS> {
-  return { errorCode: KAFKA_ERROR.none, entries: [] };
-}
-
-export function alterClientQuotas({
-  entries,
-}: RequestOf<typeof ALTER_CLIENT_QUOTAS>): ResponseOf<typeof ALTER_CLIENT_QUOTAS> {
-  const errorCode = KAFKA_ERROR.policyViolation;
-  const errorMessage =
-    "proglog has no quotas: each authenticated client automatically gets a share of the server's memory and connections";
-  return { entries: entries.map(({ entity }) => ({ errorCode, errorMessage, entity })) };
 }

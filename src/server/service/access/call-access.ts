@@ -183,6 +183,15 @@ export class CallAccess {
     return this.#rejectionFor(this.#permission, topic) === undefined;
   }
 
+  /** Whether the caller may list the topic, and no ACL line denies it `monitor` for the topic. */
+  allowsToMonitor(topic: string): boolean {
+    return (
+      this.#rejectionFor(OPERATIONS.list, topic) === undefined &&
+      !this.caller.isDeniedFor(ALONE.monitor, topic) &&
+      !this.#isSourceDenied(ALONE.monitor, topic)
+    );
+  }
+
   /**
    * Returns the cached flags for the topics that the caller may not list (see `HiddenTopics.marksOf`). The flags are
    * valid until the ACL changes.

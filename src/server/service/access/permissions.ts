@@ -125,13 +125,13 @@ const KAFKA = {
   ApiVersions: "connect",
   SaslHandshake: "connect",
   SaslAuthenticate: "connect",
-  // These five need no permission: they only report that the ACL and the users are managed in files, and that there are
-  // no quotas.
+  // These three need no permission: they only report that the ACL and the users are managed in files.
   CreateAcls: "connect",
   DeleteAcls: "connect",
   AlterUserScramCredentials: "connect",
+  // The response leaves out the quotas that the caller may not see.
   DescribeClientQuotas: "connect",
-  AlterClientQuotas: "connect",
+  AlterClientQuotas: "administerCluster",
   DescribeAcls: "administerCluster",
   DescribeUserScramCredentials: "administerCluster",
   ElectLeaders: "administerCluster",
