@@ -20,6 +20,7 @@ import { Archiving, storeOf } from "./archive/archiving.ts";
 import { checkColdArchive } from "./archive/cold-source-setup.ts";
 import { backupsOf } from "./archive/pack-source.ts";
 import { prepareDirectory } from "./archive/prepare-directory.ts";
+import { QuotaStore } from "./clients/quota-store.ts";
 import { openClusterLog } from "./cluster/cluster-log-setup.ts";
 import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
 import { type AgentGossip, hadOthers, startGossip } from "./cluster/gossip.ts";
@@ -42,6 +43,7 @@ import { HealthListener } from "./health-listener.ts";
 import { Listeners } from "./listeners.ts";
 import type { ListenerAddresses } from "./listeners.ts";
 import { archiveMethods } from "./methods/archive-methods.ts";
+import { clientMethods } from "./methods/client-methods.ts";
 import { erasureMethods } from "./methods/erasure-methods.ts";
 import { LeaderMethods } from "./methods/leader-methods.ts";
 import { MemberMethods } from "./methods/member-methods.ts";
@@ -382,7 +384,11 @@ function startServices(
   methods.register({
     ListRefusals: (request) => registry.rejectionsOf(partitionOf(request).topic),
   });
-  const clients = new ClientTable();
+  const quotas = new QuotaStore({ topics, replica, observer });
+  stops.started(() => quotas.close());
+  const clients = new ClientTable({ quotas });
+  const ownName = data.directory.meta.name;
+  methods.register(clientMethods(quotas, { ownName, replica, calls: links.calls, usage: clients }));
   return { topics, gate, registry, tails, clients, methods };
 }
 
