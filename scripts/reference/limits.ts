@@ -62,10 +62,7 @@ export function limitTable(): string {
       ],
       ["a producer name", bytes(baseLimits.producerNameBytesMax)],
       ["idempotent producers that a log remembers", count(replicaLimits.producersMax)],
-      [
-        "in-flight appends per server",
-        `${bytes(baseLimits.proposalsBytesMax)} or ${count(replicaLimits.proposalsMax)}`,
-      ],
+      ["in-flight appends per server", bytes(baseLimits.proposalsBytesMax)],
       [
         "memory for requests and unread responses of all clients; on small machines a share of the memory",
         bytes(REQUEST_BYTES_MAX),

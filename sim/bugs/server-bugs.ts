@@ -48,9 +48,8 @@ export const SERVER_BUGS: readonly Mistake[] = [
   {
     name: "stamp-lost-on-the-way",
     file: "src/cluster/replica/forward/sender.ts",
-    find: "append = { kind, subject, expectedOffset, stamp, to, stream: undefined, body: body() };",
-    replace:
-      "append = { kind, subject, expectedOffset, stamp: stamp && undefined, to, stream: undefined, body: body() };",
+    find: "const { expectedOffset, stamp } = options;",
+    replace: "const { expectedOffset } = options, stamp = undefined;",
     why: "a forwarded append loses the stamp of its producer",
   },
   {

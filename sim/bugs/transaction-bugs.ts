@@ -101,8 +101,8 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   {
     name: "batch-behind-the-end",
     file: DECIDER,
-    find: "return this.#handOver() ? step.payload.length : undefined;",
-    replace: "return step.payload.length;",
+    find: "step.payload);\n    return this.#handOver();",
+    replace: "step.payload);\n    return true;",
     why: "a batch is accepted for a transaction that has ended in the same round",
   },
   {

@@ -12,6 +12,8 @@ export type DiskUse = "records" | "outputs" | "deadLetters" | "unblocking" | "pr
 
 /** Decides on the appends of one round. It caches its measurements, so use it only within one event loop turn. */
 export interface Room {
+  /** How much data the cluster commits in a short time. A larger entry delays the appends of all clients. */
+  readonly windowBytes: number;
   /** Returns an error if any voter has too little free space for this kind of data. */
   diskRejection(use: DiskUse): ProglogError | undefined;
   /** Returns an error if the topic's backlog is too large for further records. */

@@ -103,8 +103,11 @@ const transactionStateBytesMax = transactionalIdsBytesMax + openTransactionsByte
 
 /** The maximum size of a group commit (one write and one fsync). A single larger entry is allowed. */
 export const writeBytesMax: number = 4 * MiB;
-/** The maximum bytes of appends that await a response. Further appends are rejected with `RESOURCE_EXHAUSTED`. */
-export const proposalsBytesMax: number = 32 * MiB;
+/**
+ * The maximum bytes of appends that await a response. Further appends are rejected with `RESOURCE_EXHAUSTED`. One
+ * anonymous connection can use 32 MiB of this (see `siblingShareOfFree`).
+ */
+export const proposalsBytesMax: number = 42 * MiB;
 
 /** A segment is closed when it reaches this size. */
 export const segmentBytesMax: number = 128 * MiB;
@@ -399,6 +402,8 @@ export const shareOfFree = 3;
  * capacity, so a sole client can use 15/16 of the total.
  */
 export const clientShareOfFree = 15;
+/** Like `shareOfFree`, for a client id within its principal's share of appends, and for a connection within its id's. */
+export const siblingShareOfFree = 7;
 /**
  * The usage ratio at which a size-limited server table, such as the producer table, is reported as nearly full. The
  * alert `ProglogTableNearlyFull` uses the same threshold.
@@ -452,8 +457,9 @@ assert(
 assert(batchBytesMax <= writeBytesMax, "a batch of maximum size fits into a group write");
 assert(ownAppendBytesMax < largeEntryBytesMax, "every append fits into an entry");
 assert(
-  largeBatchBytesMax < (proposalsBytesMax * shareOfFree) / (1 + shareOfFree),
-  "a large batch fits into a subject's share of the pending appends",
+  largeBatchBytesMax <
+    proposalsBytesMax / (1 + 1 / shareOfFree) / (1 + 1 / siblingShareOfFree) ** 2,
+  "a large batch fits into a connection's share of the pending appends",
 );
 assert(writeBytesMax <= proposalsBytesMax, "the pending appends can fill a group write");
 assert(

@@ -52,13 +52,11 @@ const OWN_MIB = {
   delayedRecordBytes: [2, 8, 16, 16],
   /** Workers' outputs that wait for disk space or for a topic's backlog to shrink. */
   waitingOutputBytes: [8, 24, 64, 128],
-  /** The limit for in-flight appends, summed over all gRPC streams. */
-  grpcAppendingBytes: [6, 12, 24, 24],
   /**
-   * The limit for in-flight Kafka appends. It allows enough data for one disk write in progress and for the next write.
-   * It is at most half of the log's per-user limit on pending append bytes.
+   * The limit for the in-flight appends of all Kafka connections and gRPC streams. It is well below the log's limit on
+   * pending appends, so that these clients wait instead of being rejected.
    */
-  kafkaAppendingBytes: [4, 8, 12, 12],
+  appendingBytes: [8, 16, 24, 24],
   /**
    * The maximum size of a tail object (an archive object with the newest entries), which stays in memory until its
    * upload is confirmed. A larger backlog is split into several objects.

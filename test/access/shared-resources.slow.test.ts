@@ -47,7 +47,7 @@ import type { Rig } from "../../src/groups/consumers/driver/testing/rig.ts";
 import { Groups } from "../../src/groups/kafka/core/groups.ts";
 import { Lab } from "../../src/groups/kafka/core/testing/lab.ts";
 import { CONSUME_RESPONSES } from "../../src/protocols/grpc/consume-stream.ts";
-import { InFlightBytes } from "../../src/protocols/grpc/produce-call.ts";
+import { InFlightAppends } from "../../src/server/service/memory/in-flight-appends.ts";
 import { Allocation, Pool } from "../../src/protocols/kafka/memory-pool.ts";
 import { kafkaElementsPerTurn } from "../../src/protocols/kafka/limits.ts";
 import { mapElements } from "../../src/protocols/kafka/requests/elements.ts";
@@ -254,8 +254,11 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
   },
   "unanswered bytes of produce streams": {
     run: () => {
-      const inFlight = new InFlightBytes();
-      fillThenServe((subject) => !inFlight.isFullFor(subject) && inFlight.add(subject, MiB), 100);
+      const inFlight = new InFlightAppends();
+      fillThenServe(
+        (subject) => inFlight.admits({ subject }, MiB) && inFlight.add({ subject }, MiB),
+        100,
+      );
     },
   },
   "appends that wait on the leader": {

@@ -227,7 +227,13 @@ test("the fullest voter decides which part of the reserve is left", async (t) =>
   const { log, clock } = await startRoom(t, {});
   const fullestVoter = () => ({ name: "two", freeBytes: 0.6 * RESERVE_BYTES });
   const consensus = { isAlone: false, fullestVoter };
-  const room = new Admission({ log, clock, consensus, isLeading: () => true }).room();
+  const room = new Admission({
+    log,
+    clock,
+    consensus,
+    isLeading: () => true,
+    window: { bytesMax: Infinity },
+  }).room();
   assert.match(room.diskRejection("outputs")?.message ?? "", /server "two" is nearly full/);
   assert.equal(room.diskRejection("deadLetters"), undefined);
 });

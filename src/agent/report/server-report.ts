@@ -97,6 +97,7 @@ export class ServerReport {
       config,
       readiness,
       divergedIndex: replica.status.divergedIndex,
+      slowedFor: replica.consensus.joinPace.slowedFor,
       system,
       withoutListener: this.#deps.withoutListener,
       leaderStatus: this.#leader.of(own),

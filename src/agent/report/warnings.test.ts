@@ -183,6 +183,7 @@ describe("warnings", () => {
       /^warning member-silent: b .* 3 minutes.*$/,
     );
     assert.match(said({ members: [member("b", 9_999)] }), /member-behind: b is 10,001 entries/);
+    assert.match(said({}, { slowedFor: ["b"] }), /^warning writers-slowed: .* server b can catch/);
     assert.match(said({ damaged: true }), /^warning repairing: a /);
     assert.match(
       said({}, space(GiB)),
@@ -594,7 +595,7 @@ describe("the report of a server", () => {
     const { observer, clock, facts } = server();
     const replica = {
       leader: { name: "a" },
-      consensus: { term: 1 },
+      consensus: { joinPace: {}, term: 1 },
       status: {},
       decides: own.answeredBy === "a",
       partitions: { default: { highWatermark: 7 } },

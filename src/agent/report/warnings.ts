@@ -48,6 +48,8 @@ export interface ServerFacts {
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
   /** The measurements that slow followers have sent, keyed by name. */
   readonly followers?: ReadonlyMap<string, Speed> | undefined;
+  /** On the leader: the joining servers for which it is slowing the largest writers. */
+  readonly slowedFor?: readonly string[] | undefined;
   readonly reached: readonly ReachedLimit[];
   /** Unix time in milliseconds. */
   readonly nowMs: number;
@@ -170,7 +172,7 @@ export function* differencesOf(own: ClusterStatus, leader: ClusterStatus): Warni
 
 function* memberWarnings(
   status: ClusterStatus,
-  { readiness, divergedIndex }: ServerFacts,
+  { readiness, divergedIndex, slowedFor = [] }: ServerFacts,
 ): Warnings {
   const { answeredBy, leader, members, commitIndex } = status;
   if (divergedIndex !== undefined) {
@@ -193,6 +195,13 @@ function* memberWarnings(
     );
   }
   if (leader !== answeredBy) return;
+  for (const name of slowedFor) {
+    yield warning(
+      "writers-slowed",
+      `The leader ${answeredBy} is slowing the largest writers, so that the joining server ${name} can catch up.`,
+      `This ends when ${name} has joined. To see who writes the most, run proglog clients. To restore full speed now, stop ${name}.`,
+    );
+  }
   for (const { name, role, silentMs = 0, matchedIndex = commitIndex } of members) {
     if (silentMs >= limits.memberSilentMs) {
       const effect = role === "voter" ? ", so the cluster can tolerate one fewer failure" : "";

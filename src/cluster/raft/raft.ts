@@ -199,6 +199,13 @@ export class Raft {
     return this.#propose("propose", proposals);
   }
 
+  /** Only for the leader. Appends a no-op entry, whose commit measures the latency of the cluster. */
+  proposeNoop(): ProposeResult {
+    const core = this.#core;
+    assert(core.role.name === "leader", "a no-op entry is never forwarded");
+    return this.#propose("propose", [core.withoutRecords(ENTRY_TYPE.noop)]);
+  }
+
   /** If the leader rejects the change, it appends a no-op entry instead. */
   proposeConfiguration(change: ConfigurationChange): ProposeResult {
     const payload = encodeConfigurationEntry(change);

@@ -6,16 +6,58 @@ const MiB = 1024 * KiB;
 /** The leader packs batches for topics into entries of about this size. */
 export const topicEntryBytes: number = 16 * KiB;
 
-/** The maximum number of pending appends. `proposalsBytesMax` alone would not bound the memory for tiny records. */
-export const proposalsMax = 100_000;
+/**
+ * Each pending append counts with at least this size towards `proposalsBytesMax`, which would otherwise not bound the
+ * memory for tiny records. One connection can then have about 100,000 of them.
+ */
+export const pendingAppendBytesMin = 336;
+/** The maximum number of appends that wait for an election. */
+export const leaderWaitersMax = 100_000;
 /**
  * The maximum number of appends that the leader accepts or rejects in one event loop turn. Processing this many takes a
  * few milliseconds.
  */
 export const roundProposalsMax = 2_048;
-/** The round-robin quantum: how much of one subject's appends is decided or forwarded before the next subject's. */
+/** The round-robin quantum: how much of one client's appends is decided or forwarded before the next client's. */
 export const quantumAppendsMax = 128;
 export const quantumAppendBytesMax: number = 128 * KiB;
+/** Up to this size, the latency of an append hardly depends on the bandwidth of the disks and the network. */
+export const smallAppendBytesMax: number = 16 * KiB;
+
+/** The time for which uncommitted data may delay a new append, on top of twice the latency of an idle log. */
+export const commitQueueMs = 25;
+/** The limit on uncommitted data before any measurement, and its lower bound. `raftInflightBytesMax` is its maximum. */
+export const commitWindowBytesInitial: number = 1 * MiB;
+export const commitWindowBytesMin: number = quantumAppendBytesMax;
+/**
+ * The shortest interval between probes of a busy log's latency, in milliseconds and as a multiple of that latency. Each
+ * probe idles the log for about one latency, so probes cost at most 2.5 % of the throughput.
+ */
+export const commitProbeMsMin = 500;
+export const commitProbeLatencies = 40;
+
+/**
+ * The bytes that the leader may append for each byte that a joining server stores. While the server is behind, the gap
+ * closes at a third of its speed, so it joins at most three times slower than in an idle cluster.
+ */
+export const joinGainBehind: number = 2 / 3;
+export const joinGainCaughtUp: number = 3 / 2;
+/** A joining server is behind if it lacks entries that were committed this long ago. Below `promotedBehindMs`. */
+export const joinLagMs = 250;
+/** The bound on a joining server's credit, and on its debt. */
+export const joinCreditBytesMax: number = 8 * MiB;
+/** The debt up to which small appends do not wait for a joining server. It exceeds the debt from one large batch. */
+export const joinOverdraftBytes: number = 2 * MiB;
+/** The rate of appends that remains, however slow a joining server is. */
+export const joinBytesPerSecondMin: number = 128 * KiB;
+/** Appends stop waiting for a joining server that has been silent, or has stored nothing, for this long. */
+export const joinSilentMs = 1_000;
+export const joinStuckMs = 10_000;
+/** How long appends still wait for a server after its promotion. */
+export const joinSettleMs = 5_000;
+/** How long the status says that appends are slowed, after the last one has waited for a joining server. */
+export const joinSlowedShownMs = 5_000;
+
 /** The interval of checks for aborted appends. */
 export const abandonedSweepIntervalMs = 10;
 
@@ -101,8 +143,15 @@ export const pingKeptMs = 5_000;
  */
 export const silentVoterWaitMs = 300_000;
 
-/** The maximum number of concurrent requests that forward appends. Further appends are queued. */
-export const forwardCallsMax = 16;
+/**
+ * The maximum number of concurrent requests that forward appends, which is below `peerCallsServedMax`. Further appends
+ * are queued. Connections with more than a quantum pending may use only a part, and a limited number of bytes.
+ */
+export const forwardCallsMax = 48;
+export const forwardBulkCallsMax = 32;
+export const forwardBulkBytesMax: number = 16 * MiB;
+/** A client id is cut to this length before it is forwarded. The leader uses it only to give clients turns. */
+export const forwardedNameCharsMax = 128;
 /** The time that an append waits for a new leader: about the length of an election. */
 export const leaderWaitMs = 500;
 /**

@@ -194,7 +194,8 @@ test("too many pending appends are refused, by bytes and by number, until some a
   disk.holds = "sync";
   const value = new Uint8Array(baseLimits.recordBytesMax);
   const waiting: Promise<AppendResponse>[] = [];
-  for (let bytes = 0; bytes + value.length < baseLimits.proposalsBytesMax; bytes += value.length) {
+  const share = baseLimits.proposalsBytesMax / (1 + 1 / baseLimits.siblingShareOfFree) ** 2;
+  for (let bytes = 0; bytes + value.length < share; bytes += value.length) {
     waiting.push(replica.appends.append({ value }));
   }
   await rejects(replica.appends.append({ value }), "RESOURCE_EXHAUSTED", true);
@@ -203,7 +204,7 @@ test("too many pending appends are refused, by bytes and by number, until some a
   await Promise.all(waiting);
   await replica.appends.append({ value });
 
-  const many = Array.from({ length: limits.proposalsMax }, () =>
+  const many = Array.from({ length: Math.ceil(share / limits.pendingAppendBytesMin) }, () =>
     replica.appends.append({ value: null }),
   );
   await rejects(replica.appends.append({ value: null }), "RESOURCE_EXHAUSTED", true);

@@ -52,6 +52,7 @@ export class Replica implements AsyncDisposable {
     | "begin"
     | "commitIndex"
     | "hung"
+    | "joinPace"
     | "markDiverged"
     | "receive"
     | "stalledMs"

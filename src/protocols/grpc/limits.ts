@@ -15,11 +15,6 @@ export const topicMessageBytes: number = 64 * KiB;
 export const topicMessageDelayMsMax = 20;
 /** In-flight requests per stream. */
 export const streamInFlightMax = 1_024;
-/**
- * In-flight request bytes per stream. Large enough that requests for the next group commit can accumulate while the
- * previous one is written.
- */
-export const streamInFlightBytesMax: number = 8 * MiB;
 /** The HTTP/2 flow-control window for received data, per stream and per connection. */
 export const serverWindowBytes: number = 1 * MiB;
 /** Concurrent calls per connection (HTTP/2 `MAX_CONCURRENT_STREAMS`). */

@@ -27,6 +27,7 @@ import type { Observer, ServersInfo, TargetedBatch } from "#base";
 import {
   BATCHES,
   consume,
+  inFlightAppendsOf,
   listTopics,
   offsetsOf,
   offsetsSince,
@@ -51,7 +52,6 @@ import { CONSUME_RESPONSES, consumeStream } from "./consume-stream.ts";
 import { consumeTopic } from "./consume-topic.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { inResponseSlot, openCallOf, subjectOf } from "./open-call.ts";
-import { InFlightBytes } from "./produce-call.ts";
 import type { DuplexCall } from "./produce-call.ts";
 import { ProduceGroupsCall } from "./produce-groups.ts";
 import { ProduceStream } from "./produce-stream.ts";
@@ -97,7 +97,7 @@ export class LogService {
     const batches = batchAppends(topics);
     const statusOf = this.#statusOf;
     const onClose = (stream: RequestStream): void => void this.#requestStreams.delete(stream);
-    const inFlight = new InFlightBytes();
+    const inFlight = inFlightAppendsOf(topics);
     const producing = (appends: AppendMethod) => (call: DuplexCall) =>
       this.#track(new ProduceStream(call, { appends, inFlight, statusOf, onClose }));
     const consuming = (format: TailFormat) => (call: ReadCall) =>

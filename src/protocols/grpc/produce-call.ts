@@ -1,6 +1,8 @@
-import { memoryPlan } from "#memory";
 import type { ServerDuplexStream } from "@grpc/grpc-js";
-import { ProglogError, Quota } from "#base";
+import { ProglogError } from "#base";
+import type { Sender } from "#base";
+import type { InFlightAppends, WaitingAppend } from "#server/service";
+import * as serviceLimits from "../../server/service/limits.ts";
 import { CallOrigin } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import * as limits from "./limits.ts";
@@ -9,44 +11,8 @@ import type { AppendCaller, ReadStream } from "./produce.ts";
 
 export type DuplexCall = ServerDuplexStream<Buffer, Buffer>;
 
-/**
- * Limits the bytes of in-flight requests across all append streams of a server. Each client (subject) may use only a
- * share of that limit.
- */
-export class InFlightBytes {
-  readonly #bytes = new Quota(memoryPlan().grpcAppendingBytes);
-  /** The streams that are paused until their subject has capacity again, by subject. */
-  readonly #held = new Map<string, Set<ProduceCall>>();
-
-  isFullFor(subject: string): boolean {
-    return !this.#bytes.admits(subject, 1);
-  }
-
-  add(subject: string, bytes: number): void {
-    this.#bytes.add(subject, bytes);
-  }
-
-  release(subject: string, bytes: number): void {
-    this.#bytes.add(subject, -bytes);
-    if (this.#held.size === 0) return;
-    for (const [waiting, calls] of [...this.#held]) {
-      if (this.isFullFor(waiting)) continue;
-      this.#held.delete(waiting);
-      for (const call of calls) call.readOrHold();
-    }
-  }
-
-  hold(subject: string, call: ProduceCall): void {
-    this.#held.set(subject, (this.#held.get(subject) ?? new Set<ProduceCall>()).add(call));
-  }
-
-  forget(subject: string, call: ProduceCall): void {
-    this.#held.get(subject)?.delete(call);
-  }
-}
-
 export interface ProduceCallOptions {
-  readonly inFlight: InFlightBytes;
+  readonly inFlight: InFlightAppends;
   readonly statusOf: StatusOf;
 }
 
@@ -68,7 +34,9 @@ interface Receiver {
  */
 export class ProduceCall {
   readonly caller: AppendCaller;
-  readonly #subject: string;
+  readonly #sender: Sender;
+  /** Set while the next message waits for the server's limit on in-flight appends. */
+  #waiting: WaitingAppend | undefined;
   readonly #call: DuplexCall;
   readonly #options: ProduceCallOptions;
   readonly #receiver: Receiver;
@@ -84,10 +52,13 @@ export class ProduceCall {
     this.#options = options;
     this.#receiver = receiver;
     const origin = new CallOrigin(call);
-    this.#subject = origin.subject;
+    const { subject, clientId, connection }: Sender = origin;
+    this.#sender = { subject, clientId, connection };
     this.caller = { stream: receiver.stream, origin, access: openCallOf(call)?.access };
     call.on("data", (message: Buffer) => {
-      if (this.isOpen) receiver.onMessage(message);
+      if (!this.isOpen) return;
+      if (options.inFlight.admits(this.#sender, message.length)) receiver.onMessage(message);
+      else this.#wait(message);
     });
     call.on("end", () => {
       this.stopReading();
@@ -124,12 +95,12 @@ export class ProduceCall {
   count(bytes: number): void {
     this.#pendingCount += 1;
     this.#pendingBytes += bytes;
-    this.#options.inFlight.add(this.#subject, bytes);
+    this.#options.inFlight.add(this.#sender, bytes);
   }
 
   /** Call when a message's appends have settled, even if its response must still wait for earlier responses. */
   release(bytes: number): void {
-    this.#options.inFlight.release(this.#subject, bytes);
+    this.#options.inFlight.release(this.#sender, bytes);
   }
 
   /** Puts a message back at the front of the stream's read buffer. Call this only while reading is paused. */
@@ -149,22 +120,35 @@ export class ProduceCall {
    * reading.
    */
   readOrHold(): void {
-    if (!this.isOpen) return;
-    const { inFlight } = this.#options;
-    const isHeld = inFlight.isFullFor(this.#subject);
-    if (isHeld) inFlight.hold(this.#subject, this);
+    if (!this.isOpen || this.#waiting !== undefined) return;
     // Once paused, resume only when usage falls below half of each limit. Otherwise the stream would pause and resume
     // for every message.
     const share = this.#isReading ? 1 : 0.5;
     const hasCapacity =
       this.#pendingCount < share * limits.streamInFlightMax &&
-      this.#pendingBytes < share * limits.streamInFlightBytesMax &&
+      this.#pendingBytes < share * serviceLimits.streamInFlightBytesMax &&
       (this.caller.stream?.inflatedBytes ?? 0) < share * limits.streamInflatedBytesMax;
-    const isReading = hasCapacity && this.#peerReads && !isHeld;
+    const isReading = hasCapacity && this.#peerReads;
     if (isReading === this.#isReading) return;
     this.#isReading = isReading;
     if (isReading) this.#call.resume();
     else this.#call.pause();
+  }
+
+  #wait(message: Buffer): void {
+    this.#isReading = false;
+    this.#call.pause();
+    this.putBack(message);
+    const resume = (): void => {
+      this.#waiting = undefined;
+      if (!this.isOpen) return;
+      this.#isReading = true;
+      this.#call.resume();
+      // Resuming takes effect only in a later tick, when other clients would have taken the capacity.
+      this.#call.read();
+    };
+    this.#waiting = { sender: this.#sender, resume };
+    this.#options.inFlight.wait(this.#waiting);
   }
 
   stopReading(): void {
@@ -189,7 +173,7 @@ export class ProduceCall {
   #close(): void {
     if (this.isClosed) return;
     this.#state = "closed";
-    this.#options.inFlight.forget(this.#subject, this);
+    if (this.#waiting !== undefined) this.#options.inFlight.cancel(this.#waiting);
     this.#receiver.onClose();
   }
 }

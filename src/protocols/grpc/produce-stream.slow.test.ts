@@ -20,7 +20,8 @@ import type { AppendResponse, RecordInput } from "#base";
 import { statusWith } from "./calls.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
-import { InFlightBytes } from "./produce-call.ts";
+import { InFlightAppends } from "#server/service";
+import * as serviceLimits from "../../server/service/limits.ts";
 import { ProduceStream } from "./produce-stream.ts";
 import type { AppendMethod } from "./produce.ts";
 
@@ -171,10 +172,14 @@ test("requests that arrive after a failure are not proposed", () => {
   let closed = 0;
   call.on("error", () => undefined);
   new ProduceStream(
-    Object.assign(call, { getPath: () => "/path", getHost: () => "" }) as unknown as ProduceCall,
+    Object.assign(call, {
+      getPath: () => "/path",
+      getHost: () => "",
+      getPeer: () => "",
+    }) as unknown as ProduceCall,
     {
       appends,
-      inFlight: new InFlightBytes(),
+      inFlight: new InFlightAppends(),
       statusOf: statusWith(silentObserver),
       onClose: () => closed++,
     },
@@ -213,7 +218,7 @@ test("reading pauses at the limit of unanswered bytes, per stream and for all st
   const log = new ManualAppends();
   await using server = await log.serve();
   const value = "x".repeat(baseLimits.recordBytesMax);
-  const perStream = limits.streamInFlightBytesMax / baseLimits.recordBytesMax;
+  const perStream = serviceLimits.streamInFlightBytesMax / baseLimits.recordBytesMax;
   const streams: Stream[] = [];
   const answers = [];
   for (let at = 0; at < 5; at++) {
@@ -223,11 +228,11 @@ test("reading pauses at the limit of unanswered bytes, per stream and for all st
     stream.end();
     streams.push(stream);
   }
-  const all = memoryPlan().grpcAppendingBytes / baseLimits.recordBytesMax;
-  await log.until(all);
+  const all = memoryPlan().appendingBytes / baseLimits.recordBytesMax;
+  // A part of the limit stays free for other clients.
+  await log.until(all * (3 / 4));
   for (let turn = 0; turn < 200; turn++) await new Promise(setImmediate);
-  // Each stream may exceed the limit by one request, which it had already read.
-  assert.ok(log.proposed.length <= all + streams.length, String(log.proposed.length));
+  assert.ok(log.proposed.length < all, String(log.proposed.length));
   for (let done = 0; done < (perStream + 4) * streams.length;) {
     await log.until(done + 1);
     log.resolve(done++);

@@ -1,21 +1,25 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { memoryPlan } from "#memory";
-import { appendingPool, AppendQueue } from "./append-queue.ts";
+import { InFlightAppends } from "#server/service";
+import { streamInFlightBytesMax } from "../../server/service/limits.ts";
+import { AppendQueue } from "./append-queue.ts";
 
 const MiB = 2 ** 20;
 const NEVER = new AbortController().signal;
 
 /** Appends that the test commits one by one. */
 class Log {
-  readonly pool = appendingPool();
+  readonly pool = new InFlightAppends(16 * MiB);
   readonly begun: string[] = [];
   readonly pending: (() => void)[] = [];
 
   send(queue: AppendQueue, names: readonly string[], bytes: number, timeout = NEVER): void {
+    const origin = queue.originOf({
+      origin: { subject: "", connection: names[0], deadlineMs: undefined },
+    });
     for (const name of names) {
-      void queue.run(bytes, "", timeout, () => {
+      void queue.run(bytes, origin, timeout, () => {
         this.begun.push(name);
         return new Promise<void>((resolve) => this.pending.push(resolve));
       });
@@ -39,9 +43,7 @@ test("batches reach the log in their order, and no more than it has room for", a
   log.send(queue, namesOf("large", 50), MiB);
   log.send(queue, ["small"], 1);
   for (let round = 0; round < 40; round++) {
-    assert.ok(
-      log.pending.length > 1 && log.pending.length * MiB <= memoryPlan().kafkaAppendingBytes,
-    );
+    assert.ok(log.pending.length > 1 && log.pending.length * MiB <= streamInFlightBytesMax);
     await log.commit(1);
   }
   await log.commit(11);
@@ -51,7 +53,7 @@ test("batches reach the log in their order, and no more than it has room for", a
 test("a small batch does not overtake the only waiting one", async () => {
   const log = new Log();
   const queue = new AppendQueue(log.pool);
-  log.send(queue, ["first", "second"], memoryPlan().kafkaAppendingBytes / 2);
+  log.send(queue, ["first", "second"], streamInFlightBytesMax);
   assert.deepEqual(log.begun, ["first"], "exactly one batch waits");
   log.send(queue, ["small"], 1);
   await log.commit(2);
@@ -61,11 +63,12 @@ test("a small batch does not overtake the only waiting one", async () => {
 test("another connection does not wait for the whole of a large request", async () => {
   const log = new Log();
   log.send(new AppendQueue(log.pool), namesOf("a", 50), MiB);
-  log.send(new AppendQueue(log.pool), ["b"], MiB);
+  log.send(new AppendQueue(log.pool), namesOf("b", 50), MiB);
+  log.send(new AppendQueue(log.pool), ["c"], MiB);
   log.send(new AppendQueue(log.pool), ["small"], 100);
   assert.ok(log.begun.includes("small"));
-  await log.commit(2);
-  assert.ok(log.begun.includes("b"));
+  await log.commit(3);
+  assert.ok(log.begun.includes("c"));
 });
 
 test("a timeout ends the wait of its batches, and the end of the connection that of all", async () => {
@@ -79,5 +82,5 @@ test("a timeout ends the wait of its batches, and the end of the connection that
   assert.deepEqual(log.begun, namesOf("a", 20));
   queue.close();
   await nextTurn();
-  assert.deepEqual([log.begun.at(-1), log.pool.isCrowded], ["later", false]);
+  assert.equal(log.begun.at(-1), "later");
 });

@@ -1,21 +1,14 @@
 import { Deque, onAbort } from "#base";
-import { memoryPlan } from "#memory";
+import type { AppendOrigin } from "#base";
+import type { InFlightAppends } from "#server/service";
+import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
-import { Allocation, Pool } from "./memory-pool.ts";
-
-/**
- * Creates the pool that limits the bytes of in-flight appends across a server's Kafka connections. It does not check
- * the process-wide request memory (`Meter`), because each batch is already counted there as part of its request.
- */
-export function appendingPool(): Pool {
-  return new Pool(memoryPlan().kafkaAppendingBytes, { free: Infinity }, () => undefined);
-}
 
 interface Waiting {
   readonly bytes: number;
-  readonly subject: string;
+  readonly origin: AppendOrigin;
   readonly timeout: AbortSignal;
-  readonly begin: (allocation: Allocation) => void;
+  readonly begin: () => void;
 }
 
 /**
@@ -23,70 +16,97 @@ interface Waiting {
  * larger than the log's limit on pending appends. Without this queue, the log would reject the excess batches, and the
  * client would have to resend them.
  *
- * Each connection asks the shared pool for capacity for only one batch at a time. Connections are therefore served
- * round robin, and a small request does not wait for all batches of a large request. The queue needs no size limit,
- * because its batches already count against the request memory limit.
+ * The queue needs no size limit, because its batches already count against the request memory limit.
  */
 export class AppendQueue {
-  readonly #pool: Pool;
+  readonly #inFlight: InFlightAppends;
   readonly #waiting = new Deque<Waiting>();
-  readonly #closing = new AbortController();
+  #origin: AppendOrigin | undefined;
+  #bytes = 0;
+  #isClosed = false;
+  /** Set while the first batch waits. */
+  #stopWaiting: (() => void) | undefined;
 
-  constructor(pool: Pool) {
-    this.#pool = pool;
+  constructor(inFlight: InFlightAppends) {
+    this.#inFlight = inFlight;
   }
 
   /**
-   * Calls `append` once all earlier appends have begun and the pool has capacity for the batch.
+   * The origin of the connection's first batch. Each request names a client id, and if that changed, later batches
+   * would take other turns and could overtake earlier ones.
+   */
+  originOf(call: { readonly origin: AppendOrigin }): AppendOrigin {
+    return (this.#origin ??= call.origin);
+  }
+
+  /**
+   * Calls `append` once all earlier appends have begun and there is capacity for the batch.
    *
-   * If `timeout` fires or the queue is closed first, the queue still calls `append`, without reserving capacity, and
-   * `append` must reject the batch. The queue never rejects a batch itself, because `ProducerOrder` must see the
-   * rejection before the producer's next batch begins.
+   * If `timeout` fires or the queue is closed first, the queue still calls `append`, and `append` must reject the
+   * batch. The queue never rejects a batch itself, because `ProducerOrder` must see the rejection before the producer's
+   * next batch begins.
    */
   run<T>(
-    bytes: number,
-    subject: string,
+    batchBytes: number,
+    origin: AppendOrigin,
     timeout: AbortSignal,
     append: () => Promise<T>,
   ): Promise<T> {
-    // Add a fixed overhead to each batch, so that the pool's byte limit also bounds the number of batches.
-    const cost = bytes + limits.kafkaElementBytes;
-    if (this.#waiting.length === 0) {
-      const allocation = new Allocation();
-      if (this.#pool.tryTake(allocation, cost)) return this.#holding(allocation, append);
+    // Add a fixed overhead to each batch, so that the byte limits also bound the number of batches.
+    const bytes = batchBytes + limits.kafkaElementBytes;
+    if (this.#waiting.length === 0 && this.#admits(origin, bytes)) {
+      return this.#holding(origin, bytes, append);
     }
     return new Promise((resolve) => {
-      const begin = (allocation: Allocation): void => resolve(this.#holding(allocation, append));
-      this.#waiting.push({ bytes: cost, subject, timeout, begin });
-      if (this.#waiting.length === 1) void this.#drain();
+      const begin = (): void => resolve(this.#holding(origin, bytes, append));
+      this.#waiting.push({ bytes, origin, timeout, begin });
+      if (this.#waiting.length === 1) this.#proceed();
     });
   }
 
   close(): void {
-    this.#closing.abort();
+    this.#isClosed = true;
+    this.#proceed();
   }
 
-  async #holding<T>(allocation: Allocation, append: () => Promise<T>): Promise<T> {
+  #admits(origin: AppendOrigin, bytes: number): boolean {
+    const isFull = this.#bytes >= serviceLimits.streamInFlightBytesMax;
+    return !isFull && this.#inFlight.admits(origin, bytes);
+  }
+
+  async #holding<T>(origin: AppendOrigin, bytes: number, append: () => Promise<T>): Promise<T> {
+    this.#bytes += bytes;
+    this.#inFlight.add(origin, bytes);
     try {
       return await append();
     } finally {
-      this.#pool.release(allocation);
+      this.#bytes -= bytes;
+      this.#inFlight.release(origin, bytes);
     }
   }
 
-  async #drain(): Promise<void> {
-    const pool = this.#pool;
+  readonly #proceed = (): void => {
+    this.#stopWaiting?.();
+    this.#stopWaiting = undefined;
     for (let first = this.#waiting.peek(); first !== undefined; first = this.#waiting.peek()) {
-      const { bytes, subject, timeout, begin } = first;
-      const signals = [timeout, this.#closing.signal];
-      const allocation = new Allocation();
-      if (!signals.some(({ aborted }) => aborted) && !pool.tryTake(allocation, bytes)) {
-        const stops = signals.map((each) => onAbort(each, () => pool.release(allocation)));
-        await pool.wait(allocation, bytes, subject);
-        for (const stop of stops) stop();
+      const { bytes, origin, timeout, begin } = first;
+      if (!this.#isClosed && !timeout.aborted && !this.#admits(origin, bytes)) {
+        this.#wait(first);
+        return;
       }
-      begin(allocation);
       this.#waiting.shift();
+      begin();
     }
+  };
+
+  /** `InFlightAppends` also resumes a connection that waits for its own limit, because its batches are in flight. */
+  #wait({ origin, timeout }: Waiting): void {
+    const append = { sender: origin, resume: this.#proceed };
+    const forget = onAbort(timeout, this.#proceed);
+    this.#inFlight.wait(append);
+    this.#stopWaiting = () => {
+      forget();
+      this.#inFlight.cancel(append);
+    };
   }
 }

@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 import { assert, Deque, freeChunk, invalid, ProglogError, reportLimit } from "#base";
 import type { CallKind, CallObserver, ObservedCall } from "#base";
-import { WORKAROUNDS } from "#server/service";
+import { inFlightAppendsOf, WORKAROUNDS } from "#server/service";
 import type { Account } from "#server/service";
 import { AppendQueue } from "./append-queue.ts";
 import { KafkaCall } from "./call.ts";
@@ -14,7 +14,6 @@ import type { KnownClients } from "./known-clients.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { KafkaLogin } from "./login.ts";
-import type { Pool } from "./memory-pool.ts";
 import {
   API_VERSIONS,
   SASL_AUTHENTICATE,
@@ -36,8 +35,6 @@ export interface ConnectionOptions {
   readonly services: KafkaServices;
   readonly calls: CallObserver;
   readonly memory: KafkaMemory;
-  /** See `appendingPool`. */
-  readonly appending: Pool;
   readonly knownClients: KnownClients;
   /** See `ConnectionState.number`. */
   readonly number: number;
@@ -128,7 +125,7 @@ export class KafkaConnection {
       name: `${remoteAddress}:${remotePort}`,
       number: options.number,
       client: { isConnected: true },
-      appends: new AppendQueue(options.appending),
+      appends: new AppendQueue(inFlightAppendsOf(options.services.topics)),
       order: new ProducerOrder(),
       timeouts: new Timeouts(),
       ahead: new ReadAhead(options.memory, this.#account, this.#ending.signal),

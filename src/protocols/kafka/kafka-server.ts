@@ -2,7 +2,6 @@ import type { Socket } from "node:net";
 import { withFields } from "#base";
 import type { CallObserver } from "#base";
 import type { ExternalPort } from "#server/service";
-import { appendingPool } from "./append-queue.ts";
 import type { HostPort } from "./brokers.ts";
 import type { KafkaServices } from "./call.ts";
 import { KafkaConnection } from "./connection.ts";
@@ -27,7 +26,6 @@ export class KafkaServer {
   readonly #options: KafkaServerOptions;
   readonly #connections = new Map<Socket, KafkaConnection>();
   readonly #rejections = new Set<string>();
-  readonly #appending = appendingPool();
   readonly #knownClients = new KnownClients();
   #accepted = 0;
   #isDraining = false;
@@ -64,7 +62,6 @@ export class KafkaServer {
       services,
       calls,
       memory,
-      appending: this.#appending,
       knownClients: this.#knownClients,
       number: ++this.#accepted,
       onRejected,

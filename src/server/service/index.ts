@@ -59,6 +59,11 @@ export {
 } from "./leader-state.ts";
 export { Linked, LinkedRoundRobin } from "./linked-list.ts";
 export { describeTopic, listTopics } from "./list-topics.ts";
+export {
+  InFlightAppends,
+  inFlightAppendsOf,
+  type WaitingAppend,
+} from "./memory/in-flight-appends.ts";
 export { ResponseSlot, ResponseSlots } from "./memory/response-slots.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
 export { callMethod, type ClusterControl, type Handlers, type MethodHost } from "./methods.ts";

@@ -6,6 +6,15 @@ export const topicsListedMax = 1_000;
 /** The approximate maximum size of a response that lists topics. */
 export const topicsListedBytesMax: number = 1 * MiB;
 
+/**
+ * The in-flight append bytes of one Kafka connection or gRPC stream. Large enough that appends for the next group
+ * commit can accumulate while the previous one is written.
+ */
+export const streamInFlightBytesMax: number = 8 * MiB;
+/** A connection with at most `smallAppendsBytesMax` in flight may use a reserve above the limit on in-flight appends. */
+export const smallAppendsBytesMax: number = 16 * KiB;
+export const smallAppendsReserveBytes: number = 4 * MiB;
+
 /** The bytes that a stream may buffer before its source is paused. */
 export const streamBufferBytesMax: number = 1 * MiB;
 /** The maximum time that the scheduler spends on ready streams in one event loop turn. */

@@ -32,6 +32,7 @@ import { KeptSpace } from "./kept-space.ts";
 
 export interface AdmissionDeps extends BacklogsDeps {
   readonly consensus: Pick<Consensus, "isAlone" | "fullestVoter">;
+  readonly window: { readonly bytesMax: number };
 }
 
 /** A limit on a topic's backlog, as it stands in one round. */
@@ -72,6 +73,7 @@ export class Admission {
       return allowances;
     };
     return {
+      windowBytes: this.#deps.window.bytesMax,
       diskRejection: (use: DiskUse) => {
         if (use === "records") return full;
         if (leftBytes < log.space.reserveBytes * limits.reserveLeftFractions[use]) return full;

@@ -41,6 +41,7 @@ import { TableReports } from "../table-reports.ts";
 import { TransactionRules } from "../transactions/rules.ts";
 import type { TransactionRequest } from "../transactions/rules.ts";
 import { TransactionTimeouts } from "../transactions/timeouts.ts";
+import { FlowControl } from "../turns/flow-control.ts";
 import { PendingResponses } from "./pending-responses.ts";
 import type { DecisionRound } from "./append-rules.ts";
 import {
@@ -56,11 +57,11 @@ import type { UncheckedBatch } from "./checks.ts";
 import { Comparisons } from "./comparisons.ts";
 import { Decider } from "./decider.ts";
 import { OrderedAppends } from "./ordered-appends.ts";
-import { Proposal, proposalBytes, ProposalQueue } from "./proposals.ts";
+import { type Hold, ProposalQueue } from "./proposal-queue.ts";
+import { Proposal, proposalBytes } from "./proposals.ts";
 import type {
   BatchesContent,
   Content,
-  Hold,
   ProducerContent,
   RecordsContent,
   TransactionContent,
@@ -112,6 +113,7 @@ export class Appends {
   /** Rejections that depend on the content of the log; they are sent only after leadership is confirmed. */
   readonly #rejections = new PendingRejections(this.#queue);
   readonly #decider: Decider;
+  readonly #flow: FlowControl;
   readonly #producers: ProducerTable;
   readonly #tables: TableReports;
   readonly #ordered: OrderedAppends;
@@ -137,7 +139,9 @@ export class Appends {
     this.#observer = observer;
     this.#leader = deps.leader;
     const isLeading = (): boolean => this.isLeading && !this.#closed;
-    this.admission = new Admission({ log, consensus, clock, isLeading });
+    this.#flow = new FlowControl({ consensus, clock });
+    const { window } = this.#flow;
+    this.admission = new Admission({ log, consensus, clock, isLeading, window });
     this.#ordered = new OrderedAppends({
       inflate,
       observer,
@@ -389,11 +393,16 @@ export class Appends {
 
   /** Queues a proposal for a decision round. Resolves once it is committed, and rejects if it fails. */
   propose(content: Content, options: AppendOptions): Promise<AppendResponse> {
-    const bytes = proposalBytes(content);
-    const rejection = this.#rejection(content, bytes, options);
+    const rejection = this.#rejection(options);
     if (rejection !== undefined) return Promise.reject(rejectEarly(rejection, options));
     return new Promise((resolve, reject) => {
-      this.#queue.push(this.#newProposal(content, bytes, options, resolve, reject));
+      const proposal = this.#newProposal(content, options, resolve, reject);
+      if (!this.#queue.hasCapacityFor(proposal)) {
+        const full = limitError("pending_appends", "too many appends are pending; retry later");
+        proposal.fail(rejectEarly(reported(this.#observer, full, proposal.subject), options));
+        return;
+      }
+      this.#queue.push(proposal);
       if (options.signal !== undefined) this.#watchSignals();
       if (this.#consensus.isIdle) this.#consensus.wake();
     });
@@ -401,11 +410,11 @@ export class Appends {
 
   #newProposal(
     content: Content,
-    bytes: number,
     options: AppendOptions,
     resolve: (response: AppendResponse) => void,
     reject: (error: ProglogError) => void,
   ): Proposal {
+    const bytes = proposalBytes(content);
     const { span } = options;
     if (span === undefined) return new Proposal(content, bytes, options, resolve, reject);
     const proposal = new Proposal(
@@ -425,8 +434,7 @@ export class Appends {
     return proposal;
   }
 
-  #rejection(content: Content, bytes: number, options: AppendOptions): ProglogError | undefined {
-    const { signal, stream, origin } = options;
+  #rejection({ signal, stream }: AppendOptions): ProglogError | undefined {
     if (signal?.aborted === true) return abortError(signal);
     if (stream?.failed !== undefined) return stream.failed;
     if (this.#failure !== undefined) return this.#failure;
@@ -434,10 +442,7 @@ export class Appends {
     if (!this.#consensus.isLeader && !this.#consensus.isAlone) return this.notLeader();
     // A sole voter normally queues appends until it has elected itself. If its log has diverged, it never starts an
     // election, so the appends would wait forever.
-    if (this.#consensus.divergedIndex > 0) return this.notLeader();
-    if (this.#queue.hasCapacityFor(content, bytes, options)) return undefined;
-    const full = limitError("pending_appends", "too many appends are pending; retry later");
-    return reported(this.#observer, full, origin?.subject);
+    return this.#consensus.divergedIndex > 0 ? this.notLeader() : undefined;
   }
 
   // --- deciding ------------------------------------------------------------------------------------
@@ -447,6 +452,7 @@ export class Appends {
    * on the leader when no disk write is pending.
    */
   decide(): void {
+    if (!this.#wasEstablished) this.#flow.window.clear();
     this.#wasEstablished = true;
     if (this.#queue.length > 0) {
       this.#decideRound();
@@ -482,6 +488,8 @@ export class Appends {
       room,
       confirmsRejections: !isAlone,
     };
+    const beganAtMs = this.#clock.monotonic();
+    this.#queue.beginRound(this.#flow.allowance);
     try {
       this.#decider.decide(round);
     } catch (error) {
@@ -489,9 +497,11 @@ export class Appends {
       if (error.code === "UNAVAILABLE") this.#abandon(leadershipLost());
       else this.#consensus.fail(error);
     }
-    // The next decision round normally starts when this round's disk write completes. If this round wrote nothing,
-    // schedule the next one here, or the remaining proposals would stay in the queue.
-    const isIdle = this.#consensus.lastIndex === lastIndex;
+    const result = this.#queue.endRound(lastIndex);
+    if (this.isLeading) this.#flow.decided(result, beganAtMs);
+    // The next decision round normally starts when this round's disk write completes, or when a commit or a tick lets
+    // more data through. If this round only rejected proposals, schedule the next one here.
+    const isIdle = this.#consensus.lastIndex === lastIndex && result.hasProgressed;
     if (this.#queue.length > 0 && isIdle) this.#consensus.wake();
     this.#resolveIdleWaiters();
   }
@@ -503,8 +513,9 @@ export class Appends {
 
   // --- responding ----------------------------------------------------------------------------------
 
-  /** Updates the trace spans when a majority has stored the log up to `index`, before this replica applies it. */
+  /** Called when a majority has stored the log up to `index`, before this replica applies it. */
   agreed(index: number): void {
+    this.#flow.window.committed(index, this.#clock.monotonic());
     this.#traces.agreed(index);
   }
 
@@ -665,10 +676,7 @@ export class Appends {
 
   /** Rejects all proposals that are not decided yet. */
   #rejectAll(error: ProglogError): void {
-    this.#queue.restoreAll();
-    for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
-      this.#queue.fail(next, error);
-    }
+    this.#queue.failAll(error);
     this.#resolveIdleWaiters();
   }
 

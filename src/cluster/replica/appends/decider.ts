@@ -5,8 +5,8 @@
  *
  * It works in *rounds*. `Consensus` asks for one when the leader's disk has nothing to write, so
  * the proposals that arrive during one fsync share the next. A round is synchronous: no message,
- * commit or timer comes between two of its decisions. `Appends` feeds the queue, and tells
- * `PendingResponses` and `PendingRejections` about commits and failures.
+ * commit or timer comes between two of its decisions. `../turns` chooses its proposals. `Appends`
+ * feeds the queue, and tells `PendingResponses` and `PendingRejections` about commits and failures.
  *
  * ## The state that decisions are based on
  *
@@ -135,7 +135,7 @@ import * as limits from "../limits.ts";
 import { encodeProducerCreated } from "../producers/codec.ts";
 import type { ProducerBatch } from "../producers/codec.ts";
 import type { ProducerTable } from "../producers/producers.ts";
-import { PARTITION_OF_DEFAULT } from "../target-partition.ts";
+import { isDefault, PARTITION_OF_DEFAULT } from "../target-partition.ts";
 import type { TargetPartition } from "../target-partition.ts";
 import { rejection } from "../transactions/errors.ts";
 import type { TransactionRules, TransactionStep } from "../transactions/rules.ts";
@@ -151,10 +151,10 @@ import type {
   ProducerContent,
   LevelContent,
   Proposal,
-  ProposalQueue,
   TopicContent,
   TransactionContent,
 } from "./proposals.ts";
+import type { ProposalQueue } from "./proposal-queue.ts";
 import type { PendingRejections } from "./pending-rejections.ts";
 import { RoundEntries } from "./round-entries.ts";
 import { needsLargeEntry } from "./size-rules.ts";
@@ -225,7 +225,7 @@ export class Decider {
   }
 
   /**
-   * Runs one decision round, which takes up to `roundProposalsMax` queued proposals and about `writeBytesMax` bytes.
+   * Runs one decision round, which takes up to `roundProposalsMax` of the proposals that the queue offers.
    * Throws `UNAVAILABLE` if this replica is losing leadership. Errors from the log also propagate to the caller.
    */
   decide(round: DecisionRound): void {
@@ -249,12 +249,10 @@ export class Decider {
    * it is decided. If `#handOver` fails before that, the proposal is still queued and has certainly not been appended.
    */
   #decideQueued(round: DecisionRound): void {
-    let bytes = 0;
     let count = 0;
     while (count < limits.roundProposalsMax) {
       const head = this.#queue.peek();
       if (head === undefined) return;
-      if (bytes > 0 && bytes + head.bytes > baseLimits.writeBytesMax) return;
       if (this.#queue.isHeldUp(head)) {
         this.#queue.setAside();
         count += 1;
@@ -279,14 +277,10 @@ export class Decider {
         count += 1;
         this.#reject(head, round, partition, this.#entries.lastIndex);
       } else if (head.content.kind === "transaction") {
-        const written = this.#decideTransaction(head, head.content, round);
-        if (written === undefined) return;
-        bytes += written;
+        if (!this.#decideTransaction(head, head.content, round)) return;
         count += 1;
       } else if (head.isPackable && !(round.admission ?? backlogRejection(head, round))) {
-        const packed = this.#appendPacked(round, baseLimits.writeBytesMax - bytes, partition);
-        bytes += packed.bytes;
-        count += packed.count;
+        count += this.#appendPacked(round, partition);
       } else {
         count += 1;
         // Pass this round's earlier entries to the log, so that the proposal is checked against up-to-date topic and
@@ -301,7 +295,6 @@ export class Decider {
           continue;
         }
         this.#queue.shift();
-        bytes += head.bytes;
         this.#carryOut(head, round, decision, partition);
         // Update the producer table now. Otherwise, this round could still accept a batch from an expired producer.
         if (head.content.kind === "expiry" && !this.#handOver()) return;
@@ -449,18 +442,14 @@ export class Decider {
 
   /**
    * Packs the next proposals of the queue into one batch, as long as they are single records for
-   * this partition. Returns their size and number.
+   * this partition. Returns the number of records.
    */
-  #appendPacked(
-    round: DecisionRound,
-    remainingBytes: number,
-    partition: TargetPartition,
-  ): Pick<Proposal, "bytes" | "count"> {
+  #appendPacked(round: DecisionRound, partition: TargetPartition): number {
     const { to, isChecked } = this.#queue.peek() as Proposal;
     // The batch's size is not known yet. Pass 0, so that it can join the open entry unless that is already full.
     const index = this.#entries.prepareBatch(partition, 0, undefined);
     const baseOffset = this.#entries.nextOffset(partition);
-    const bytesMax = this.#entries.packedBytesMax(partition, remainingBytes);
+    const bytesMax = isDefault(partition) ? Infinity : limits.topicEntryBytes;
     let bytes = 0;
     let count = 0;
     while (count < limits.roundProposalsMax) {
@@ -479,7 +468,7 @@ export class Decider {
     }
     const batch = this.#builder.finish({ baseOffset, leaderEpoch: round.term });
     this.#entries.addBatch(partition, timed(batch, partition, round), count, undefined);
-    return { bytes, count };
+    return count;
   }
 
   /** Adds a proposal's records to the batch in `#builder`. Returns false and adds none if they do not all fit. */
@@ -575,8 +564,7 @@ export class Decider {
   // --- transactions --------------------------------------------------------------------------------
 
   /**
-   * Decides one step of the transaction request at the head of the queue. Returns the size of its entry, or undefined
-   * if the log has failed.
+   * Decides one step of the transaction request at the head of the queue. Returns false if the log has failed.
    *
    * Earlier entries are passed to the log first, because commit and abort markers must get the offsets after all
    * batches decided so far. The step's own entry is passed to the log immediately too. Otherwise, a later batch could
@@ -586,19 +574,19 @@ export class Decider {
     proposal: Proposal,
     content: TransactionContent,
     round: DecisionRound,
-  ): number | undefined {
-    if (!this.#handOver()) return undefined;
+  ): boolean {
+    if (!this.#handOver()) return false;
     const step = this.#stepFor(proposal, content, round);
     if (step instanceof ProglogError) {
       this.#queue.shift();
       this.#reject(proposal, round, step, this.#entries.lastIndex);
-      return 0;
+      return true;
     }
     if (step.kind === "answer") {
       this.#queue.shift();
       content.producer = step.producer;
       this.#respondWhenConfirmed(proposal, round);
-      return 0;
+      return true;
     }
     this.#raiseLevel(TRANSACTIONS_LEVEL, "a transaction");
     // Only an `append` step completes the request. Any other step aborts a transaction that blocks the request, so the
@@ -611,7 +599,7 @@ export class Decider {
     const ends = step.kind === "append" ? step.ends : "abort";
     if (ends !== undefined) content.ended.push(ends);
     this.#entries.add(ENTRY_TYPE.transaction, step.payload);
-    return this.#handOver() ? step.payload.length : undefined;
+    return this.#handOver();
   }
 
   #stepFor(

@@ -1,29 +1,43 @@
-/**
- * Limits pending appends, and gives each authenticated client (subject) a share of the limit. Used by the leader, and
- * by followers for the appends that they forward.
- */
-import { Quota } from "#base";
+/** What the leader's queue of proposals and a follower's queue of forwarded appends have in common. */
+import { SenderShares } from "#base";
+import type { AppendOrigin, Sender } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
-/** Tracks the number and total size of the appends that await a response. */
+/** The sender of the appends that a program makes in the server's own process. */
+const THIS_PROCESS: Sender = { subject: "" };
+
+/** Copies the names, because an origin may compute them anew each time, and they must stay the same while queued. */
+export function senderOf(origin: AppendOrigin | undefined): Sender {
+  if (origin === undefined) return THIS_PROCESS;
+  const { subject, clientId, connection } = origin;
+  return { subject, clientId, connection };
+}
+
+/** Limits the appends that await a response, and gives each principal, client id and connection a share. */
 export class PendingAppends {
-  readonly #counts = new Quota(limits.proposalsMax);
-  readonly #bytes = new Quota(baseLimits.proposalsBytesMax);
+  readonly #bytes = new SenderShares(baseLimits.proposalsBytesMax);
 
-  get count(): number {
-    return this.#counts.total;
+  admits(sender: Sender, bytes: number): boolean {
+    return bytes <= this.#bytes.roomFor(sender);
   }
 
-  admits(subject: string, bytes: number): boolean {
-    return this.#counts.admits(subject, 1) && this.#bytes.admits(subject, bytes);
+  /** The bytes that the sender's connection has pending. */
+  bytesOf(sender: Sender): number {
+    return this.#bytes.of(sender);
   }
 
-  /** Counts appends toward a client's limits. Pass negative amounts when the appends are no longer pending. */
-  add(subject: string, count: number, bytes: number): void {
-    this.#counts.add(subject, count);
-    this.#bytes.add(subject, bytes);
+  add(sender: Sender, count: number, bytes: number): void {
+    this.#bytes.add(sender, chargeOf(count, bytes));
   }
+
+  remove(sender: Sender, count: number, bytes: number): void {
+    this.#bytes.add(sender, -chargeOf(count, bytes));
+  }
+}
+
+function chargeOf(count: number, bytes: number): number {
+  return Math.max(bytes, count * limits.pendingAppendBytesMin);
 }
 
 /**

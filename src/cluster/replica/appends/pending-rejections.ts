@@ -1,5 +1,6 @@
 import type { ProglogError } from "#base";
-import type { Proposal, ProposalQueue } from "./proposals.ts";
+import type { ProposalQueue } from "./proposal-queue.ts";
+import type { Proposal } from "./proposals.ts";
 
 /**
  * The rejections from one decision round. They share one ReadIndex request, which confirms that this replica is still

@@ -3,7 +3,8 @@ import { describe, test } from "node:test";
 import { ProglogError } from "#base";
 import type { AppendResponse, AppendStream } from "#base";
 import { PendingResponses } from "./pending-responses.ts";
-import { Proposal, ProposalQueue } from "./proposals.ts";
+import { ProposalQueue } from "./proposal-queue.ts";
+import { Proposal } from "./proposals.ts";
 
 const overwritten = new ProglogError("UNAVAILABLE", "overwritten", { notAppended: true });
 const lost = new ProglogError("UNAVAILABLE", "lost");
@@ -33,7 +34,9 @@ describe("appends in progress when the leader was replaced", () => {
         (error) => note(error.message),
       );
       queue.push(proposal);
+      queue.beginRound({ bytes: 1, smallBytes: 1 });
       queue.shift();
+      queue.endRound(0);
       const answer: AppendResponse = {
         baseOffset: index,
         recordCount: 1,

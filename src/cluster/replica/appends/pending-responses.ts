@@ -1,7 +1,8 @@
 import { assert, Deque } from "#base";
 import type { ProglogError } from "#base";
 
-import type { Proposal, ProposalQueue } from "./proposals.ts";
+import type { ProposalQueue } from "./proposal-queue.ts";
+import type { Proposal } from "./proposals.ts";
 
 /** The committed part of the local log. */
 export interface Committed {

@@ -1,11 +1,4 @@
-import {
-  assert,
-  isInternalName,
-  ProglogError,
-  recordSize,
-  UsageBySubject,
-  RoundRobinQueue,
-} from "#base";
+import { ProglogError, recordSize } from "#base";
 import type {
   AppendResponse,
   AppendedBatch,
@@ -15,6 +8,7 @@ import type {
   ProducerIdentity,
   ProducerStamp,
   RecordInput,
+  Sender,
   TargetedBatch,
   TransactionalAppend,
   TransactionResult,
@@ -26,7 +20,7 @@ import { TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
 import type { TransactionRequest } from "../transactions/rules.ts";
 import { leaderTarget } from "./checks.ts";
 import type { CompactionContent } from "./compaction-rules.ts";
-import { PendingAppends, quantaOfAppend } from "./pending-appends.ts";
+import { senderOf } from "./pending-appends.ts";
 
 /** The content of a proposal. */
 export type Content =
@@ -169,6 +163,12 @@ export class Proposal {
   readonly isOfServer: boolean;
   /** The caller's authenticated identity. Its producers and new topics count toward this subject's limits. */
   readonly subject: string | undefined;
+  /** The client whose turns and whose share of the pending appends this proposal uses. */
+  readonly sender: Sender;
+  /** False for the server's own proposals, and for those of a program that embeds the server. */
+  readonly isOfClient: boolean;
+  /** While the proposal is queued: the key of its sequence in `Barriers`, if it has one. */
+  orderKey: string | undefined = undefined;
   /** The proposal's size, as counted toward the byte limits on pending appends and on a decision round. */
   readonly bytes: number;
   /** How many appends this proposal counts as toward the limits. */
@@ -211,7 +211,9 @@ export class Proposal {
     this.isChecked = options.isChecked === true;
     this.isOfServer = options.isOfServer === true;
     this.isAdmitted = options.isAdmitted === true;
-    this.subject = options.origin?.subject;
+    this.sender = senderOf(options.origin);
+    this.isOfClient = options.origin !== undefined;
+    this.subject = this.isOfClient ? this.sender.subject : undefined;
     this.signal = options.signal;
     this.bytes = bytes;
     this.count = content.kind === "records" ? content.records.length : 1;
@@ -316,176 +318,4 @@ function requestBytes({ kind, request }: TransactionRequest): number {
   const { length } = request.transactionalId;
   if (kind === "add") return length + request.partitions.length * OPEN_BYTES.partition;
   return kind === "offsets" ? length + request.entry.length : length;
-}
-
-/**
- * The queue of proposals that the leader has not decided yet. Authenticated clients (subjects) are served round robin,
- * and each client's proposals stay in arrival order. A dequeued proposal counts toward the limits on pending appends
- * until it gets its response.
- *
- * A proposal that cannot be decided yet is *set aside*, so that it does not block the queue. To preserve order, later
- * proposals on the same stream are set aside too. For proposals without a stream, the same applies per producer. Two
- * streams of one producer may overtake each other, because the producer's sequence numbers define the order.
- */
-export class ProposalQueue {
-  readonly #waiting = new RoundRobinQueue<Proposal>();
-  readonly #aside = new Map<AppendStream | number | undefined, Proposal[]>();
-  readonly #pending = new PendingAppends();
-  /** The number of pending topic deletions and partition count changes, by topic name. */
-  readonly #changes = new UsageBySubject();
-  /** For each paused partition (`Hold`), the proposals that wait for the pause to end. */
-  readonly #holds = new Map<Hold, Proposal[]>();
-
-  /** The number of proposals that are ready to be decided. Proposals that were set aside are not counted. */
-  get length(): number {
-    return this.#waiting.length;
-  }
-
-  /** The number of appends without a response, in the queue or not. */
-  get pendingCount(): number {
-    return this.#pending.count;
-  }
-
-  hasCapacityFor(content: Content, bytes: number, options: AppendOptions): boolean {
-    return (
-      isServerWrite(content, options) || this.#pending.admits(options.origin?.subject ?? "", bytes)
-    );
-  }
-
-  isChanging(topic: string): boolean {
-    return this.#changes.of(topic) > 0;
-  }
-
-  push(proposal: Proposal): void {
-    this.#waiting.push(proposal.subject ?? "", proposal);
-    this.#count(proposal, 1);
-  }
-
-  peek(): Proposal | undefined {
-    return this.#waiting.peek();
-  }
-
-  /**
-   * Returns up to `count` proposals from directly behind the head of the queue, without dequeuing them. Stops at the
-   * first proposal that is not on the same stream as the head.
-   */
-  following(count: number): Proposal[] {
-    const stream = this.peek()?.stream;
-    const found: Proposal[] = [];
-    while (stream !== undefined && found.length < count) {
-      const next = this.#waiting.behind(found.length + 1);
-      if (next?.stream !== stream) break;
-      found.push(next);
-    }
-    return found;
-  }
-
-  /**
-   * Dequeues the first proposal. It still counts toward the limits on pending appends until `settle` or `fail` is
-   * called.
-   */
-  shift(): Proposal | undefined {
-    const first = this.#waiting.peek();
-    return first && this.#waiting.shift(quantaOfAppend(first.count, first.bytes));
-  }
-
-  /**
-   * Whether a proposal cannot be decided yet and must be set aside. That is the case if an earlier proposal of its
-   * stream or producer was set aside, or if appends to its partition are paused (see `Hold`).
-   */
-  isHeldUp(proposal: Proposal): boolean {
-    if (this.#aside.size > 0 && this.#aside.has(orderKeyOf(proposal))) return true;
-    if (this.#holds.size === 0) return false;
-    const { to, content, stream } = proposal;
-    const targets = content.kind === "batches" ? content.batches.map((each) => each.to) : [to];
-    for (const [{ topic, partition, except }, held] of this.#holds) {
-      const isThere = targets.some((each) => each?.topic === topic && each.partition === partition);
-      if (!isThere || stream === except) continue;
-      held.push(proposal);
-      return true;
-    }
-    return false;
-  }
-
-  /** Pauses the appends to a partition (see `Hold`). Returns a function that resumes them. */
-  hold(hold: Hold): () => void {
-    const held: Proposal[] = [];
-    this.#holds.set(hold, held);
-    return () => {
-      this.#holds.delete(hold);
-      for (const proposal of held.splice(0).reverse()) this.restore(proposal);
-    };
-  }
-
-  /** Sets the first proposal aside until `restore`. */
-  setAside(): void {
-    const proposal = this.shift();
-    assert(proposal !== undefined, "the queue is not empty");
-    const aside = this.#aside.get(orderKeyOf(proposal));
-    if (aside === undefined) this.#aside.set(orderKeyOf(proposal), [proposal]);
-    else aside.push(proposal);
-  }
-
-  /**
-   * Moves a proposal that was set aside back to the front of the queue, together with the proposals that were set aside
-   * behind it. Does nothing if the proposal has received its response in the meantime.
-   */
-  restore(proposal: Proposal): void {
-    const aside = this.#aside.get(orderKeyOf(proposal));
-    if (aside?.[0] !== proposal) return;
-    this.#aside.delete(orderKeyOf(proposal));
-    for (const each of aside.reverse()) this.#waiting.unshift(each.subject ?? "", each);
-  }
-
-  restoreAll(): void {
-    for (const [first] of [...this.#aside.values()]) if (first !== undefined) this.restore(first);
-  }
-
-  /** Sends the decided result of a dequeued proposal. */
-  settle(proposal: Proposal): void {
-    this.#count(proposal, -1);
-    proposal.settle();
-  }
-
-  /** Fails a dequeued proposal with `error`, and stops counting it as pending. */
-  fail(proposal: Proposal, error: ProglogError): void {
-    this.#count(proposal, -1);
-    proposal.fail(error);
-  }
-
-  *[Symbol.iterator](): Generator<Proposal, void> {
-    for (const aside of this.#aside.values()) yield* aside;
-    yield* this.#waiting;
-  }
-
-  #count({ subject = "", count, bytes, content }: Proposal, sign: 1 | -1): void {
-    this.#pending.add(subject, sign * count, sign * bytes);
-    if (content.kind !== "topic") return;
-    const { request } = content;
-    const isReshaped = request.kind === "set" && request.partitions !== undefined;
-    if (isReshaped || request.kind === "delete") this.#changes.add(request.name, sign);
-  }
-}
-
-/**
- * Whether this is a write by compaction or of consumer group state. These have their own limits, and bypass the limit
- * on pending appends. A rejection would discard all the work of a compaction round, or fail the consumer groups of all
- * clients.
- */
-function isServerWrite(content: Content, { origin, to }: AppendOptions): boolean {
-  if (content.kind === "compaction") return true;
-  const target = content.kind === "batches" ? content.batches[0]?.to : to;
-  return origin === undefined && target !== undefined && isInternalName(target.topic);
-}
-
-/** Pauses the appends to a partition, except those of one stream. */
-export interface Hold {
-  readonly topic: string;
-  readonly partition: number;
-  readonly except: AppendStream;
-}
-
-/** Proposals with the same key must not overtake each other. */
-function orderKeyOf({ stream, stamp }: Proposal): AppendStream | number | undefined {
-  return stream ?? stamp?.id;
 }

@@ -75,14 +75,6 @@ export class RoundEntries {
   }
 
   /**
-   * The size limit for a batch that combines single-record appends. `remainingBytes` is how much more data the decision
-   * round may append.
-   */
-  packedBytesMax(partition: TargetPartition, remainingBytes: number): number {
-    return isDefault(partition) ? remainingBytes : limits.topicEntryBytes;
-  }
-
-  /**
    * Returns the index of the entry that will contain the next batch. That is the open entry, which is still collecting
    * batches, if the batch can join it. Otherwise, the open entry is closed and the batch starts a new one.
    */

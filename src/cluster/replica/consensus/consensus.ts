@@ -1,5 +1,5 @@
 import { ENTRY_TYPE, membersOf, ProglogError } from "#base";
-import type { Configuration, Observer } from "#base";
+import type { Configuration } from "#base";
 import { nextAppendedAt } from "#storage/log";
 import type { Exclusively, Log, PrefixMarker } from "#storage/log";
 import { Raft } from "#cluster/raft";
@@ -24,8 +24,10 @@ import type { ReplicaPorts } from "../dependencies.ts";
 import * as limits from "../limits.ts";
 import type { ReplicaOptions, ReplicaTiming } from "../options.ts";
 import { Applier } from "./applier.ts";
+import { logEvent } from "./core-events.ts";
 import { isSequel } from "./entry-checks.ts";
 import { HardStateKeeper } from "./hard-state.ts";
+import { JoinPace } from "./join-pace.ts";
 import { Mail, type VoterSpace } from "./mail.ts";
 import {
   initialState,
@@ -67,6 +69,7 @@ export interface ConsensusDeps extends Omit<ReplicaPorts, "jobs"> {
 export class Consensus {
   readonly timing: ReplicaTiming;
   readonly trimmer: Trimmer;
+  readonly joinPace: JoinPace;
   readonly #deps: ConsensusDeps;
   readonly #log: Log;
   readonly #hard: HardStateKeeper;
@@ -140,6 +143,7 @@ export class Consensus {
       clock,
       observer,
     });
+    this.joinPace = new JoinPace(clock, this.#mail);
     this.#sparseSnapshots = new SparseSnapshotReceiver({
       core: () => (this.#isStopped ? undefined : this.#core),
       fetch: (...wanted) => (this.#handler as ConsensusHandler).fetchSparseSnapshot(...wanted),
@@ -298,7 +302,11 @@ export class Consensus {
     toIndex: number,
   ): Promise<Entry[]> | undefined {
     const isFetching = this.#core.progress.get(follower)?.state === "snapshot";
-    return isFetching ? this.#storage.readForSparseSnapshot(low, toIndex) : undefined;
+    if (!isFetching) return undefined;
+    return this.#storage.readForSparseSnapshot(low, toIndex).then((entries) => {
+      this.joinPace.fetched(follower, entries);
+      return entries;
+    });
   }
 
   receive(message: PeerMessage): void {
@@ -378,8 +386,14 @@ export class Consensus {
     if (kind !== "appended") {
       throw new ProglogError("UNAVAILABLE", "leadership was lost before the append was written");
     }
+    this.joinPace.appended(entries);
     this.#drain();
     return !this.#isStopped;
+  }
+
+  /** Appends an empty entry, which the current turn then sends. Returns false if leadership is ending. */
+  appendNoop(): boolean {
+    return this.#core.proposeNoop().kind === "appended";
   }
 
   readIndex(): ReadIndexResult {
@@ -480,6 +494,7 @@ export class Consensus {
   #advance(): void {
     this.#drain();
     if (!this.isEstablished || this.#core.transferTarget !== 0 || !this.#persister.isIdle) return;
+    this.joinPace.update(this.configuration, this.#commitIndex);
     this.#handler?.decide();
     this.#drain();
   }
@@ -492,7 +507,10 @@ export class Consensus {
     const { storageAppend, storageApply } = ready;
     if (storageAppend !== undefined) this.#noteBeginning(storageAppend);
     if (ready.softState !== undefined) this.#roleChanged();
-    for (const message of ready.messages) this.#mail.send(message);
+    for (const message of ready.messages) {
+      this.joinPace.sent(message);
+      this.#mail.send(message);
+    }
     if (storageAppend !== undefined) this.#persister.submit(storageAppend);
     if (storageApply !== undefined) this.#apply(storageApply);
     if (ready.readStates.length > 0) this.#handler?.confirmed(ready.readStates);
@@ -517,6 +535,7 @@ export class Consensus {
   #roleChanged(): void {
     const isLeader = this.#core.role === "leader";
     if (isLeader !== this.#wasLeader) this.#mail.forget();
+    this.joinPace.clear();
     this.#wasLeader = isLeader;
     this.#handler?.roleChanged();
   }
@@ -760,20 +779,4 @@ interface ConsensusHandler {
   /** Whether new entries from the leader must be ignored for now, because the active segment awaits repair. */
   holdsAppends(): boolean;
   readonly fetchSparseSnapshot: FetchSparseSnapshot;
-}
-
-/** Core events that are logged, with their log names. */
-const LOGGED_EVENTS: ReadonlyMap<RaftEvent["kind"], string> = new Map([
-  ["becameLeader", "replica.became-leader"],
-  ["becameFollower", "replica.became-follower"],
-  ["quorumLost", "replica.quorum-lost"],
-  ["storageStalled", "replica.storage-stalled"],
-  ["commitStalled", "replica.commit-stalled"],
-  ["snapshotRestored", "replica.snapshot-restored"],
-  ["damageCleared", "replica.damage-cleared"],
-]);
-
-function logEvent(observer: Observer, event: RaftEvent): void {
-  const name = LOGGED_EVENTS.get(event.kind);
-  if (name !== undefined) observer.log("info", name, "term" in event ? { term: event.term } : {});
 }

@@ -5,7 +5,8 @@
  * Request: term u64 · timeout u32 (ms) · count u32, then each append: kind u8 · flags u8 · subject
  * (length u16, UTF-8) · the optional fields given by the flags: expected offset u64 · stamp (id
  * u64, epoch u32, sequence u32) · stream (id u64, position u64) · trace (length u16, a W3C
- * `traceparent`) · target · body (length u32). The body is a batch, a producer name, or for an append
+ * `traceparent`) · target · client id and connection (each length u16) · body (length u32).
+ * The body is a batch, a producer name, or for an append
  * to several topics: for each batch a target · has expected offset u8 · expected offset u64 · batch
  * (length u32). A target is: topic (length u16) · partition u32 · flags u8 (1: create,
  * 2: a partition count u32 follows, only for leaders with `PLACEMENT_LEVEL`).
@@ -59,6 +60,8 @@ export interface ForwardedAppend {
   readonly trace?: string | undefined;
   /** Leaders without `RECEIPTS_LEVEL` reject a request that sets this, and such followers cannot decode a receipt. */
   readonly wantsReceipt?: boolean | undefined;
+  /** Lets the client take turns on the leader. Leaders without `RECEIPTS_LEVEL` reject a request that has this. */
+  readonly client?: { readonly id: string; readonly connection: string } | undefined;
   readonly body: Uint8Array;
 }
 
@@ -79,7 +82,15 @@ export type ForwardResult =
 const HEAD_BYTES = 16;
 /** The maximum size of the fields before a body, without the subject. */
 const APPEND_HEAD_BYTES_MAX = 105;
-const FLAG = { expectedOffset: 1, stamp: 2, stream: 4, trace: 8, to: 16, receipt: 32 } as const;
+const FLAG = {
+  expectedOffset: 1,
+  stamp: 2,
+  stream: 4,
+  trace: 8,
+  to: 16,
+  receipt: 32,
+  client: 64,
+} as const;
 const TARGET_FLAG = { create: 1, partitionCount: 2 } as const;
 /**
  * Topic names are truncated to this length, because only the leader validates them. One character over the limit is
@@ -92,9 +103,10 @@ const RECEIPT_BYTES_MAX = 52;
 const ERROR_BYTES_MAX = 4_096;
 
 /** The maximum size of an append in a request. */
-export function forwardedBytes({ subject, to, body }: ForwardedAppend): number {
+export function forwardedBytes({ subject, to, client, body }: ForwardedAppend): number {
+  const names = client === undefined ? 0 : 4 + 3 * (client.id.length + client.connection.length);
   const target = to === undefined ? 0 : targetBytes(to);
-  return APPEND_HEAD_BYTES_MAX + target + 3 * subject.length + body.length;
+  return APPEND_HEAD_BYTES_MAX + target + names + 3 * subject.length + body.length;
 }
 
 export function encodeForwardRequest(request: ForwardRequest): Uint8Array {
@@ -109,7 +121,7 @@ export function encodeForwardRequest(request: ForwardRequest): Uint8Array {
 }
 
 function writeAppend(writer: FieldWriter, append: ForwardedAppend): void {
-  const { kind, subject, expectedOffset, stamp, stream, trace, to, body } = append;
+  const { kind, subject, expectedOffset, stamp, stream, trace, to, client, body } = append;
   writer.u8(FORWARD_KINDS.indexOf(kind));
   writer.u8(
     (expectedOffset === undefined ? 0 : FLAG.expectedOffset) |
@@ -117,7 +129,8 @@ function writeAppend(writer: FieldWriter, append: ForwardedAppend): void {
       (stream === undefined ? 0 : FLAG.stream) |
       (trace === undefined ? 0 : FLAG.trace) |
       (to === undefined ? 0 : FLAG.to) |
-      (append.wantsReceipt === true ? FLAG.receipt : 0),
+      (append.wantsReceipt === true ? FLAG.receipt : 0) |
+      (client === undefined ? 0 : FLAG.client),
   );
   writer.shortText(subject);
   if (expectedOffset !== undefined) writer.u64(expectedOffset);
@@ -132,6 +145,10 @@ function writeAppend(writer: FieldWriter, append: ForwardedAppend): void {
   }
   if (trace !== undefined) writer.shortText(trace);
   if (to !== undefined) writeTarget(writer, to);
+  if (client !== undefined) {
+    writer.shortText(client.id);
+    writer.shortText(client.connection);
+  }
   writer.bytes(body);
 }
 
@@ -151,7 +168,7 @@ export function decodeForwardRequest(bytes: Uint8Array): ForwardRequest {
 function readAppend(reader: FieldReader): ForwardedAppend {
   const kind = FORWARD_KINDS[reader.u8()];
   const flags = reader.u8();
-  if (kind === undefined || flags >= 64) throw malformed();
+  if (kind === undefined || flags >= 128) throw malformed();
   const subject = reader.shortText();
   const expectedOffset = (flags & FLAG.expectedOffset) === 0 ? undefined : reader.u64();
   const stamp =
@@ -162,10 +179,14 @@ function readAppend(reader: FieldReader): ForwardedAppend {
     (flags & FLAG.stream) === 0 ? undefined : { id: reader.u64(), position: reader.u64() };
   const trace = (flags & FLAG.trace) === 0 ? undefined : reader.shortText();
   const to = (flags & FLAG.to) === 0 ? undefined : readTarget(reader);
+  const client =
+    (flags & FLAG.client) === 0
+      ? undefined
+      : { id: reader.shortText(), connection: reader.shortText() };
   const body = reader.bytesAsView();
-  return (flags & FLAG.receipt) === 0
-    ? { kind, subject, expectedOffset, stamp, stream, trace, to, body }
-    : { kind, subject, expectedOffset, stamp, stream, trace, to, body, wantsReceipt: true };
+  const append = { kind, subject, expectedOffset, stamp, stream, trace, to, body };
+  const wantsReceipt = (flags & FLAG.receipt) !== 0;
+  return Object.assign(append, client && { client }, wantsReceipt ? { wantsReceipt } : undefined);
 }
 
 /** The body of an append to several topics. */

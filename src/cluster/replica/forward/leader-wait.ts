@@ -77,7 +77,7 @@ export class LeaderWait {
     for (;;) {
       if (!isElsewhere(error) || stream !== undefined) throw error;
       const leftMs = endMs - this.#clock.monotonic();
-      if (leftMs <= 0 || this.#waiting >= limits.proposalsMax) throw error;
+      if (leftMs <= 0 || this.#waiting >= limits.leaderWaitersMax) throw error;
       this.#waiting += 1;
       const hasMoved = await this.moved(seen, leftMs, signal);
       this.#waiting -= 1;

@@ -127,8 +127,14 @@ export class ForwardedAppends {
     { from, signal, span }: Pick<AppendOptions, "signal" | "span"> & { readonly from: ReplicaId },
   ): Promise<ForwardResult> {
     const { local } = this.#deps;
-    const { kind, body, expectedOffset, stamp, subject, to } = append;
-    const origin: AppendOrigin = { subject, deadlineMs: undefined };
+    const { kind, body, expectedOffset, stamp, subject, to, client } = append;
+    const connection = client?.connection ? `${from}/${client.connection}` : undefined;
+    const origin: AppendOrigin = {
+      subject,
+      clientId: client?.id,
+      connection,
+      deadlineMs: undefined,
+    };
     if (kind === "producer") {
       const name = new TextDecoder().decode(body);
       return {

@@ -229,16 +229,60 @@ describe("appends on a follower", () => {
     const answers = Array.from({ length: 40 }, () => outcome(at.append(large, {})));
     await tick();
     assert.equal(asked.length, 16);
-    const refused = answers.slice(31);
+    const refused = answers.slice(32);
     assert.deepEqual(
       new Set(await Promise.all(refused)),
       new Set(["RESOURCE_EXHAUSTED not appended"]),
     );
-    for (let at = 0; at < 31; at++) {
+    for (let at = 0; at < 32; at++) {
       asked[at]?.answer([ok(at)]);
       await tick();
     }
-    assert.deepEqual(new Set(await Promise.all(answers.slice(0, 31))), new Set(["ok"]));
+    assert.deepEqual(new Set(await Promise.all(answers.slice(0, 32))), new Set(["ok"]));
+  });
+
+  test("small appends neither wait for a backfill's requests nor share one with it", async () => {
+    const { forwarder: at, asked } = forwarder(new Local());
+    const append = (connection: string, size: number): void => {
+      const origin = { subject: connection, connection, deadlineMs: undefined };
+      void at.append({ value: new Uint8Array(size) }, { origin });
+    };
+    const senders = (): string[] =>
+      asked.splice(0).map(({ request }) => request.appends.map((each) => each.subject).join());
+    for (let count = 0; count < 200; count++) append("backfill", 100_000);
+    append("a", 10);
+    append("b", 10);
+    await tick();
+    const first = senders();
+    assert.deepEqual(
+      first.filter((each) => !/^(backfill,?)+$/.test(each)),
+      ["a,b"],
+    );
+    assert.ok(first.join().split("backfill").length < 200, "some of the backfill is still queued");
+    append("c", 10);
+    await tick();
+    assert.deepEqual(senders(), ["c"]);
+  });
+
+  test("the client id and the connection reach a leader that can decode them", async () => {
+    const origins = [];
+    for (const isCurrent of [true, false]) {
+      const follower = new Local();
+      follower.levels.hasForwardedReceipts = isCurrent;
+      const { forwarder: at, asked } = forwarder(follower);
+      const origin = { subject: "a", clientId: "shop", connection: "h:1", deadlineMs: undefined };
+      void at.append({ value: null }, { origin });
+      await tick();
+      const local = Object.assign(new Local(), { decides: true });
+      const leader = new ForwardedAppends({ local, clock: systemClock, observer: silentObserver });
+      await leader.respond(encodeForwardRequest(asked[0]?.request ?? assert.fail()), 2);
+      const { clientId, connection } = local.appended[0]?.options.origin ?? assert.fail();
+      origins.push([clientId, connection]);
+    }
+    assert.deepEqual(origins, [
+      ["shop", "2/h:1"],
+      [undefined, undefined],
+    ]);
   });
 });
 

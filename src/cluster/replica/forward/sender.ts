@@ -5,13 +5,14 @@ import {
   batchTooLarge,
   below,
   encodeBatch,
+  FairQueue,
   limitError,
   onAbort,
   problemOf,
   ProglogError,
   reported,
   spanErrorOf,
-  RoundRobinQueue,
+  withFields,
 } from "#base";
 import type {
   AppendResponse,
@@ -26,10 +27,11 @@ import type {
   ProducerIdentity,
   Random,
   RecordInput,
+  Sender,
   TargetedBatch,
 } from "#base";
 import { checkBatches, checkConditions, leaderTarget, rejectEarly } from "../appends/checks.ts";
-import { PendingAppends, quantaOfAppend } from "../appends/pending-appends.ts";
+import { PendingAppends, quantaOfAppend, senderOf } from "../appends/pending-appends.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Appends } from "../appends/appends.ts";
@@ -101,6 +103,7 @@ interface Session {
 interface Waiting {
   readonly append: ForwardedAppend;
   readonly options: AppendOptions;
+  readonly sender: Sender;
   readonly session: Session | undefined;
   readonly bytes: number;
   readonly local: () => Promise<ForwardResult>;
@@ -119,17 +122,19 @@ interface Waiting {
  *   not appended.
  * - All pending appends of a stream go to the same leader, in order. Appends for a new leader are rejected until the
  *   earlier ones have completed.
- * - The number and size of queued and pending appends are limited, and subjects are served round robin, as on the
- *   leader.
+ * - The size of queued and pending appends is limited, and clients take turns, as on the leader.
+ * - The leader responds to a request when all of its appends have had their turn. So a *bulk* connection, which has
+ *   more than a quantum pending, gets requests of its own, and cannot use all requests.
  */
 export class Forwarder {
   readonly #deps: ForwarderDeps;
   readonly #local: LocalReplica;
-  readonly #queue = new RoundRobinQueue<Waiting>();
+  readonly #queue = new FairQueue<Waiting>(({ bytes }) => quantaOfAppend(1, bytes));
   readonly #sessions = new WeakMap<AppendStream, Session>();
   #hasSessions = false;
   readonly #pending = new PendingAppends();
   #calls = 0;
+  readonly #bulk = { calls: 0, bytes: 0 };
   #nextStream: number;
   #isScheduled = false;
 
@@ -217,21 +222,32 @@ export class Forwarder {
     body: () => Uint8Array,
     { local }: Pick<Waiting, "local">,
   ): Promise<ForwardResult> {
+    const sender = senderOf(options.origin);
     let append: ForwardedAppend;
     try {
       const rejection = this.#rejection(options);
       if (rejection !== undefined) throw rejection;
       checkConditions(options);
-      const { expectedOffset, stamp, origin } = options;
+      const { expectedOffset, stamp } = options;
       const to = leaderTarget(options.to);
-      const subject = (origin?.subject ?? "").slice(0, baseLimits.peerNameBytesMax);
-      append = { kind, subject, expectedOffset, stamp, to, stream: undefined, body: body() };
+      const subject = sender.subject.slice(0, baseLimits.peerNameBytesMax);
+      const client = { id: cut(sender.clientId), connection: cut(sender.connection) };
+      append = {
+        kind,
+        subject,
+        client,
+        expectedOffset,
+        stamp,
+        to,
+        stream: undefined,
+        body: body(),
+      };
     } catch (caught) {
       if (caught instanceof AssertionError) throw caught;
       return Promise.reject(rejectEarly(caught, options));
     }
     const bytes = forwardedBytes(append);
-    if (!this.#pending.admits(append.subject, bytes)) {
+    if (!this.#pending.admits(sender, bytes)) {
       const message = "too many appends are waiting for the leader; retry later";
       const full = limitError("pending_appends", message);
       return Promise.reject(
@@ -241,7 +257,7 @@ export class Forwarder {
     return new Promise((resolve, reject) => {
       const session = this.#sessionOf(options);
       const forget = onAbort(options.signal, reject);
-      this.#enter({ append, options, session, bytes, local, forget, resolve, reject });
+      this.#enter({ append, options, sender, session, bytes, local, forget, resolve, reject });
     });
   }
 
@@ -266,8 +282,8 @@ export class Forwarder {
   }
 
   #enter(waiting: Waiting): void {
-    this.#queue.push(waiting.append.subject, waiting);
-    this.#pending.add(waiting.append.subject, 1, waiting.bytes);
+    this.#queue.push(waiting.sender, waiting);
+    this.#pending.add(waiting.sender, 1, waiting.bytes);
     if (waiting.session !== undefined) waiting.session.pendingCount += 1;
     this.#pumpSoon();
   }
@@ -288,8 +304,27 @@ export class Forwarder {
       const { term } = this.#local.consensus;
       if (decides) this.#keep();
       else if (leader === undefined) this.#rejectAll();
-      else this.#send(leader, term, this.#take(leader.replicaId, term));
+      else if (!this.#sendNext(leader, term)) return;
     }
+  }
+
+  /** Returns false if the next append must wait for a response. */
+  #sendNext(leader: ConfigurationMember, term: number): boolean {
+    const bulk = this.#bulk;
+    const { sender } = this.#queue.peek() as Waiting;
+    const isBulk = this.#isBulk(sender);
+    const isFull =
+      bulk.calls >= limits.forwardBulkCallsMax || bulk.bytes >= limits.forwardBulkBytesMax;
+    if (isBulk && isFull) return false;
+    const carried = this.#take(leader.replicaId, term, (other) =>
+      isBulk ? isSameConnection(other, sender) : !this.#isBulk(other),
+    );
+    if (carried.length > 0) this.#send(leader, term, carried, isBulk);
+    return true;
+  }
+
+  #isBulk(sender: Sender): boolean {
+    return this.#pending.bytesOf(sender) > limits.quantumAppendBytesMax;
   }
 
   /**
@@ -316,13 +351,13 @@ export class Forwarder {
   }
 
   /** Takes the next appends for this leader, as many as fit into one request. */
-  #take(leader: number, term: number): Waiting[] {
+  #take(leader: number, term: number, mayJoin: (sender: Sender) => boolean): Waiting[] {
     const carried: Waiting[] = [];
     let bytes = 0;
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
-      if (carried.length >= baseLimits.forwardAppendsMax) break;
+      if (carried.length >= baseLimits.forwardAppendsMax || !mayJoin(next.sender)) break;
       if (carried.length > 0 && bytes + next.bytes > baseLimits.forwardCallBytesMax) break;
-      this.#queue.shift(quantaOfAppend(1, next.bytes));
+      this.#queue.shift();
       const rejection = this.#rejectionOf(next, leader, term);
       if (rejection !== undefined) {
         this.#reject(next, rejection);
@@ -356,8 +391,12 @@ export class Forwarder {
     return undefined;
   }
 
-  #send(leader: ConfigurationMember, term: number, carried: readonly Waiting[]): void {
-    if (carried.length === 0) return;
+  #send(
+    leader: ConfigurationMember,
+    term: number,
+    carried: readonly Waiting[],
+    isBulk: boolean,
+  ): void {
     const { ask, observer, clock } = this.#deps;
     const nowMs = clock.now();
     const timeoutMs = Math.max(...carried.map(({ options }) => timeoutOf(options, nowMs)));
@@ -374,7 +413,8 @@ export class Forwarder {
       ),
     );
     observer.count("appends_forwarded_total", carried.length);
-    this.#calls += 1;
+    const bulkBytes = isBulk ? carried.reduce((sum, { bytes }) => sum + bytes, 0) : 0;
+    this.#countCall(1, bulkBytes);
     void ask(leader, encodeForwardRequest({ term, timeoutMs, appends }), timeoutMs)
       .then((payload) => decodeForwardResults(payload, carried.length))
       .catch((caught: unknown) => {
@@ -382,7 +422,7 @@ export class Forwarder {
         return carried.map((): ForwardResult => ({ kind: "failed", error }));
       })
       .then((results) => {
-        this.#calls -= 1;
+        this.#countCall(-1, bulkBytes);
         for (const [at, waiting] of carried.entries()) {
           const result = results[at] as ForwardResult;
           spans[at]?.end(result.kind === "failed" ? spanErrorOf(result.error) : undefined);
@@ -390,6 +430,12 @@ export class Forwarder {
         }
         this.#pump();
       });
+  }
+
+  #countCall(sign: 1 | -1, bulkBytes: number): void {
+    this.#calls += sign;
+    if (bulkBytes > 0) this.#bulk.calls += sign;
+    this.#bulk.bytes += sign * bulkBytes;
   }
 
   /**
@@ -425,21 +471,31 @@ export class Forwarder {
     waiting.reject(result.error);
   }
 
-  #leave({ append, session, bytes, forget }: Waiting): void {
+  #leave({ sender, session, bytes, forget }: Waiting): void {
     forget();
-    this.#pending.add(append.subject, -1, -bytes);
+    this.#pending.remove(sender, 1, bytes);
     if (session !== undefined) session.pendingCount -= 1;
   }
 }
 
+/** `isCurrent` says that the leader supports `RECEIPTS_LEVEL`. */
 function placed(
-  { kind, subject, expectedOffset, stamp, to, body }: ForwardedAppend,
+  append: ForwardedAppend,
   route: Route | undefined,
   trace: string | undefined,
-  wantsReceipt: boolean,
+  isCurrent: boolean,
 ): ForwardedAppend {
   const stream = route && { id: route.id, position: route.next++ };
-  return { kind, subject, expectedOffset, stamp, to, stream, trace, wantsReceipt, body };
+  const client = isCurrent ? append.client : undefined;
+  return withFields(append, { stream, trace, client, wantsReceipt: isCurrent });
+}
+
+function cut(name = ""): string {
+  return name.slice(0, limits.forwardedNameCharsMax);
+}
+
+function isSameConnection(a: Sender, b: Sender): boolean {
+  return a.connection === b.connection && a.clientId === b.clientId && a.subject === b.subject;
 }
 
 function timeoutOf({ origin }: AppendOptions, nowMs: number): number {

@@ -111,6 +111,8 @@ export class Attachments {
       return false;
     }
     const { bytes, attachedBytes } = this.#changes;
+    // All groups wait for this entry, and it waits for its turn, so it must be small if the disks are slow.
+    if (attachedBytes >= this.room.windowBytes) return false;
     const ownBytes = entryBytesOf(attachments);
     // Attachments larger than `resultOutputsBytesMax` might never pass the size check, and would wait forever. Count
     // their size as 0, which allows them to take the entry over its normal size limit. The entry is then full.

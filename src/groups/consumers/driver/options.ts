@@ -98,6 +98,7 @@ export type Dependencies = {
 };
 
 const ENDLESS_ROOM: Room = {
+  windowBytes: Infinity,
   diskRejection: () => undefined,
   backlogRejection: () => undefined,
   take: () => undefined,

@@ -70,10 +70,11 @@ export async function produce(
   try {
     const { appends, client } = call.connection;
     const { signal } = timeout;
+    const origin = appends.originOf(call);
     // Queue every batch synchronously before awaiting any result, so that the appends keep the request's order.
     const pendingTopics = topicData.map(({ topicId, name, partitionData }) => {
       const partitions = partitionData.map(({ index, records }) =>
-        appends.run(records?.length ?? 0, call.subject, signal, () => {
+        appends.run(records?.length ?? 0, origin, signal, () => {
           const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
           // Drop the batch if the client has disconnected. The client resends it on another connection, so appending
           // this copy now could place it after the client's later batches.
@@ -175,7 +176,7 @@ async function append(
   try {
     if (typeof log === "number") throw rejectionWith(log);
     checkSize(batch, settingsOf(call, log));
-    const { origin } = call;
+    const origin = call.connection.appends.originOf(call);
     const adoptsProducer = rejection === undefined;
     const options = {
       to: log,

@@ -1,0 +1,155 @@
+import { Deque } from "../deque.ts";
+import { RoundRobinQueue } from "./round-robin-queue.ts";
+import { nameAt, type Sender, SENDER_LEVELS } from "./sender.ts";
+
+/** Each quantum that the rotation serves lets newcomers pass it with this many quanta, up to `CREDIT_MAX`. */
+const CREDIT_PER_QUANTUM = 1 / 4;
+const CREDIT_MAX = 2;
+
+/**
+ * A queue in which principals take turns, the client ids of one principal share its turns, and the connections of one
+ * client id share that id's turns. Opening more connections or using more ids therefore gains nothing at a higher
+ * level. The items of one connection stay in order.
+ *
+ * Each level is a `RoundRobinQueue`, so a turn is one quantum of cost. A small item would still wait for one turn of
+ * each busy sibling, and a single item can be many quanta. A *newcomer*, which had nothing queued, may therefore pass
+ * its siblings with its first quantum, like a sparse flow in RFC 8290. Newcomers need credit for that, which only
+ * the rotation earns, so they cannot starve it.
+ *
+ * `push` and `unshift` can change which item is next.
+ */
+export class FairQueue<T> {
+  readonly #root: Branch<T>;
+
+  /** `costOf` returns an item's size in quanta. */
+  constructor(costOf: (item: T) => number) {
+    this.#root = new Branch(0, costOf);
+  }
+
+  get length(): number {
+    return this.#root.length;
+  }
+
+  push(sender: Sender, item: T): void {
+    this.#root.enter(sender).push(item);
+  }
+
+  /** Adds an item before the others of its connection. */
+  unshift(sender: Sender, item: T): void {
+    this.#root.enter(sender).unshift(item);
+  }
+
+  peek(): T | undefined {
+    return this.behind(0);
+  }
+
+  /** Looks `distance` items ahead in the queue of the connection being served. */
+  behind(distance: number): T | undefined {
+    return this.length === 0 ? undefined : this.#root.front().at(distance);
+  }
+
+  shift(): T | undefined {
+    return this.length === 0 ? undefined : this.#root.shift();
+  }
+
+  /** Iterates connection by connection, which is not the order in which items are served. */
+  [Symbol.iterator](): Iterator<T> {
+    return this.#root[Symbol.iterator]();
+  }
+}
+
+/** The items of one principal, client id or connection. */
+interface Line<T> {
+  name: string;
+  readonly items: Branch<T> | Deque<T>;
+  /** The cost that it has been served as a newcomer. */
+  spent: number;
+}
+
+/** The lines of one level that have the same parent. Each line is in `#newcomers` or in `#rotation`. */
+class Branch<T> {
+  length = 0;
+  readonly #level: number;
+  readonly #costOf: (item: T) => number;
+  readonly #lines = new Map<string, Line<T>>();
+  readonly #newcomers = new Deque<Line<T>>();
+  readonly #rotation = new RoundRobinQueue<Line<T>>();
+  #credit = CREDIT_MAX;
+  /** An empty line, kept for reuse, because a lone client's line drains many times per second. */
+  #spare: Line<T> | undefined;
+
+  constructor(level: number, costOf: (item: T) => number) {
+    this.#level = level;
+    this.#costOf = costOf;
+  }
+
+  /** Counts one more item, and returns the connection's queue, to which the caller must add it. */
+  enter(sender: Sender): Deque<T> {
+    const name = nameAt(sender, this.#level);
+    const { items } = this.#lines.get(name) ?? this.#open(name);
+    this.length += 1;
+    return items instanceof Branch ? items.enter(sender) : items;
+  }
+
+  /** The queue of the connection that is served next. */
+  front(): Deque<T> {
+    return frontOf(this.#next());
+  }
+
+  shift(): T {
+    const line = this.#next();
+    const item = line.items.shift() as T;
+    const cost = this.#costOf(item);
+    const isDrained = line.items.length === 0;
+    this.length -= 1;
+    if (line === this.#newcomers.peek()) {
+      line.spent += cost;
+      if (this.#rotation.length > 0) this.#credit -= cost;
+      if (isDrained) this.#newcomers.shift();
+    } else {
+      this.#credit = Math.min(CREDIT_MAX, this.#credit + CREDIT_PER_QUANTUM * cost);
+      if (isDrained) this.#rotation.shift(cost);
+      else this.#rotation.charge(cost);
+    }
+    if (isDrained) {
+      this.#lines.delete(line.name);
+      this.#spare = line;
+    }
+    if (this.length === 0) this.#credit = CREDIT_MAX;
+    return item;
+  }
+
+  *[Symbol.iterator](): Generator<T, void> {
+    for (const { items } of this.#lines.values()) yield* items;
+  }
+
+  #next(): Line<T> {
+    for (let line = this.#newcomers.peek(); line !== undefined; line = this.#newcomers.peek()) {
+      if (this.#lines.size === 1) return line;
+      const hasCredit = this.#credit > 0 || this.#rotation.length === 0;
+      if (hasCredit && line.spent + this.#costOf(frontOf(line).peek() as T) <= 1) return line;
+      this.#newcomers.shift();
+      this.#rotation.push(line.name, line);
+    }
+    return this.#rotation.peek() as Line<T>;
+  }
+
+  #open(name: string): Line<T> {
+    const below = this.#level + 1;
+    const line = this.#spare ?? {
+      name,
+      items: below < SENDER_LEVELS ? new Branch(below, this.#costOf) : new Deque<T>(),
+      spent: 0,
+    };
+    this.#spare = undefined;
+    line.name = name;
+    line.spent = 0;
+    this.#lines.set(name, line);
+    this.#newcomers.push(line);
+    return line;
+  }
+}
+
+function frontOf<T>({ items }: Line<T>): Deque<T> {
+  return items instanceof Branch ? items.front() : items;
+}

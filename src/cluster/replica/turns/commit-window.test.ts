@@ -1,0 +1,89 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as limits from "../limits.ts";
+import { CommitWindow } from "./commit-window.ts";
+
+const MB = 1e6;
+
+/** A backfill that always has more batches, on a pipeline with a bandwidth and a latency. Time passes in steps of 1 ms. */
+class Backfill {
+  readonly window = new CommitWindow();
+  readonly #commits: { index: number; atMs: number }[] = [];
+  #nowMs = 0;
+  #busyUntilMs = 0;
+  #index = 0;
+
+  /** Returns the fraction of the bandwidth that was used, and the longest time that a batch took to commit. */
+  run(ms: number, path: { bytesPerSecond: number; latencyMs: number; batchBytes?: number }) {
+    const { bytesPerSecond, latencyMs, batchBytes = MB } = path;
+    const { window } = this;
+    const result = { used: 0, longestMs: 0, probes: 0 };
+    const send = (bytes: number): void => {
+      this.#busyUntilMs = Math.max(this.#busyUntilMs, this.#nowMs) + (1e3 * bytes) / bytesPerSecond;
+      const atMs = this.#busyUntilMs + latencyMs;
+      this.#commits.push({ index: ++this.#index, atMs });
+      window.sent(this.#index, bytes, bytes, this.#nowMs);
+      result.used += (1e3 * bytes) / bytesPerSecond / ms;
+      result.longestMs = Math.max(result.longestMs, atMs - this.#nowMs);
+    };
+    for (const endMs = this.#nowMs + ms; this.#nowMs < endMs; this.#nowMs++) {
+      while ((this.#commits[0]?.atMs ?? Infinity) <= this.#nowMs) {
+        window.committed(this.#commits.shift()?.index ?? 0, this.#nowMs);
+      }
+      const { roomBytes } = window;
+      if (roomBytes > 0) send(batchBytes * Math.max(1, Math.floor(roomBytes / batchBytes)));
+      window.heldBack(this.#nowMs);
+      if (!window.isProbeDue) continue;
+      send(0);
+      result.probes += 1;
+    }
+    return result;
+  }
+}
+
+const PATHS = {
+  "a disk of 50 MB/s": { bytesPerSecond: 50 * MB, latencyMs: 1, longestMs: 55 },
+  "small batches": { bytesPerSecond: 50 * MB, latencyMs: 1, batchBytes: 20_000, longestMs: 35 },
+  "a disk of 0.3 MB/s": { bytesPerSecond: 0.3 * MB, latencyMs: 1, longestMs: 3_400 },
+  "a distant follower": { bytesPerSecond: 200 * MB, latencyMs: 22, longestMs: 75 },
+  "slow fsyncs": { bytesPerSecond: 5 * MB, latencyMs: 700, longestMs: 2_400 },
+};
+
+for (const [before, earlier] of Object.entries(PATHS)) {
+  test(`after ${before}, the window adapts to use the bandwidth of any other path, with a short queue`, () => {
+    for (const [name, path] of Object.entries(PATHS)) {
+      const backfill = new Backfill();
+      backfill.run(10_000, earlier);
+      backfill.run(40_000, path);
+      const { used, longestMs } = backfill.run(30_000, path);
+      assert.ok(used > 0.9 && longestMs <= path.longestMs, `${name}: ${used}, ${longestMs} ms`);
+    }
+  });
+}
+
+test("a busy log gets at most two probes per second", () => {
+  const { probes } = new Backfill().run(10_000, PATHS["a disk of 50 MB/s"]);
+  assert.ok(probes > 0 && probes <= 20, String(probes));
+});
+
+test("one slow fsync of a small write changes nothing", () => {
+  const window = new CommitWindow();
+  let nowMs = 0;
+  const commit = (bytes: number, latencyMs: number): number => {
+    window.sent(nowMs, bytes, bytes, nowMs);
+    window.committed(nowMs, (nowMs += latencyMs));
+    return window.bytesMax;
+  };
+  commit(200, 1);
+  assert.equal(commit(200, 500), limits.commitWindowBytesInitial);
+  assert.equal(commit(MB, 54), MB / 2);
+});
+
+test("uncommitted control entries do not keep the window closed for a probe", () => {
+  const window = new CommitWindow();
+  window.sent(1, MB, 0, 0);
+  window.heldBack(0);
+  assert.deepEqual([window.roomBytes, window.isProbeDue], [0, true]);
+  window.sent(2, 0, 0, 0);
+  assert.ok(window.roomBytes > 0);
+});

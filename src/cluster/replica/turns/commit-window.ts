@@ -1,0 +1,104 @@
+import { Deque } from "#base";
+import * as limits from "../limits.ts";
+
+/** The entries of one decision round, until they are committed. */
+interface Flight {
+  readonly lastIndex: number;
+  readonly sentAtMs: number;
+  readonly bytes: number;
+  readonly dataBytes: number;
+  /** The uncommitted bytes just after this round. The cluster commits all of them during this round's latency. */
+  readonly totalBytes: number;
+}
+
+/**
+ * Limits the leader's uncommitted data to what the cluster commits in a short time. Entries commit in log order, so a
+ * backlog in the log delays every client, whereas a backlog in the fair queue delays only its owner.
+ *
+ * This is delay-based congestion control, like FAST TCP (Wei et al., 2006). Each round measures how many bytes were
+ * committed during its latency. The window is that rate multiplied by the target latency, which is twice the *base
+ * latency* plus `commitQueueMs`. The base latency is that of a small write to an idle log: an fsync and a round trip.
+ * Distant followers and slow fsyncs therefore get a large window, and little bandwidth gets a small one.
+ *
+ * A busy log has no such writes, and its base latency can change. So the window occasionally closes until all data
+ * is committed, and the leader then appends a no-op entry as a *probe*, like BBR's ProbeRTT.
+ */
+export class CommitWindow {
+  #bytesMax: number = limits.commitWindowBytesInitial;
+  readonly #flights = new Deque<Flight>();
+  #bytes = 0;
+  #dataBytes = 0;
+  /** The last two samples of the base latency. The lower one counts, so that one slow fsync does not. */
+  #baseMs: [number, number] = [Infinity, Infinity];
+  #baseAtMs = -Infinity;
+  #wantsProbe = false;
+
+  get bytesMax(): number {
+    return this.#bytesMax;
+  }
+
+  /** How many more bytes of data the leader may append now. */
+  get roomBytes(): number {
+    return this.#wantsProbe ? 0 : this.#bytesMax - this.#dataBytes;
+  }
+
+  /** Whether the leader must append a probe now, and pass it to `sent`. */
+  get isProbeDue(): boolean {
+    return this.#wantsProbe && this.#dataBytes === 0;
+  }
+
+  /** Call this when the window has held back data. Only then is the base latency worth a probe. */
+  heldBack(nowMs: number): void {
+    const intervalMs = Math.max(limits.commitProbeMsMin, limits.commitProbeLatencies * this.#base);
+    if (nowMs - this.#baseAtMs >= intervalMs) this.#wantsProbe = true;
+  }
+
+  /** Records a round of `bytes`, of which `dataBytes` count towards the window. */
+  sent(lastIndex: number, bytes: number, dataBytes: number, nowMs: number): void {
+    this.#bytes += bytes;
+    this.#dataBytes += dataBytes;
+    this.#flights.push({ lastIndex, sentAtMs: nowMs, bytes, dataBytes, totalBytes: this.#bytes });
+    // Control entries never stop, so a probe cannot wait until they are committed too. It then gives no sample.
+    if (this.#bytes > limits.smallAppendBytesMax && !this.isProbeDue) return;
+    this.#wantsProbe = false;
+    this.#baseAtMs = nowMs;
+  }
+
+  committed(index: number, nowMs: number): void {
+    const flights = this.#flights;
+    for (let first = flights.peek(); first && first.lastIndex <= index; first = flights.peek()) {
+      flights.shift();
+      this.#bytes -= first.bytes;
+      this.#dataBytes -= first.dataBytes;
+      this.#adapt(first.totalBytes, nowMs - first.sentAtMs);
+    }
+  }
+
+  /** Call this when leadership ends. The measurements stay, because they describe the disks and the network. */
+  clear(): void {
+    this.#flights.clear();
+    this.#bytes = 0;
+    this.#dataBytes = 0;
+    this.#wantsProbe = false;
+  }
+
+  get #base(): number {
+    const baseMs = Math.min(this.#baseMs[0], this.#baseMs[1]);
+    return baseMs === Infinity ? 0 : baseMs;
+  }
+
+  #adapt(bytes: number, latencyMs: number): void {
+    const [, latestMs] = this.#baseMs;
+    const isSmall = bytes <= limits.smallAppendBytesMax;
+    if (isSmall || latencyMs < this.#base) this.#baseMs = [latestMs, latencyMs];
+    const targetMs = 2 * this.#base + limits.commitQueueMs;
+    const isLate = latencyMs > targetMs;
+    if (isLate && isSmall) return;
+    // A prompt commit shows only a lower bound for the rate. A large window is not kept without proof, because the next
+    // burst may meet a disk that has become slow.
+    const keptBytes = isLate ? 0 : Math.min(this.#bytesMax, limits.commitWindowBytesInitial);
+    const measuredBytes = latencyMs > 0 ? (bytes * targetMs) / latencyMs : Infinity;
+    const wantedBytes = Math.max(measuredBytes, keptBytes, limits.commitWindowBytesMin);
+    this.#bytesMax = Math.min(wantedBytes, limits.raftInflightBytesMax);
+  }
+}

@@ -1,0 +1,43 @@
+import type { Clock } from "#base";
+import type { Consensus } from "../consensus/consensus.ts";
+import * as limits from "../limits.ts";
+import { CommitWindow } from "./commit-window.ts";
+import type { Allowance, RoundResult } from "./turns.ts";
+
+export interface FlowControlDeps {
+  readonly consensus: Pick<Consensus, "appendNoop" | "joinPace" | "lastIndex">;
+  readonly clock: Clock;
+}
+
+/** Decides how much data may leave the leader's fair queue: what fits into the commit window and a joiner's pace. */
+export class FlowControl {
+  readonly window: CommitWindow = new CommitWindow();
+  readonly #deps: FlowControlDeps;
+
+  constructor(deps: FlowControlDeps) {
+    this.#deps = deps;
+  }
+
+  /** Small appends may overdraw a joiner's credit, so that only the large writers are slowed. */
+  get allowance(): Allowance {
+    const { roomBytes } = this.window;
+    const { creditBytes } = this.#deps.consensus.joinPace;
+    return {
+      bytes: Math.min(roomBytes, creditBytes),
+      smallBytes: Math.min(roomBytes, creditBytes + limits.joinOverdraftBytes),
+    };
+  }
+
+  /** Call this after each decision round, with the time at which it began. */
+  decided({ bytes, dataBytes, isHeldBack }: RoundResult, beganAtMs: number): void {
+    const { consensus, clock } = this.#deps;
+    const { window } = this;
+    if (bytes > 0) window.sent(consensus.lastIndex, bytes, dataBytes, beganAtMs);
+    if (!isHeldBack) return;
+    if (consensus.joinPace.creditBytes < window.roomBytes) consensus.joinPace.heldBack();
+    else window.heldBack(clock.monotonic());
+    if (window.isProbeDue && consensus.appendNoop()) {
+      window.sent(consensus.lastIndex, 0, 0, clock.monotonic());
+    }
+  }
+}

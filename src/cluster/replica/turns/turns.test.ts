@@ -1,0 +1,149 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { CONSUMERS_TOPIC, GROUPS_TOPIC } from "#base";
+import type { AppendResponse } from "#base";
+import { type Content, Proposal } from "../appends/proposals.ts";
+import { Turns } from "./turns.ts";
+
+const MiB = 2 ** 20;
+const batch = new Uint8Array();
+const to = (topic: string) => ({ topic, partition: 0 });
+
+/** Proposals with names, and rounds that append everything that they take. */
+class Leader {
+  readonly turns = new Turns();
+  readonly #names = new Map<Proposal, string>();
+
+  /** `client` is a client id, or undefined for the server. */
+  propose(name: string, content: object, bytes: number, client?: string, topic = "t"): void {
+    const origin =
+      client === undefined ? undefined : { subject: "", clientId: client, deadlineMs: undefined };
+    const ignore = (): void => undefined;
+    const options = { origin, to: to(topic) };
+    const proposal = new Proposal(content as Content, bytes, options, ignore, ignore);
+    this.#names.set(proposal, name);
+    this.turns.push(proposal);
+  }
+
+  append(client: string, bytes: number, count = 1, transactionalId?: string): void {
+    const transaction = transactionalId === undefined ? undefined : { transactionalId };
+    for (let at = 0; at < count; at++) {
+      this.propose(client, { kind: "batch", batch, transaction }, bytes, client);
+    }
+  }
+
+  endTransaction(transactionalId: string): void {
+    const asked = { kind: "end", request: { transactionalId } };
+    this.propose(`end ${transactionalId}`, { kind: "transaction", asked }, 200, "coordinator");
+  }
+
+  commitOffsets(): void {
+    this.propose("offsets", { kind: "record" }, 200, undefined, GROUPS_TOPIC);
+  }
+
+  storeResults(...outputs: string[]): void {
+    const batches = [CONSUMERS_TOPIC, ...outputs].map((topic) => ({ to: to(topic), batch }));
+    const name = outputs.length > 0 ? "outputs" : "results";
+    this.propose(name, { kind: "batches", batches }, 200 + outputs.length * MiB);
+  }
+
+  round(bytes: number, { smallBytes = bytes, countMax = Infinity } = {}): string[] {
+    const names: string[] = [];
+    this.turns.beginRound({ bytes, smallBytes });
+    for (let head = this.turns.peek(); head && names.length < countMax; head = this.turns.peek()) {
+      assert.equal(this.turns.shift(), head);
+      Object.assign(head, { response: {} as AppendResponse, waitIndex: 1 });
+      names.push(this.#names.get(head) ?? "");
+    }
+    this.turns.endRound(0);
+    return names;
+  }
+}
+
+test("a round takes data up to its allowance, but at least one proposal", () => {
+  const leader = new Leader();
+  leader.append("a", MiB, 9);
+  assert.deepEqual(
+    [2.5 * MiB, 1, 0, 8 * MiB].map((bytes) => leader.round(bytes).length),
+    [2, 1, 0, 4],
+  );
+});
+
+test("offset commits, results without outputs and control entries go first, even without an allowance", () => {
+  const leader = new Leader();
+  leader.append("a", MiB, 5);
+  leader.commitOffsets();
+  leader.storeResults();
+  leader.endTransaction("x");
+  leader.propose("removal", { kind: "removal" }, 128);
+  assert.deepEqual(leader.round(0), ["offsets", "results", "end x", "removal"]);
+});
+
+test("outputs and compaction's copies take turns with a client", () => {
+  const leader = new Leader();
+  leader.append("a", MiB, 5);
+  for (const kind of ["batches", "batches", "switch"]) {
+    leader.propose(kind, { kind: "compaction", step: { kind } }, kind === "switch" ? 128 : MiB);
+  }
+  leader.storeResults("t");
+  leader.commitOffsets();
+  assert.deepEqual(leader.round(0), ["offsets"]);
+  assert.deepEqual(leader.round(3.5 * MiB), ["a", "batches", "outputs"]);
+  assert.deepEqual(leader.round(3.5 * MiB), ["a", "batches", "a", "switch"]);
+});
+
+test("a transaction's request and its batches do not pass each other", () => {
+  const leader = new Leader();
+  leader.append("x", MiB, 2, "x");
+  leader.endTransaction("x");
+  leader.append("next", 200, 1, "x");
+  leader.endTransaction("y");
+  assert.deepEqual(leader.round(1), ["end y", "x"]);
+  assert.deepEqual(leader.round(2 * MiB), ["x", "end x", "next"]);
+});
+
+test("a topic change and the server's own appends do not pass each other", () => {
+  const leader = new Leader();
+  leader.storeResults("t");
+  leader.propose("delete", { kind: "topic" }, 128);
+  leader.commitOffsets();
+  assert.deepEqual(leader.round(0), []);
+  assert.equal([...leader.turns].length, 3);
+  assert.deepEqual(leader.round(1), ["outputs", "delete", "offsets"]);
+});
+
+test("a flood of control entries leaves every second round to data", () => {
+  const leader = new Leader();
+  leader.append("a", MiB, 5);
+  for (let at = 0; at < 10; at++) leader.commitOffsets();
+  const rounds = [1, 2, 3].map(() => leader.round(1, { countMax: 2 }).join(" "));
+  assert.deepEqual(rounds, ["offsets offsets", "a offsets", "offsets offsets"]);
+});
+
+test("a small append gets a round without a large one, but not twice in a row", () => {
+  const leader = new Leader();
+  leader.append("large", MiB, 5);
+  const rounds = [1, 2, 3].map(() => {
+    leader.append("small", 200);
+    return leader.round(MiB / 8).join(" ");
+  });
+  assert.deepEqual(rounds, ["small", "small large", "small"]);
+});
+
+test("small appends have an allowance of their own", () => {
+  const leader = new Leader();
+  leader.append("large", MiB);
+  leader.append("small", 200);
+  assert.deepEqual(leader.round(-MiB, { smallBytes: MiB }), ["small"]);
+});
+
+test("`drain` returns every proposal, in an order that the barriers allow", () => {
+  const leader = new Leader();
+  leader.append("x", MiB, 9, "x");
+  leader.endTransaction("x");
+  leader.round(0);
+  leader.commitOffsets();
+  const kinds = [...leader.turns.drain()].map(({ content }) => content.kind);
+  assert.deepEqual(kinds, ["record", ...Array<string>(9).fill("batch"), "transaction"]);
+  assert.equal(leader.turns.length, 0);
+});
