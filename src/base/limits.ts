@@ -44,6 +44,8 @@ export const readableHeadersMax: number = 2 ** 20;
 
 /** The maximum length of a topic name, as in Kafka. */
 export const topicNameCharsMax = 249;
+/** Servers truncate a longer client id, also when they look for its quota. */
+export const clientIdCharsMax = 256;
 /** Above this many topics, an unknown-topic error suggests no similar name, because the search would be too slow. */
 export const similarTopicsComparedMax = 200;
 /** The `segment.bytes` setting of the internal topic in which the schema registry stores its schemas. */

@@ -4,7 +4,7 @@ import type { ServiceStatus } from "#api/codecs";
 import { isError, ProglogError } from "#base";
 import type { AppendOrigin, Observer } from "#base";
 import { failureOf } from "#server/service";
-import { openCallOf, subjectOf } from "./open-call.ts";
+import { clientOf, openCallOf, subjectOf } from "./open-call.ts";
 
 export type UnaryCall = ServerUnaryCall<Buffer, Buffer>;
 
@@ -134,6 +134,7 @@ interface Call {
 export class CallOrigin implements AppendOrigin {
   readonly #call: Call;
   #subject: string | undefined;
+  #connection: string | undefined;
 
   constructor(call: Call) {
     this.#call = call;
@@ -144,8 +145,12 @@ export class CallOrigin implements AppendOrigin {
     return this.#subject;
   }
 
+  get clientId(): string | undefined {
+    return clientOf(this.#call)?.clientId;
+  }
+
   get connection(): string {
-    return this.#call.getPeer();
+    return (this.#connection ??= this.#call.getPeer());
   }
 
   get deadlineMs(): number | undefined {

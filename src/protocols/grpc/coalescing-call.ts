@@ -3,7 +3,7 @@ import type { GrpcConnections } from "./connections.ts";
 import { InterceptedCall } from "./intercepted-call.ts";
 import type { Interceptor, Next } from "./intercepted-call.ts";
 import * as limits from "./limits.ts";
-import { explainRejections, limitMessages } from "./message-size.ts";
+import { limitMessages } from "./message-size.ts";
 import type { OpenCall } from "./open-call.ts";
 
 /**
@@ -56,8 +56,6 @@ const STREAMS = new Set(
 /** Coalesces the writes of `log.v1.Log` streams, and limits the message size of all calls. */
 export function coalescing(connections: GrpcConnections): Interceptor {
   return (method, call) => {
-    // `explainRejections` needs grpc-js's own call object, so it works only if this interceptor is first in the chain.
-    explainRejections(call, method.path);
     const limited = limitMessages(call, method.path);
     return STREAMS.has(method.path) ? new CoalescingCall(limited, connections.beginning) : limited;
   };

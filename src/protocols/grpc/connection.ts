@@ -15,6 +15,11 @@ interface Traffic {
   readonly calls: number;
 }
 
+interface ThrottledCall {
+  readonly stream: { readonly destroyed: boolean };
+  holdUnread(): number;
+}
+
 /** Sockets have these counters; other streams may not. */
 type Counters = Duplex & { readonly bytesRead?: number; readonly bytesWritten?: number };
 
@@ -56,6 +61,11 @@ export class GrpcConnection {
   readonly caller: Caller | undefined;
   readonly account: Account;
   readonly responseSlots: ResponseSlots;
+  /**
+   * The streams whose requests a quota has delayed. Each can have a flow-control window of unread data, which must not
+   * count as waste.
+   */
+  readonly throttledCalls: Set<ThrottledCall> = new Set();
   #session: Http2Session | undefined;
   #calls = 0;
   #openCalls = 0;
@@ -161,6 +171,10 @@ export class GrpcConnection {
     this.#resume();
     this.#unusedChecks = this.#openCalls === 0 ? this.#unusedChecks + 1 : 0;
     this.#resets = Math.max(0, this.#resets - limits.resetsPerCheck);
+    for (const call of this.throttledCalls) {
+      this.#data += call.holdUnread();
+      if (call.stream.destroyed) this.throttledCalls.delete(call);
+    }
     const last = this.#last;
     const traffic = this.#traffic();
     this.#last = traffic;

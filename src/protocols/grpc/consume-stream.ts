@@ -1,11 +1,18 @@
 import type { ServerWritableStream } from "@grpc/grpc-js";
 import { decodeConsumeRequest, encodeConsumeResponseAt } from "#api/codecs";
 import { ResponseSlot, checkOffsets, isBehind, tailsOf } from "#server/service";
-import type { RecordFormat, TailFormat, Tails, TailSink, TailStream } from "#server/service";
+import type {
+  ClientSession,
+  RecordFormat,
+  TailFormat,
+  Tails,
+  TailSink,
+  TailStream,
+} from "#server/service";
 import { lazySignalOf } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
-import { openCallOf, subjectOf } from "./open-call.ts";
+import { clientOf, openCallOf, subjectOf } from "./open-call.ts";
 
 type Call = ServerWritableStream<Buffer, Buffer>;
 type Source = Pick<TailStream, "resume" | "close">;
@@ -58,6 +65,7 @@ const SHORT_BYTES_MAX = 16 * 1024;
  * be open.
  */
 export class CallSink implements TailSink {
+  readonly client: ClientSession | undefined;
   readonly #call: Call;
   readonly #statusOf: StatusOf;
   #stream: Source | undefined;
@@ -69,6 +77,11 @@ export class CallSink implements TailSink {
   constructor(call: Call, statusOf: StatusOf) {
     this.#call = call;
     this.#statusOf = statusOf;
+    this.client = clientOf(call);
+  }
+
+  setThrottled(isThrottled: boolean): void {
+    openCallOf(this.#call)?.metered?.setThrottled(isThrottled);
   }
 
   /**

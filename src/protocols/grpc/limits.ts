@@ -13,6 +13,10 @@ export const streamWindowBytes: number = 64 * KiB;
 export const topicMessageBytes: number = 64 * KiB;
 /** The longest time that ConsumeTopic holds back a partly filled message while it waits for slow reads. */
 export const topicMessageDelayMsMax = 20;
+/** The interval of throttle notices on a stream that a quota delays. */
+export const throttleNoticeMs = 250;
+/** A unary call that a quota still delays this long before its deadline is rejected. */
+export const throttledDeadlineMarginMs = 250;
 /** In-flight requests per stream. */
 export const streamInFlightMax = 1_024;
 /** The HTTP/2 flow-control window for received data, per stream and per connection. */

@@ -15,6 +15,7 @@ import {
 } from "#api/codecs";
 import type { LogMethodName, Offsets, TopicOffsets } from "#api/codecs";
 import {
+  DEFAULT_TOPIC,
   invalid,
   partitionEnds,
   type ProglogError,
@@ -51,7 +52,7 @@ import type { StatusOf, UnaryCall } from "./calls.ts";
 import { CONSUME_RESPONSES, consumeStream } from "./consume-stream.ts";
 import { consumeTopic } from "./consume-topic.ts";
 import * as baseLimits from "../../base/limits.ts";
-import { inResponseSlot, openCallOf, subjectOf } from "./open-call.ts";
+import { clientOf, inResponseSlot, openCallOf, subjectOf } from "./open-call.ts";
 import type { DuplexCall } from "./produce-call.ts";
 import { ProduceGroupsCall } from "./produce-groups.ts";
 import { ProduceStream } from "./produce-stream.ts";
@@ -111,6 +112,7 @@ export class LogService {
             span: spanOf(call),
             origin: new CallOrigin(call),
             access: openCallOf(call)?.access,
+            client: clientOf(call),
           });
         },
         (response) => records.encode(response),
@@ -128,7 +130,12 @@ export class LogService {
             return response && counted(call, response);
           });
         const access = openCallOf(call)?.access;
-        const reader = { subject: subjectOf(call), span: spanOf(call), inSlot };
+        const reader = {
+          subject: subjectOf(call),
+          client: clientOf(call),
+          span: spanOf(call),
+          inSlot,
+        };
         return consume(this.#tails, request, signal, reader, access);
       }),
       ConsumeStream: consuming(CONSUME_RESPONSES),
@@ -181,7 +188,9 @@ export class LogService {
     const access = openCallOf(call)?.access;
     const batches = decodeProduceAllRequest(bytes).map((request) => {
       const { batch, expectedOffset } = request;
-      return { to: targetOf(request, access, topics), batch, expectedOffset };
+      const to = targetOf(request, access, topics);
+      clientOf(call)?.countTopic(to.topic, batch.length, 0);
+      return { to, batch, expectedOffset };
     });
     const origin = new CallOrigin(call);
     const signal = signalOf(call);
@@ -219,9 +228,11 @@ export class LogService {
     const request = decodeSearchRequest(bytes);
     holding?.access?.check(request.log);
     const caller = { subject: subjectOf(call), signal: signal(), holding, access: holding?.access };
-    return inResponseSlot(call, signal, async () =>
-      counted(call, encodeSearchResponse(await searchRecords(this.#tails, request, caller))),
-    );
+    return inResponseSlot(call, signal, async () => {
+      const response = encodeSearchResponse(await searchRecords(this.#tails, request, caller));
+      clientOf(call)?.consumed(request.log || DEFAULT_TOPIC, response.length);
+      return counted(call, response);
+    });
   }
 
   async #getOffsets(bytes: Buffer, call: UnaryCall): Promise<Buffer> {

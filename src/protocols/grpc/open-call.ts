@@ -1,8 +1,9 @@
 import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
 import type { Socket } from "node:net";
 import { LOG_METHODS } from "#api/codecs";
+import { CLIENT_ID_HEADER, decodeClientId, THROTTLE_HEADER } from "#base";
 import { headersCost, Holding } from "#server/service";
-import type { CallAccess, Caller } from "#server/service";
+import type { CallAccess, Caller, ClientSession, ClientTable } from "#server/service";
 import { isUnrepeatable } from "./connection.ts";
 import type { GrpcConnection } from "./connection.ts";
 
@@ -25,7 +26,17 @@ export class OpenCall extends Holding {
    * control is disabled.
    */
   access: CallAccess | undefined;
+  /** Set by `identify`, for all calls but health checks and reflection. */
+  client: ClientSession | undefined;
+  /** Sends the throttle notices of a stream. */
+  metered: { setThrottled(isThrottled: boolean): void } | undefined;
+  /** Whether the client has sent `THROTTLE_HEADER`. */
+  wantsNotices = false;
   readonly #requests: RequestMeter;
+  #clientId = "";
+  #userAgent = "";
+  /** The part of the held memory that `holdUnread` has added. */
+  #unreadBytes = 0;
 
   constructor(
     connection: GrpcConnection,
@@ -39,6 +50,27 @@ export class OpenCall extends Holding {
     this.caller = connection.caller;
     this.isAwaited = connection.begin(isUnrepeatable(path));
     this.#requests = new RequestMeter(path);
+    for (let at = 0; at < rawHeaders.length; at += 2) {
+      const name = rawHeaders[at];
+      if (name === CLIENT_ID_HEADER) this.#clientId = decodeClientId(rawHeaders[at + 1]);
+      else if (name === THROTTLE_HEADER) this.wantsNotices = true;
+      else if (name === "user-agent") this.#userAgent = rawHeaders[at + 1] ?? "";
+    }
+  }
+
+  /** Finds the call's client. Call it once the caller has authenticated. */
+  identify(clients: ClientTable): ClientSession {
+    const sessions = clients.connectionOf(this.connection.socket);
+    const principal = this.caller?.subject ?? "";
+    return (this.client = sessions.session(principal, this.#clientId, this.#userAgent));
+  }
+
+  /** Charges the request data that waits in the stream's buffer to the memory meter. Returns the change in bytes. */
+  holdUnread(): number {
+    const change = this.stream.readableLength - this.#unreadBytes;
+    this.#unreadBytes += change;
+    this.hold(change);
+    return change;
   }
 
   /** Counts a chunk of a request. */
@@ -75,6 +107,10 @@ export function openCallOf(call: Call): OpenCall | undefined {
 /** The name of the call's client; empty without access control. */
 export function subjectOf(call: Call): string {
   return openCallOf(call)?.caller?.subject ?? "";
+}
+
+export function clientOf(call: Call): ClientSession | undefined {
+  return openCallOf(call)?.client;
 }
 
 /** Runs `make` when the call's connection has capacity for the response. */

@@ -42,6 +42,8 @@ export class ProduceCall {
   readonly #receiver: Receiver;
   #pendingCount = 0;
   #pendingBytes = 0;
+  /** When `#pendingCount` last changed. */
+  #changedAtMs = 0;
   #isReading = true;
   #peerReads = true;
   /** `draining`: no more messages are read, and the received ones still get responses. */
@@ -54,7 +56,8 @@ export class ProduceCall {
     const origin = new CallOrigin(call);
     const { subject, clientId, connection }: Sender = origin;
     this.#sender = { subject, clientId, connection };
-    this.caller = { stream: receiver.stream, origin, access: openCallOf(call)?.access };
+    const open = openCallOf(call);
+    this.caller = { stream: receiver.stream, origin, access: open?.access, client: open?.client };
     call.on("data", (message: Buffer) => {
       if (!this.isOpen) return;
       if (options.inFlight.admits(this.#sender, message.length)) receiver.onMessage(message);
@@ -93,7 +96,7 @@ export class ProduceCall {
    * against the server-wide limit until `release` is called.
    */
   count(bytes: number): void {
-    this.#pendingCount += 1;
+    this.#changePending(1);
     this.#pendingBytes += bytes;
     this.#options.inFlight.add(this.#sender, bytes);
   }
@@ -110,7 +113,7 @@ export class ProduceCall {
 
   /** Sends one response for `count` requests, whose total size is `bytes`. */
   respond(bytes: number, response: Buffer, count = 1): void {
-    this.#pendingCount -= count;
+    this.#changePending(-count);
     this.#pendingBytes -= bytes;
     if (!this.#call.write(response)) this.#peerReads = false;
   }
@@ -168,6 +171,15 @@ export class ProduceCall {
     const { code, message, details, cause } = error;
     const reported = new ProglogError(code, message, { details, notAppended, cause });
     this.#call.emit("error", this.#options.statusOf(reported, this.#call));
+  }
+
+  /** Also counts the time that the pending messages have waited, without a timestamp for each. */
+  #changePending(change: number): void {
+    const { client } = this.caller;
+    const nowMs = client?.clock.monotonic() ?? 0;
+    client?.countWait(this.#pendingCount * (nowMs - this.#changedAtMs));
+    this.#changedAtMs = nowMs;
+    this.#pendingCount += change;
   }
 
   #close(): void {

@@ -58,14 +58,14 @@ export class ProduceGroupsCall {
     openCallOf(this.#grpcCall)?.access?.beginRequest();
     this.#call.count(message.length);
     const { topics, statusOf } = this.#options;
-    const { access, origin } = this.#call.caller;
+    const { caller } = this.#call;
     // Decode each request only when it is needed. Decoding the whole group up front could create half a million record
     // headers at once.
     const appends = {
       length: parts.length,
-      at: (position: number) => recordAppendOf(parts[position] as Uint8Array, access, topics),
+      at: (position: number) => recordAppendOf(parts[position] as Uint8Array, caller, topics),
     };
-    void appendRecords(topics, appends, origin).then((outcomes) => {
+    void appendRecords(topics, appends, caller.origin).then((outcomes) => {
       const results = outcomes.map((outcome) =>
         outcome instanceof ProglogError ? statusOf(outcome, this.#grpcCall) : outcome,
       );

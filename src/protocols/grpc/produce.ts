@@ -13,7 +13,7 @@ import {
 } from "#base";
 import type { AppendResponse, AppendOptions, AppendStream } from "#base";
 import { appendPacked, appendRecord, rejectionOf, targetOf } from "#server/service";
-import type { Access, RecordAppend, Topics } from "#server/service";
+import type { Access, ClientSession, RecordAppend, Topics } from "#server/service";
 import * as baseLimits from "../../base/limits.ts";
 
 /** An append stream, with a counter that determines when the server pauses reading from it. */
@@ -26,6 +26,7 @@ export interface ReadStream extends AppendStream {
 export interface AppendCaller extends Pick<AppendOptions, "span" | "origin"> {
   readonly stream?: ReadStream | undefined;
   readonly access?: Access;
+  readonly client?: ClientSession | undefined;
 }
 
 /** One kind of append request: how to decode and propose it, and how to encode its response. */
@@ -42,8 +43,9 @@ export interface AppendMethod {
 
 export function recordAppends(topics: Topics): AppendMethod {
   return {
-    propose: (request, { stream, span, origin, access }) => {
-      const append = recordAppendOf(request, access, topics);
+    propose: (request, caller) => {
+      const { stream, span, origin } = caller;
+      const append = recordAppendOf(request, caller, topics);
       if (append instanceof ProglogError) throw append;
       const { record, batch, to, expectedOffset, stamp } = append;
       const options = { to, expectedOffset, stamp, stream, span, origin };
@@ -56,13 +58,15 @@ export function recordAppends(topics: Topics): AppendMethod {
 /** The append that a ProduceRequest asks for, or the reason to reject it. */
 export function recordAppendOf(
   request: Uint8Array,
-  access: Access,
+  { access, client }: AppendCaller,
   topics: Topics,
 ): RecordAppend | ProglogError {
   try {
     const decoded = decodeProduceRequest(request);
     const { record, batch, expectedOffset, stamp } = decoded;
-    return { record, batch, to: targetOf(decoded, access, topics), expectedOffset, stamp };
+    const to = targetOf(decoded, access, topics);
+    client?.countTopic(to.topic, request.length, 0);
+    return { record, batch, to, expectedOffset, stamp };
   } catch (caught) {
     return rejectionOf(caught);
   }
@@ -70,12 +74,13 @@ export function recordAppendOf(
 
 export function batchAppends(topics: Topics): AppendMethod {
   return {
-    propose: (request, { stream, span, origin, access }) => {
+    propose: (request, { stream, span, origin, access, client }) => {
       const { decoded, to } = rejecting(() => {
         const decoded = decodeProduceBatchRequest(request);
         return { decoded, to: targetOf(decoded, access, topics) };
       });
       const { batch, expectedOffset } = decoded;
+      client?.countTopic(to.topic, batch.length, 0);
       // `batch` points into a buffer that grpc-js allocated for this message alone, so the log may keep it without
       // copying.
       const result = topics.appendBatch(batch, { to, expectedOffset, stream, span, origin });

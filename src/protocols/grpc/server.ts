@@ -6,10 +6,9 @@ import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
 import { shutdownError, silentObserver } from "#base";
 import type { CallObserver, Observer, ServerStatus } from "#base";
 import type { StreamReceiver } from "#protocols/http";
-import { WorkCalls } from "#server/service";
+import { ClientTable, WorkCalls } from "#server/service";
 import type {
   BackupControl,
-  ClientTable,
   ClusterControl,
   ExternalPort,
   Gate,
@@ -29,6 +28,7 @@ import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 import { listedServers } from "./listed-servers.ts";
 import { LogService } from "./log-service.ts";
+import { CallMeter } from "./metered-call.ts";
 import { addReflection } from "./reflection.ts";
 import { watching } from "./watched-call.ts";
 
@@ -81,12 +81,14 @@ export class GrpcServer implements AsyncDisposable {
   readonly #backups: BackupService | undefined;
   readonly #health = new Health(true);
   readonly #connections: GrpcConnections;
+  readonly #callMeter: CallMeter;
   #closing: Promise<void> | undefined;
 
   constructor(options: GrpcServerOptions) {
     const { gate, observer = silentObserver, meter, http, name = "" } = options;
     this.#tails = options.tails;
     this.#connections = new GrpcConnections({ gate, observer, meter, http });
+    this.#callMeter = new CallMeter(options.clients ?? new ClientTable(), this.#connections);
     this.#service = new LogService(options.tails, {
       observer,
       name,
@@ -102,6 +104,7 @@ export class GrpcServer implements AsyncDisposable {
       "grpc.enable_channelz": 0,
       interceptors: [
         ...(options.calls === undefined ? [] : [watching(options.calls)]),
+        this.#callMeter.interceptor,
         coalescing(this.#connections),
         // Authorization comes last, so that the interceptors above also see the calls that it rejects.
         ...(gate === undefined ? [] : [authorizing(gate, this.#connections)]),
@@ -192,6 +195,7 @@ export class GrpcServer implements AsyncDisposable {
     this.#health.setServing(false);
     this.#health.close();
     this.#service.stop(error);
+    this.#callMeter.releaseAll();
     this.#cluster?.stop(error);
     this.#backups?.stop(error);
     this.#tails.close(error);

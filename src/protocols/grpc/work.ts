@@ -20,6 +20,7 @@ export function handleWork(work: WorkCalls, request: Buffer, call: UnaryCall): P
   const open = openCallOf(call);
   return work.respond(decodeWorkRequest(request, workBudget()), {
     access: open?.access,
+    client: open?.client,
     signal: lazySignalOf(call),
     holding: open,
     responseSlots: open?.connection.responseSlots,
@@ -33,7 +34,12 @@ export async function handleSchedule(
   call: UnaryCall,
 ): Promise<Buffer> {
   const open = openCallOf(call);
-  const port = { access: open?.access, signal: lazySignalOf(call), holding: open };
+  const port = {
+    access: open?.access,
+    client: open?.client,
+    signal: lazySignalOf(call),
+    holding: open,
+  };
   return encodeScheduleResponse(await work.schedule(decodeScheduleRequest(request), port));
 }
 
@@ -97,6 +103,7 @@ export class WorkStream {
     const { method, work } = this.#options;
     const port = {
       access: open?.access,
+      client: open?.client,
       signal: this.#signal,
       holding: { hold },
       responseSlots: open?.connection.responseSlots,

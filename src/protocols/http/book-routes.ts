@@ -15,7 +15,13 @@ import {
   reportUnknownFields,
 } from "#api/codecs";
 import type { JsonObject } from "#api/codecs";
-import { invalid, type RecordCursor, type RecordHeader, type RecordInput } from "#base";
+import {
+  DEFAULT_TOPIC,
+  invalid,
+  type RecordCursor,
+  type RecordHeader,
+  type RecordInput,
+} from "#base";
 import { readRecord, tailsOf } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
@@ -45,6 +51,8 @@ const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value"]);
 export async function produceOne(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   readQuery(exchange.search, []);
   const body = await exchange.readBody("RECORD_TOO_LARGE");
+  await exchange.admitAppend(body.length);
+  exchange.produced(DEFAULT_TOPIC, body.length);
   const warnings: string[] = [];
   const record = readBookRecord(parseJson(body, context.limits.jsonDepthMax), warnings);
   exchange.proposed = true;
@@ -69,6 +77,7 @@ export async function consumeOne(context: GatewayContext, exchange: HttpExchange
       fieldOf(asObject(parseJson(body, context.limits.jsonDepthMax), "the body"), "offset"),
     "offset",
   );
+  await exchange.admitRead();
   const { span } = exchange.call;
   const json = await readRecord(
     await tailsOf(context.tails, { log: "" }, undefined, () => exchange.signal),
@@ -78,6 +87,7 @@ export async function consumeOne(context: GatewayContext, exchange: HttpExchange
     { subject: exchange.subject, span },
   );
   exchange.throwIfRevoked();
+  exchange.consumed(DEFAULT_TOPIC, json.length);
   exchange.respond(200, JSON_TYPE, json);
 }
 

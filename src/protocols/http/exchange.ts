@@ -2,7 +2,14 @@ import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from "node:
 import type { Http2ServerRequest } from "node:http2";
 import type { Socket } from "node:net";
 import { messageOf, NOT_APPENDED_HEADER, quote, WIRE_STATUS } from "#api/codecs";
-import { formatAddress, invalid, ProglogError } from "#base";
+import {
+  CLIENT_ID_HEADER,
+  decodeClientId,
+  DEFAULT_TOPIC,
+  formatAddress,
+  invalid,
+  ProglogError,
+} from "#base";
 import type {
   AppendOrigin,
   CallFacts,
@@ -11,24 +18,26 @@ import type {
   ObservedCall,
   Observer,
 } from "#base";
-import { failureOf } from "#server/service";
-import type { CallAccess, Caller } from "#server/service";
+import { boundedText, failureOf, QuotaTurn } from "#server/service";
+import type { CallAccess, Caller, ClientSession, ClientTable, QuotaKey } from "#server/service";
 import { checkBody, declaredLength, receiveBody } from "./body.ts";
 import type { TooLarge } from "./body.ts";
 import type { OpenRequest } from "./connections.ts";
 import type { HttpLimits, OpenStream } from "./context.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
-import { recordBytesMax } from "../../base/limits.ts";
+import { recordBytesMax, topicNameCharsMax } from "../../base/limits.ts";
 import { parseTarget } from "./origin.ts";
 import type { Headers } from "./origin.ts";
 
 export const JSON_TYPE = "application/json";
 
-/**
- * The `AppendOrigin` for unauthenticated clients. Without an origin, their appends would be treated as the server's
- * internal appends, and would queue behind earlier internal appends that are waiting for schema validation.
- */
+/** The origin of a request until `identify` is called. */
 const ANONYMOUS: AppendOrigin = { subject: "", deadlineMs: undefined };
+/**
+ * A web page sends its client id as a parameter in `Accept`. A header of its own would need a CORS preflight, which
+ * servers up to 0.7.0 fail.
+ */
+const ID_IN_ACCEPT = new RegExp(`;\\s*${CLIENT_ID_HEADER}=([^\\s,;]*)`);
 
 /** The state shared by all exchanges of a gateway. */
 export interface ExchangeHost {
@@ -36,6 +45,9 @@ export interface ExchangeHost {
   readonly observer: Observer;
   readonly calls: CallObserver;
   readonly acceptsPasswords: boolean;
+  readonly clients: ClientTable;
+  /** The responses and waits that a shutdown must end. */
+  readonly streams: Set<OpenStream>;
   kindOf(method: string, path: string): CallKind;
   /** The server is shutting down: each connection closes after its current response. */
   readonly closing: boolean;
@@ -61,6 +73,8 @@ export class HttpExchange {
    * connection's identity.
    */
   caller: Caller | undefined;
+  /** Set by `identify`. */
+  client: ClientSession | undefined;
   /** The caller's permissions, or undefined without access control. */
   access: CallAccess | undefined;
   /** Headers that are added to any response. */
@@ -72,6 +86,9 @@ export class HttpExchange {
   /** The memory held for this request. */
   readonly open: OpenRequest;
   readonly #host: ExchangeHost;
+  readonly #peer: string;
+  /** When the quota admitted this request, if it is an append. */
+  #appendedAtMs: number | undefined;
   #error: string | undefined;
   /** The client waits for `100 Continue` before it sends its body. */
   #awaitsContinue: boolean;
@@ -97,6 +114,7 @@ export class HttpExchange {
     this.path = path;
     this.search = search;
     const facts = new RequestFacts(request);
+    this.#peer = facts.peer();
     this.call = host.calls.begin(host.kindOf(request.method ?? "", this.path), facts);
     response.once("close", () => this.#ended());
   }
@@ -104,6 +122,67 @@ export class HttpExchange {
   /** The name of the caller; empty without access control. */
   get subject(): string {
     return this.origin.subject;
+  }
+
+  /** Counts the request for its client, and sets `origin`. */
+  identify(subject: string): void {
+    const { headers } = this.request;
+    const given = headers[CLIENT_ID_HEADER] ?? ID_IN_ACCEPT.exec(headers.accept ?? "")?.[1];
+    const sessions = this.#host.clients.connectionOf(this.open.socket);
+    const client = sessions.session(subject, decodeClientId(given), headers["user-agent"]);
+    client.count(1, 0, 0);
+    this.client = client;
+    const { clientId } = client;
+    this.origin = { subject, clientId, deadlineMs: undefined, connection: this.#peer };
+  }
+
+  /** Waits until the client's quota allows an append of this size, and charges it. */
+  admitAppend(bytes: number): Promise<void> | undefined {
+    return this.#inTurn("producer_byte_rate", (client) => {
+      client.produced(bytes);
+      this.#appendedAtMs = client.clock.monotonic();
+    });
+  }
+
+  /** Waits until the client's quota allows a read. Charge the read with `consumed`. */
+  admitRead(): Promise<void> | undefined {
+    return this.#inTurn("consumer_byte_rate", () => undefined);
+  }
+
+  produced(topic: string, bytes: number): void {
+    this.client?.countTopic(boundedText(topic, topicNameCharsMax), bytes, 0);
+  }
+
+  consumed(topic: string, bytes: number): void {
+    this.client?.consumed(boundedText(topic || DEFAULT_TOPIC, topicNameCharsMax), bytes);
+  }
+
+  /** Returns undefined if there is no need to wait. Rejects if the request ends, or its permission is revoked. */
+  #inTurn(key: QuotaKey, admitted: (client: ClientSession) => void): Promise<void> | undefined {
+    const { client, response } = this;
+    if (client === undefined) return undefined;
+    if (client.throttle(key)?.isOpen !== false) {
+      admitted(client);
+      return undefined;
+    }
+    return new Promise((resolve, reject) => {
+      const end = (error?: ProglogError): void => {
+        turn.cancel();
+        response.off("close", onClose);
+        this.#host.streams.delete(wait);
+        const failure = error ?? this.#revoked;
+        if (failure !== undefined) return reject(failure);
+        admitted(client);
+        return resolve();
+      };
+      const onClose = (): void => end(new ProglogError("CANCELLED", "the client has disconnected"));
+      const wait = { stop: end };
+      const turn = new QuotaTurn(client, key, end);
+      response.on("close", onClose);
+      this.#host.streams.add(wait);
+      if (response.destroyed) onClose();
+      else if (turn.take()) end();
+    });
   }
 
   /** Aborted when the client disconnects. */
@@ -128,6 +207,7 @@ export class HttpExchange {
       const body = await receiveBody(this.request, bodyBytesMax, tooLarge, this.open);
       this.throwIfRevoked();
       this.call.received(body.length);
+      this.client?.count(0, body.length, 0);
       return body;
     } catch (error) {
       this.#bodyRejected = true;
@@ -144,6 +224,7 @@ export class HttpExchange {
     if (response.destroyed) return;
     const length = Buffer.byteLength(text);
     this.call.sent(length);
+    this.client?.count(0, 0, length);
     this.open.holdResponse(length);
     const own: OutgoingHttpHeaders = {
       "content-type": contentType,
@@ -233,6 +314,9 @@ export class HttpExchange {
 
   #ended(): void {
     const { writableFinished, statusCode } = this.response;
+    if (this.#appendedAtMs !== undefined) {
+      this.client?.countWait(this.client.clock.monotonic() - this.#appendedAtMs);
+    }
     // 499 is nginx's status for a client that disconnected before the response.
     this.call.end(writableFinished ? String(statusCode) : "499", this.#error);
   }

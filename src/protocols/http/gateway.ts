@@ -12,10 +12,9 @@ import {
 } from "#base";
 import type { CallObserver, Clock, Observer, ServerStatus } from "#base";
 import { METHODS } from "#api/methods";
-import { OPERATIONS, permissionOfRoute, WorkCalls } from "#server/service";
+import { ClientTable, OPERATIONS, permissionOfRoute, WorkCalls } from "#server/service";
 import type {
   Caller,
-  ClientTable,
   ClusterControl,
   ExternalPort,
   Gate,
@@ -93,13 +92,14 @@ export class HttpGateway implements ExchangeHost {
   readonly observer: Observer;
   readonly calls: CallObserver;
   readonly acceptsPasswords: boolean;
+  readonly clients: ClientTable;
+  readonly streams: Set<OpenStream> = new Set();
   readonly kindOf: ExchangeHost["kindOf"] = kindOf;
   readonly #originCheck: OriginCheck;
   readonly #console: ConsoleFiles | undefined;
   readonly #gate: Gate | undefined;
   readonly #routes: typeof ROUTES;
   readonly #context: GatewayContext;
-  readonly #streams = new Set<OpenStream>();
   /** The number of open requests. */
   #openRequests = 0;
   readonly #connections: HttpConnections;
@@ -117,6 +117,7 @@ export class HttpGateway implements ExchangeHost {
       meter: options.meter,
     });
     this.calls = options.calls ?? silentCallObserver;
+    this.clients = options.clients ?? new ClientTable();
     this.#gate = options.gate;
     this.#routes = options.isRegistryOnly === true ? new Map() : ROUTES;
     const acceptsPasswords = (this.acceptsPasswords = options.gate?.logins !== undefined);
@@ -136,7 +137,7 @@ export class HttpGateway implements ExchangeHost {
       tails,
       clock: options.clock ?? systemClock,
       limits: this.limits,
-      streams: this.#streams,
+      streams: this.streams,
       readiness: options.readiness ?? (() => ({ ready: true })),
       metrics: options.metrics,
       status: options.status,
@@ -252,7 +253,7 @@ export class HttpGateway implements ExchangeHost {
         // Reject a disallowed origin here rather than in the CORS preflight. This response has CORS headers, so the
         // calling web page can read the error message.
         if (NEED_NAMED_ORIGIN.has(`${method} ${path}`)) this.#originCheck.requireNamed(request);
-        if (this.#gate !== undefined) this.#enter(this.#gate, exchange, method);
+        this.#enter(exchange, method);
         await handler(this.#context, exchange);
       } else if (method === "OPTIONS") {
         const preflight = isPreflight(request) ? PREFLIGHT_HEADERS : undefined;
@@ -288,7 +289,7 @@ export class HttpGateway implements ExchangeHost {
       return;
     }
     if (!isRead(request)) this.#originCheck.requireNamed(request, "schemas");
-    if (this.#gate !== undefined) this.#enter(this.#gate, exchange, method);
+    this.#enter(exchange, method);
     await handleRegistryRequest(registry, exchange);
   }
 
@@ -301,10 +302,13 @@ export class HttpGateway implements ExchangeHost {
     else exchange.json(405, methodError(method, CONSOLE_PATH), { allow: "GET, HEAD" });
   }
 
-  /** Throws if the caller has no permission. If it is revoked later, the request is ended. */
-  #enter(gate: Gate, exchange: HttpExchange, method: string): void {
+  /** Identifies the caller, and throws if it has no permission. If that is revoked later, the request is ended. */
+  #enter(exchange: HttpExchange, method: string): void {
     const { response, path } = exchange;
-    const caller = exchange.caller ?? gate.callerOf(exchange.open.socket);
+    const gate = this.#gate;
+    const caller = exchange.caller ?? gate?.callerOf(exchange.open.socket);
+    if (purposeOf(method, path) !== "health-check") exchange.identify(caller?.subject ?? "");
+    if (gate === undefined || caller === undefined) return;
     const permission = isRegistryPath(path)
       ? OPERATIONS[METHODS.CallSchemaRegistry.permission]
       : permissionOfRoute(method, path);
@@ -315,7 +319,6 @@ export class HttpGateway implements ExchangeHost {
         ? access.rejection(topicIn(exchange.search))
         : access.rejectionAtStart();
     if (rejection !== undefined) throw rejection;
-    exchange.origin = { subject: caller.subject, deadlineMs: undefined };
     exchange.access = access;
     if (permission?.scope === "none") return;
     response.once(
@@ -328,7 +331,7 @@ export class HttpGateway implements ExchangeHost {
     const { server } = this;
     // Close the HTTP server even if it never listened on a port, because this also stops Node's timeout check timer.
     const closed = new Promise<void>((resolve) => server.close(() => resolve()));
-    for (const stream of this.#streams) stream.stop(shutdownError({ notAppended: true }));
+    for (const stream of this.streams) stream.stop(shutdownError({ notAppended: true }));
     this.#context.work.stop(shutdownError({ notAppended: true }));
     server.closeIdleConnections();
     await this.#idle(timeoutMs);

@@ -2,7 +2,7 @@ import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import type { TLSSocket } from "node:tls";
 import { NOT_APPENDED_HEADER, quote } from "#api/codecs";
-import { invalid, isBasic, ProglogError } from "#base";
+import { CLIENT_ID_HEADER, invalid, isBasic, ProglogError } from "#base";
 
 export interface OriginOptions {
   /** Web origins that may call the API: exact ones such as `https://console.example`, or `*`. */
@@ -26,7 +26,7 @@ const LOOPBACK_NAMES: ReadonlySet<string> = new Set(["localhost", "127.0.0.1", "
 /** `host` or `host:port`; an IPv6 address in brackets. */
 const HOST = /^(\[[0-9a-f:.]+\]|[^\s:/?#@[\]\\]+)(?::\d{1,5})?$/i;
 const CORS_METHODS = "GET, HEAD, POST, OPTIONS";
-const CORS_REQUEST_HEADERS = "content-type, last-event-id, authorization, traceparent, tracestate";
+const CORS_REQUEST_HEADERS = `content-type, last-event-id, authorization, traceparent, tracestate, accept, ${CLIENT_ID_HEADER}`;
 /** The topic's partition count. Sent when a request names no partition, and so gets partition 0 of several. */
 export const PARTITIONS_HEADER = "proglog-partitions";
 /**

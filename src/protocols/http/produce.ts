@@ -106,6 +106,8 @@ export async function produceRecords(
     (start) => (hasOneRecord(start, isNdjson) ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE"),
     recordLimitOf(topics.named(to.topic)?.settings),
   );
+  await exchange.admitAppend(body.length);
+  exchange.produced(to.topic, body.length);
   // Reserve memory for the encoded batch, which is about as large as the body.
   exchange.open.hold(body.length);
   const { jsonDepthMax: depthMax, recordsMax } = context.limits;

@@ -23,6 +23,7 @@ const RULES: BodyRules = {
 export async function schedule(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const query = readQuery(exchange.search, ["topic", "create", "priority"]);
   const bytes = await exchange.readBody("BATCH_TOO_LARGE");
+  await exchange.admitAppend(bytes.length);
   // Reserve memory for the decoded records, which are about as large as the body.
   exchange.open.hold(bytes.length);
   const json = parseJson(bytes, context.limits.jsonDepthMax, "the body", limits.workMarksMax);
@@ -46,7 +47,8 @@ export async function schedule(context: GatewayContext, exchange: HttpExchange):
     partition === undefined || each.cancel === true ? each : withFields(each, { partition }),
   );
   exchange.proposed = true;
-  const call = { access: exchange.access, signal: () => exchange.signal, holding: exchange.open };
+  const { access, client, open: holding } = exchange;
+  const call = { access, client, signal: () => exchange.signal, holding };
   const results = await context.work.schedule(withFields(request, { changes }), call);
   exchange.respond(
     200,

@@ -38,6 +38,7 @@ export async function search(context: GatewayContext, exchange: HttpExchange): P
     decode: readFlag(query, "decode"),
     ...asked,
   } as const;
+  await exchange.admitRead();
   const { signal, open } = exchange;
   const caller = { subject: exchange.subject, signal, holding: open, access: exchange.access };
   await open.responseSlots.run(
@@ -46,7 +47,9 @@ export async function search(context: GatewayContext, exchange: HttpExchange): P
       const page = await searchRecords(context.tails, request, caller);
       exchange.throwIfRevoked();
       setPartitionsHeader(context, query, exchange);
-      exchange.respond(200, JSON_TYPE, pageToJson(page, log || DEFAULT_TOPIC));
+      const json = pageToJson(page, log || DEFAULT_TOPIC);
+      exchange.consumed(log, json.length);
+      exchange.respond(200, JSON_TYPE, json);
     },
   );
 }

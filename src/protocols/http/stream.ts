@@ -3,6 +3,7 @@ import { invalid, withFields } from "#base";
 import type { ObservedCall, ProglogError } from "#base";
 import { ResponseSlot, WholeTopicStream } from "#server/service";
 import type {
+  ClientSession,
   PartitionTails,
   TailOptions,
   Tails,
@@ -26,7 +27,8 @@ export const STREAM_TYPES: Readonly<Record<StreamKind, string>> = {
 type StreamExchange = Pick<
   HttpExchange,
   "request" | "response" | "call" | "open" | "startStream" | "fail"
->;
+> &
+  Partial<Pick<HttpExchange, "client">>;
 
 /**
  * The last server-sent event id of a stream that has reached its end. An `EventSource` that reconnects with this id
@@ -42,6 +44,7 @@ export const LAST_OF_ALL = "end";
  * failure can therefore be reported with an HTTP error status, which no client mistakes for an empty response.
  */
 export class HttpRecordStream implements TopicSink {
+  readonly client: ClientSession | undefined;
   readonly #exchange: StreamExchange;
   readonly #response: ServerResponse;
   readonly #call: ObservedCall;
@@ -84,6 +87,7 @@ export class HttpRecordStream implements TopicSink {
     onClose: (stream: HttpRecordStream) => void,
   ) {
     const { response, call, open } = exchange;
+    this.client = exchange.client;
     this.#exchange = exchange;
     this.#response = response;
     this.#call = call;
@@ -143,6 +147,11 @@ export class HttpRecordStream implements TopicSink {
     if (this.#kind !== "sse") return;
     this.#heartbeat = setInterval(() => this.#beat(), this.#limits.heartbeatMs);
     this.#heartbeat.unref();
+  }
+
+  /** The headers, and the heartbeats that follow them, keep a client from timing out while its quota delays it. */
+  setThrottled(isThrottled: boolean): void {
+    if (isThrottled) this.sendHeaders();
   }
 
   caughtUp(): void {
@@ -261,6 +270,7 @@ export class HttpRecordStream implements TopicSink {
     this.#pending = [];
     this.#pendingBytes = 0;
     this.#unsentBytes += bytes;
+    this.client?.count(0, 0, bytes);
     this.#response.write(chunk, () => this.#sent(bytes));
   }
 

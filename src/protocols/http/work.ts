@@ -67,6 +67,7 @@ export async function work(context: GatewayContext, exchange: HttpExchange): Pro
   exchange.proposed = true;
   await context.work.respond(request, {
     access: exchange.access,
+    client: exchange.client,
     signal: () => exchange.signal,
     holding: exchange.open,
     responseSlots: exchange.open.responseSlots,

@@ -5,6 +5,7 @@ import type { Coordinator, GroupClient } from "#groups/kafka/driver";
 import { NO_TOPIC_ID, OPERATIONS, permissionOfKafka, TopicIds } from "#server/service";
 import type {
   CallAccess,
+  ClientSession,
   ClientSoftware,
   ClientTable,
   ClusterControl,
@@ -26,6 +27,7 @@ import type { KnownClients } from "./known-clients.ts";
 import type { Authentication, KafkaLogin } from "./login.ts";
 import type { ProducerOrder } from "./producer-order.ts";
 import type { RequestMemory } from "./request-memory.ts";
+import type { ProducePace } from "./throttling.ts";
 import type { Timeouts } from "./timeouts.ts";
 
 export type Interceptor = InterceptorOf<KafkaCall>;
@@ -57,7 +59,7 @@ export interface KafkaServices {
   /** Returns the ACL rules as subject, object and action, or undefined unless the ACL uses the built-in model. */
   readonly accessLines?: (() => readonly (readonly string[])[] | undefined) | undefined;
   readonly observer: Observer;
-  /** Counts the traffic of each client, and applies the quotas. If undefined, clients are neither counted nor slowed. */
+  /** Counts the traffic of each client, and applies the quotas. Default: a table of its own, without quotas. */
   readonly clients?: ClientTable | undefined;
   readonly intercept?: Interceptor | undefined;
   /**
@@ -81,6 +83,7 @@ export interface ConnectionState {
   readonly appends: AppendQueue;
   readonly order: ProducerOrder;
   readonly timeouts: Timeouts;
+  readonly pace: ProducePace;
   readonly ahead: ReadAhead;
   readonly fetchSession: FetchSession;
   /** Resolves when this connection's latest OffsetCommit has been passed to its group. */
@@ -109,6 +112,8 @@ export class KafkaCall {
   readonly clientId: string;
   /** The client's address, in Kafka's display format. */
   readonly clientHost: string;
+  /** Counts the client's traffic, and has its quotas. */
+  readonly session: ClientSession;
   readonly connection: ConnectionState;
   /** Aborted when the connection closes or the server shuts down, so that the request stops waiting. */
   readonly ending: AbortSignal;
@@ -125,6 +130,7 @@ export class KafkaCall {
     login: KafkaLogin,
     request: Pick<KafkaCall, "version" | "clientId" | "clientHost" | "connection" | "ending"> & {
       readonly api: KafkaApiName;
+      readonly session: ClientSession;
       readonly frameBytes: number;
       readonly memory: RequestMemory;
     },
@@ -135,6 +141,7 @@ export class KafkaCall {
     this.version = request.version;
     this.clientId = request.clientId;
     this.clientHost = request.clientHost;
+    this.session = request.session;
     this.connection = request.connection;
     this.ending = request.ending;
     this.frameBytes = request.frameBytes;
@@ -171,7 +178,8 @@ export class KafkaCall {
 
   /** The client's name and connection, which are passed to the log with each append. */
   get origin(): AppendOrigin {
-    const { subject, clientId, connection } = this;
+    const { subject, connection } = this;
+    const { clientId } = this.session;
     return { subject, clientId, deadlineMs: undefined, connection: connection.name };
   }
 

@@ -1,8 +1,8 @@
 import type { Socket } from "node:net";
 import { assert, Deque, freeChunk, invalid, ProglogError, reportLimit } from "#base";
 import type { CallKind, CallObserver, ObservedCall } from "#base";
-import { inFlightAppendsOf, WORKAROUNDS } from "#server/service";
-import type { Account } from "#server/service";
+import { ClientTable, inFlightAppendsOf, WORKAROUNDS } from "#server/service";
+import type { Account, ClientConnection, ClientSession } from "#server/service";
 import { AppendQueue } from "./append-queue.ts";
 import { KafkaCall } from "./call.ts";
 import type { ConnectionState, KafkaServices } from "./call.ts";
@@ -16,6 +16,8 @@ import * as limits from "./limits.ts";
 import { KafkaLogin } from "./login.ts";
 import {
   API_VERSIONS,
+  HEARTBEAT,
+  PRODUCE,
   SASL_AUTHENTICATE,
   decodeRequestHeader,
   encodeResponseHeader,
@@ -28,6 +30,7 @@ import type { Handler, WriteResponse } from "./requests/index.ts";
 import { RequestMemory } from "./request-memory.ts";
 import type { KafkaMemory } from "./request-memory.ts";
 import { areStepsWaiting, ownTurn } from "./long-steps.ts";
+import { ProducePace } from "./throttling.ts";
 import { Timeouts } from "./timeouts.ts";
 import { WireReader, WireWriter } from "./wire.ts";
 
@@ -66,6 +69,10 @@ type Attempt =
 
 const NO_LEADER = "this server has no known leader, but the other servers may have one";
 const NO_BYTES: Buffer = Buffer.alloc(0);
+/** The position of the client id's length in a request header. */
+const CLIENT_ID_AT = 8;
+/** Enough of a request for the part of its client id that counts. A character has up to three bytes. */
+const PEEKED_BYTES = CLIENT_ID_AT + 2 + 3 * baseLimits.clientIdCharsMax;
 
 const kinds = new Map<Handler, CallKind>(
   [...HANDLERS.values()].map((handler) => [
@@ -82,7 +89,8 @@ const kinds = new Map<Handler, CallKind>(
  * concurrently, because an offset commit must not overtake records that the client sent earlier.
  *
  * For backpressure, the server accepts the next request only when it could start and there is memory for it
- * (`request-memory.ts`). It accepts no requests while the client is not reading its responses.
+ * (`request-memory.ts`). It accepts no requests while the client is not reading its responses. A Produce request that
+ * a quota delays stays in the socket, so that it holds no memory that other clients need.
  */
 export class KafkaConnection {
   readonly #socket: Socket;
@@ -103,6 +111,11 @@ export class KafkaConnection {
    */
   #progress = { bytes: 0, stalledMs: 0 };
   #clientId = "";
+  readonly #clients: ClientConnection;
+  /** The session that has been told the client's software. */
+  #described: ClientSession | undefined;
+  /** The latest Heartbeat request, and when it was last run. See `#repeatHeartbeat`. */
+  #heartbeat: { readonly frame: Buffer; readonly header: RequestHeader; atMs: number } | undefined;
   readonly #clientHost: string;
   #willProceed = false;
   /** True until the connection completes its first request, not counting ApiVersions and SASL requests. */
@@ -120,6 +133,7 @@ export class KafkaConnection {
       reportLimit(options.services.observer, "call_memory", this.#account.subject);
       this.#reject(reason);
     });
+    this.#clients = (options.services.clients ?? new ClientTable()).connectionOf(socket);
     this.#clientHost = `/${remoteAddress}`;
     this.#state = {
       name: `${remoteAddress}:${remotePort}`,
@@ -128,6 +142,10 @@ export class KafkaConnection {
       appends: new AppendQueue(inFlightAppendsOf(options.services.topics)),
       order: new ProducerOrder(),
       timeouts: new Timeouts(),
+      pace: new ProducePace(() => {
+        this.#repeatHeartbeat();
+        this.#proceed();
+      }),
       ahead: new ReadAhead(options.memory, this.#account, this.#ending.signal),
       fetchSession: new FetchSession(options.memory, this.#account, this.#ending.signal),
       knownClients: options.knownClients,
@@ -153,6 +171,7 @@ export class KafkaConnection {
       clearTimeout(timer);
       unwatch();
       this.#account.close();
+      this.#state.pace.close();
       this.#ending.abort();
       this.#releaseMemory();
     });
@@ -254,6 +273,7 @@ export class KafkaConnection {
 
   /** Whether a request has arrived only in part, and the delay is due to the client rather than to backpressure. */
   get #awaitsRest(): boolean {
+    if (this.#state.pace.isHolding) return false;
     return this.#arriving?.mayArrive ?? (this.#frames.isPartial && this.#mayTake);
   }
 
@@ -298,6 +318,8 @@ export class KafkaConnection {
   #takeNext(): boolean {
     if (!this.#frames.isPartial || !this.#mayTake) return false;
     const { requestBytesMax } = this.#login;
+    if (this.#state.pace.mayHold && this.#arriving === undefined && this.#awaitsQuota())
+      return false;
     const frame = this.#frames.next(requestBytesMax);
     if (frame === undefined) {
       const length = this.#frames.nextLength(requestBytesMax) ?? 0;
@@ -308,6 +330,7 @@ export class KafkaConnection {
       return false;
     }
     const { header, handler } = this.#identify(frame);
+    if (handler.needsLogin && header !== undefined) this.#count(header, frame);
     const memory = this.#arriving ?? new RequestMemory(this.#options.memory, this.#account);
     const bytes = frame.length;
     this.#arriving = undefined;
@@ -324,6 +347,60 @@ export class KafkaConnection {
     this.#account.hold(-bytes - Frames.LENGTH_BYTES);
     memory.arrived(bytes);
     return true;
+  }
+
+  /** Whether the next request is a Produce request that the client's quota delays, or too incomplete to tell. */
+  #awaitsQuota(): boolean {
+    const length = this.#frames.nextLength(this.#login.requestBytesMax);
+    if (length === undefined || length < CLIENT_ID_AT + 2 || !this.#login.isOpen) return false;
+    const start = this.#frames.peek(Math.min(length, PEEKED_BYTES));
+    const from = CLIENT_ID_AT + 2;
+    if (start.length < from) return true;
+    if (start.readInt16BE() !== PRODUCE.key) return false;
+    const end = Math.min(from + Math.max(0, start.readInt16BE(CLIENT_ID_AT)), length, PEEKED_BYTES);
+    if (start.length < end) return true;
+    return this.#state.pace.holds(this.#sessionOf(start.toString("utf8", from, end)));
+  }
+
+  #sessionOf(clientId: string | null): ClientSession {
+    return this.#clients.session(this.#login.caller?.subject ?? "", clientId ?? "");
+  }
+
+  /** Counts a request. The handshake is not counted, because the client has no principal until it ends. */
+  #count(header: RequestHeader, frame: Buffer): void {
+    const session = this.#sessionOf(header.clientId);
+    const { software, pace } = this.#state;
+    session.count(1, Frames.LENGTH_BYTES + frame.length, 0);
+    if (software !== undefined && this.#described !== session) {
+      this.#described = session;
+      session.setSoftware(`${software.name}/${software.version}`);
+    }
+    if (header.apiKey === PRODUCE.key) {
+      pace.charge(session, frame.length);
+    } else if (header.apiKey === HEARTBEAT.key && frame.length <= PEEKED_BYTES) {
+      this.#heartbeat = { frame: Buffer.from(frame), header, atMs: performance.now() };
+    }
+  }
+
+  /**
+   * Keeps a group member alive while a quota delays a Produce request on the connection of its heartbeats. The next
+   * heartbeat may be behind that request, where the server cannot read it.
+   */
+  #repeatHeartbeat(): void {
+    const last = this.#heartbeat;
+    if (last === undefined || performance.now() - last.atMs < limits.kafkaHeldHeartbeatMs) return;
+    last.atMs = performance.now();
+    const { frame, header } = last;
+    const handler = HANDLERS.get(HEARTBEAT.key) as Handler;
+    const memory = new RequestMemory(this.#options.memory, this.#account);
+    const reader = new WireReader(frame);
+    decodeRequestHeader(reader);
+    const call = this.#callOf({ handler, memory, bytes: frame.length }, header);
+    // The client's own next heartbeat reports any error.
+    handler
+      .decode(reader, header.apiVersion)
+      .respond(call)
+      .catch(() => undefined);
   }
 
   /**
@@ -470,6 +547,7 @@ export class KafkaConnection {
 
   async #respond(exchange: KafkaExchange, header: RequestHeader): Promise<Buffer[] | undefined> {
     const { subject } = this.#account;
+    const { handler, memory } = exchange;
     // Decoding a large request is slow, so it queues behind other long steps (see `long-steps.ts`).
     const isLarge = exchange.bytes > limits.kafkaReadAheadBytes;
     let hasWaited = false;
@@ -480,7 +558,7 @@ export class KafkaConnection {
     let begun = this.#tryToBegin(exchange, header);
     if (!begun.hasCapacity) {
       hasWaited = true;
-      await exchange.memory.waitToWork(begun.workBytes);
+      await memory.waitToWork(begun.workBytes);
       if (isLarge) await ownTurn(subject);
       begun = this.#tryToBegin(exchange, header);
       assert(begun.hasCapacity, "a request keeps the capacity that it has waited for");
@@ -489,10 +567,13 @@ export class KafkaConnection {
     // has started, let them proceed.
     if (hasWaited) this.#proceed();
     const write = await begun.response;
+    const session = handler.needsLogin ? this.#sessionOf(header.clientId) : undefined;
+    if (header.apiKey === PRODUCE.key) session?.countWait(performance.now() - memory.arrivedAtMs);
     if (write === undefined) return undefined;
     const writer = newFrame();
     encodeResponseHeader(writer, header);
     for (const steps = write(writer); steps.next().done !== true;) await ownTurn(subject);
+    session?.count(0, 0, writer.length);
     return framed(writer);
   }
 
@@ -514,19 +595,26 @@ export class KafkaConnection {
     if (!memory.tryToWork(workBytes)) return { hasCapacity: false, workBytes };
     exchange.state = "running";
     exchange.frame = NO_BYTES;
-    const call = new KafkaCall(this.#options.services, this.#login, {
+    const response = request.respond(this.#callOf(exchange, header));
+    if (handler.isHandedOver) memory.end();
+    return { hasCapacity: true, response };
+  }
+
+  #callOf(
+    { handler, memory, bytes }: Pick<KafkaExchange, "handler" | "memory" | "bytes">,
+    header: RequestHeader,
+  ): KafkaCall {
+    return new KafkaCall(this.#options.services, this.#login, {
       api: handler.name,
       version: header.apiVersion,
       clientId: header.clientId ?? "",
       clientHost: this.#clientHost,
+      session: this.#sessionOf(header.clientId),
       connection: this.#state,
       ending: this.#ending.signal,
-      frameBytes: Frames.LENGTH_BYTES + exchange.bytes,
+      frameBytes: Frames.LENGTH_BYTES + bytes,
       memory,
     });
-    const response = request.respond(call);
-    if (handler.isHandedOver) memory.end();
-    return { hasCapacity: true, response };
   }
 
   /**
@@ -594,7 +682,10 @@ export class KafkaConnection {
   #timedOut(): void {
     // Ignore the idle timeout while the client is waiting for the server, as in a fetch that waits for records. The
     // timeout still applies if the client has stopped reading earlier responses.
-    const isBusy = this.#exchanges.length > 0 || this.#arriving?.mayArrive === false;
+    const isBusy =
+      this.#exchanges.length > 0 ||
+      this.#arriving?.mayArrive === false ||
+      this.#state.pace.isHolding;
     if (isBusy && this.#socket.writableLength === 0) return;
     if (this.#awaitsRest) this.#reject("the rest of a request did not arrive in time");
     else this.#socket.destroy();

@@ -88,6 +88,14 @@ export class Frames {
     throw invalid(`a request declares a size of ${length} bytes; at most ${bytesMax} are allowed`);
   }
 
+  /** Returns up to `bytesMax` of the first message's bytes that have arrived, without removing them. */
+  peek(bytesMax: number): Buffer {
+    const end = Math.min(this.#received, Frames.LENGTH_BYTES + bytesMax);
+    const first = this.#chunks[0] as Buffer;
+    const bytes = first.length >= end ? first : Buffer.concat(this.#chunks, end);
+    return bytes.subarray(Frames.LENGTH_BYTES, end);
+  }
+
   #declaredLength(): number {
     if ((this.#chunks[0] as Buffer).length < Frames.LENGTH_BYTES) {
       this.#chunks = [Buffer.concat(this.#chunks)];

@@ -151,6 +151,17 @@ export const kafkaLeaderCheckMs = 50;
 export const kafkaChangeWaitMsMax = 10_000;
 /** The longest time that a fetch waits for new records. Also the timeout of a Produce request that states none. */
 export const kafkaWaitMsMax = 60_000;
+/**
+ * The longest time for which a quota holds a Fetch request, and the longest throttle time in its response. Together
+ * they stay well below the shortest usual heartbeat interval, because kafkajs sends heartbeats only between fetches.
+ */
+export const kafkaFetchThrottleMsMax = 500;
+/** A quota holds a connection's first Produce request for at most this long. Clients time out after 10 s or more. */
+export const kafkaFirstProduceHoldMsMax = 8_000;
+/** The longest throttle time in a Produce response. A quota that needs more holds the next request for the rest. */
+export const kafkaThrottleMsMax = 3_600_000;
+/** While a quota holds a connection's Produce request, the connection's last Heartbeat is repeated at this interval. */
+export const kafkaHeldHeartbeatMs = 1_000;
 /** The server logs each distinct reason for closing a connection once. This limits how many reasons are logged. */
 export const kafkaRejectionsLoggedMax = 100;
 /** The most reserved topic names that are logged when clients try to auto-create them. Each is logged once. */

@@ -15,6 +15,7 @@ import {
 import type { RecordCursor, Span } from "#base";
 import { cursorIn } from "#storage/compression";
 import type { CallAccess } from "./access/call-access.ts";
+import type { ClientSession } from "./clients/client-session.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { readQueueOf } from "./read-queue.ts";
 import { asPlainRun, inflateRun } from "./tails/inflate.ts";
@@ -49,6 +50,8 @@ type InSlot<T> = (make: () => Promise<T | undefined>) => Promise<T | undefined>;
 export interface RecordReader<T> {
   /** Defaults to an anonymous client. */
   readonly subject?: string | undefined;
+  /** The client that `consume` charges for the record. */
+  readonly client?: ClientSession | undefined;
   readonly span?: Span | undefined;
   readonly inSlot?: InSlot<T> | undefined;
 }
@@ -179,5 +182,7 @@ export async function consume(
     await tails.waitFor(request.minOffset, signal(), reader.subject);
   }
   const view = tails.viewFor(request.decode, access);
-  return readRecord(view, request.offset, signal, encodeConsumeResponseAt, reader);
+  const response = await readRecord(view, request.offset, signal, encodeConsumeResponseAt, reader);
+  reader.client?.consumed(view.log.topic, response.length);
+  return response;
 }

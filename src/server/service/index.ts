@@ -28,6 +28,14 @@ export {
 export { appendPacked, appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
 export type { BackupControl } from "./backup-control.ts";
 export type { AppliedQuota, ClientQuotas, QuotaKey } from "./clients/client-quotas.ts";
+export { clientCollector } from "./clients/client-metrics.ts";
+export type { QuotaMark } from "./clients/client-row.ts";
+export {
+  boundedText,
+  type ClientConnection,
+  type ClientSession,
+} from "./clients/client-session.ts";
+export { QuotaTurn } from "./clients/turn.ts";
 export { ClientTable } from "./clients/client-table.ts";
 export type {
   ClientCounters,

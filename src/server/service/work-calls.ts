@@ -25,6 +25,14 @@ import type {
 import type { CallAccess } from "./access/call-access.ts";
 import type { Gate } from "./access/gate.ts";
 import { OPERATIONS } from "./access/permissions.ts";
+import type { ClientSession } from "./clients/client-session.ts";
+import {
+  awaitQuotas,
+  chargeLeases,
+  chargeOutputs,
+  countChanges,
+  withinQuotas,
+} from "./clients/work-pace.ts";
 import type { WorkControl } from "./consumer-control.ts";
 import { failureOf } from "./failures.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -49,6 +57,7 @@ export interface WorkCallsOptions {
 export interface WorkCall<T> {
   /** Checks the worker's permissions. Undefined if access control is disabled. */
   readonly access: CallAccess | undefined;
+  readonly client?: ClientSession | undefined;
   /** Aborted when the client has disconnected. */
   readonly signal: () => AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
@@ -118,7 +127,7 @@ export class WorkCalls {
   }
 
   async respond<T>(request: WorkRequest, call: WorkCall<T>): Promise<T> {
-    const { access, holding } = call;
+    const { access, holding, client } = call;
     const control = this.#controlFor(request.topic, access);
     const bytes = objectBytesOf(request);
     holding?.hold(bytes);
@@ -129,9 +138,13 @@ export class WorkCalls {
         : { allowed: request, denied: [] };
     if (this.#stopped !== undefined) throw this.#stopped;
     const subject = access?.caller.subject ?? "";
+    if (client !== undefined && hasOutputs) chargeOutputs(client, allowed);
     const response = isPoll(request)
       ? await this.#poll(control, allowed, call, subject)
-      : await this.#run(bytes, subject, () => control.work(allowed, { subject }));
+      : await this.#run(bytes, subject, () =>
+          control.work(client ? withinQuotas(client, allowed) : allowed, { subject }),
+        );
+    if (client !== undefined) chargeLeases(client, response);
     try {
       return await this.#deliver(request, shownTo(access, response, denied), call);
     } catch (error) {
@@ -142,11 +155,12 @@ export class WorkCalls {
 
   async schedule(
     request: ScheduleRequest,
-    { access, signal, holding }: Pick<WorkCall<unknown>, "access" | "signal" | "holding">,
+    { access, signal, holding, client }: Omit<WorkCall<unknown>, "responseSlots" | "encode">,
   ): Promise<ScheduleResult[]> {
     const control = this.#controlFor(request.topic, access);
     checkSchedule(request);
     if (this.#stopped !== undefined) throw this.#stopped;
+    if (client !== undefined) countChanges(client, request);
     let objects = 0;
     for (const { record } of request.changes) objects += 2 + (record?.headers?.length ?? 0);
     const bytes = objects * OBJECT_BYTES;
@@ -197,17 +211,22 @@ export class WorkCalls {
   async #poll(
     control: WorkControl,
     request: WorkRequest,
-    { access, signal }: WorkCall<unknown>,
+    { access, signal, client }: WorkCall<unknown>,
     subject: string,
   ): Promise<WorkResponse> {
-    const client = signal();
-    client.throwIfAborted();
+    const disconnected = signal();
+    disconnected.throwIfAborted();
     const poll = new AbortController();
-    const unsubscribe = onAbort(client, () => poll.abort(client.reason));
+    const unsubscribe = onAbort(disconnected, () => poll.abort(disconnected.reason));
     const unwatch = access && this.#gate?.watch(access, (error) => poll.abort(error));
     this.#polls.add(poll);
     try {
-      const response = await control.work(request, { subject, signal: poll.signal });
+      let allowed = client ? withinQuotas(client, request) : request;
+      if (client !== undefined && allowed.maxLeases === 0) {
+        allowed = await awaitQuotas(client, request, poll.signal);
+        poll.signal.throwIfAborted();
+      }
+      const response = await control.work(allowed, { subject, signal: poll.signal });
       if (response.leases.length === 0) poll.signal.throwIfAborted();
       return response;
     } catch (error) {

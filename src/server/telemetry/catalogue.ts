@@ -19,6 +19,8 @@ export interface Definition {
 const CALL = ["service", "method"];
 /** The labels of per-group gauges. Each gauge exports only the (group, topic) pairs with its highest values. */
 const GROUP = ["group", "topic"];
+/** Only the busiest clients have metrics of their own. */
+const CLIENT = ["principal", "client_id"];
 
 /**
  * Every metric of this version, with its help text and labels. `docs/reference/metrics.md` lists them for operators.
@@ -171,6 +173,18 @@ export const DEFINITIONS: readonly Definition[] = [
   partitionGauge("topic_lowest_offset", "The lowest offset that can be read."),
   partitionGauge("topic_next_offset", "One past the highest committed offset."),
   partitionGauge("topic_bytes", "Bytes of all appended batches that have not been removed."),
+
+  gauge("clients", "Number of clients in this server's client table."),
+  counter("clients_evicted_total", "Clients that were removed because the client table was full."),
+  gauge("client_requests_per_second", "The client's recent requests per second.", CLIENT),
+  gauge("client_received_bytes_per_second", "Recent bytes per second from the client.", CLIENT),
+  gauge("client_sent_bytes_per_second", "Recent bytes per second to the client.", CLIENT),
+  gauge("client_waiting_appends", "The client's average number of appends in progress.", CLIENT),
+  gauge(
+    "client_throttled_ratio",
+    "The recent fraction of time in which a quota delayed the client.",
+    CLIENT,
+  ),
 
   gauge(
     "consumer_group_lag_records",

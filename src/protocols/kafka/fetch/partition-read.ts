@@ -142,6 +142,11 @@ export class PartitionRead {
     return this.#isAtLimit ? Math.max(this.#bytes, this.#bytesMax) : this.#bytes;
   }
 
+  /** The size of the batches in the response. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
   /** Whether the partition has more records, and its byte limit leaves space for them. */
   get hasMore(): boolean {
     if (this.#log === undefined || this.#isOver || this.cold !== undefined) return false;

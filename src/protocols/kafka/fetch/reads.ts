@@ -51,7 +51,13 @@ export class FetchReads {
    */
   #fetching: AbortController | undefined;
 
-  constructor(request: RequestOf<typeof FETCH>, call: KafkaCall, context: FetchContext) {
+  /** `quotaBytes` is `FetchAllowance.bytesMax`. */
+  constructor(
+    request: RequestOf<typeof FETCH>,
+    call: KafkaCall,
+    context: FetchContext,
+    quotaBytes: number,
+  ) {
     const { minBytes, maxBytes, isolationLevel } = request;
     const { topics, connection, services } = call;
     this.#call = call;
@@ -72,7 +78,8 @@ export class FetchReads {
       signal: call.ending,
       client: call,
     };
-    this.#maxBytes = Math.min(maxBytes, limits.kafkaFetchBytesMax);
+    this.#maxBytes = Math.min(maxBytes, limits.kafkaFetchBytesMax, quotaBytes);
+    this.#isFull = quotaBytes === 0;
     this.#minBytes = Math.min(minBytes, this.#maxBytes);
     this.#memory = call.memory;
   }
@@ -103,7 +110,10 @@ export class FetchReads {
       if (pacer.isDue()) await pacer.pause();
       this.#resolve(partition);
     }
-    if (this.#listing !== undefined) this.#all = rotated(this.#all, connection.fetchSession.starts);
+    // A fetch that the quota leaves empty must not use up the start that the previous fetch has noted.
+    if (this.#listing !== undefined && !this.#isFull) {
+      this.#all = rotated(this.#all, connection.fetchSession.starts);
+    }
     watched.onCommit = (partition) => {
       this.#readOf(partition);
       this.#wake?.();
@@ -295,7 +305,8 @@ export class FetchReads {
   async respond(): Promise<TopicResponse[]> {
     const watched = this.#watched;
     const listing = this.#listing;
-    if (listing !== undefined) this.#noteStart();
+    if (listing !== undefined && this.#maxBytes + this.#bytes > 0) this.#noteStart();
+    this.#charge();
     // Report archive errors only in an empty response: if one partition has an error, kafkajs drops the records of all
     // partitions.
     if (this.#bytes === 0) for (const read of this.#all) read.errorCode ||= read.archiveErrorCode;
@@ -322,6 +333,15 @@ export class FetchReads {
       }
     }
     return responses;
+  }
+
+  #charge(): void {
+    if (this.#bytes === 0) return;
+    const { session } = this.#call;
+    for (const { log, bytes } of this.#all) {
+      if (log !== undefined && bytes > 0) session.countTopic(log.topic, 0, bytes);
+    }
+    session.throttle("consumer_byte_rate")?.charge(this.#bytes);
   }
 
   /**

@@ -1,8 +1,10 @@
 /** Requests with as many elements as a client may send, on a log that counts what it is asked for. */
 import assert from "node:assert/strict";
+import { PassThrough } from "node:stream";
 import { describe, test } from "node:test";
 import { silentObserver } from "#base";
 import type { KafkaApiName } from "#server/service";
+import { ClientTable } from "../../../server/service/clients/client-table.ts";
 import { Meter } from "../../../server/service/memory/meter.ts";
 import type { Api, ApiTable } from "../api.ts";
 import { KafkaCall } from "../call.ts";
@@ -139,6 +141,7 @@ async function ask<T extends ApiTable>(
   const ending = new AbortController().signal;
   const call = new KafkaCall(services, {} as never, {
     memory: new RequestMemory(memory, account),
+    session: new ClientTable().connectionOf(new PassThrough()).session("", ""),
     frameBytes: 0,
     api: api.name as KafkaApiName,
     version,

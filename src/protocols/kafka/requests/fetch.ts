@@ -6,6 +6,7 @@ import type { FetchContext } from "../fetch/session.ts";
 import { isolationOf } from "../isolation.ts";
 import * as limits from "../limits.ts";
 import type { FETCH } from "../messages/index.ts";
+import { fetchAllowance, fetchThrottleTimeMs } from "../throttling.ts";
 
 type Request = RequestOf<typeof FETCH>;
 type Response = ResponseOf<typeof FETCH>;
@@ -23,7 +24,7 @@ type Response = ResponseOf<typeof FETCH>;
  * topic is configured to skip erased records, those are omitted at both isolation levels.
  *
  * If a partition's records must be downloaded from the archive, the partition is treated as empty until they arrive, so
- * that it does not delay the others.
+ * that it does not delay the others. A client that exceeds its quota gets a response without records.
  */
 export async function fetch(request: Request, call: KafkaCall): Promise<Response> {
   const { fetchSession } = call.connection;
@@ -41,7 +42,9 @@ async function readAndWait(
   call: KafkaCall,
   context: FetchContext,
 ): Promise<Response> {
-  const reads = new FetchReads(request, call, context);
+  const pending = fetchAllowance(call);
+  const allowance = pending instanceof Promise ? await pending : pending;
+  const reads = new FetchReads(request, call, context, allowance.bytesMax);
   const isCommittedOnly = isolationOf(request.isolationLevel) === "committed";
   const endMs = call.memory.arrivedAtMs + Math.min(request.maxWaitMs, limits.kafkaWaitMsMax);
   try {
@@ -51,7 +54,9 @@ async function readAndWait(
       const leftMs = endMs - performance.now();
       if (reads.isComplete || leftMs <= 0 || call.ending.aborted) {
         call.services.observer.count("read_records_total", reads.records);
-        return { sessionId: context.sessionId, responses: await reads.respond() };
+        const responses = await reads.respond();
+        const throttleTimeMs = fetchThrottleTimeMs(call, allowance);
+        return { throttleTimeMs, sessionId: context.sessionId, responses };
       }
       await reads.nextCommit(leftMs);
       // A transaction's commit may have woken this fetch. Yield, so that the EndTxn response is sent before the

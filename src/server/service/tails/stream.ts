@@ -1,5 +1,7 @@
 import { batchEndOffset, needsFetch, offsetOutOfRange } from "#base";
 import type { ColdRead, ProglogError } from "#base";
+import type { ClientSession } from "../clients/client-session.ts";
+import { QuotaTurn } from "../clients/turn.ts";
 import { isOutdated } from "../topics.ts";
 import type { PartitionReader } from "../topics.ts";
 import { failureOf } from "../failures.ts";
@@ -52,6 +54,10 @@ export interface TailHost {
 
 /** The destination of a stream's chunks: a gRPC call or an HTTP response. */
 export interface TailSink {
+  /** The client whose `consumer_byte_rate` slows the stream. */
+  client?: ClientSession | undefined;
+  /** Called when the quota starts to delay the stream, and when it stops. */
+  setThrottled?(isThrottled: boolean): void;
   /**
    * Called before each chunk. If it returns false, there is no memory for a response yet, and the sink calls
    * `TailStream.resume()` later.
@@ -114,7 +120,7 @@ export interface TailOptions {
  *
  * - waiting: it has caught up, and waits for the next commit.
  * - ready: it has work to do.
- * - held: it is blocked by a full sink, a disk read or a download from the archive.
+ * - held: it is blocked by a full sink, a quota, a disk read or a download from the archive.
  */
 export class TailStream extends TailEntry implements TailReader {
   readonly format: TailFormat;
@@ -137,6 +143,10 @@ export class TailStream extends TailEntry implements TailReader {
   /** How many downloads from the archive this stream has started since its offset last advanced. */
   #fetches = 0;
   #ended = false;
+  #turn: QuotaTurn | undefined;
+  /** Whether the quota has allowed the next chunk. */
+  #hasTurn = false;
+  #isThrottled = false;
 
   constructor(tails: TailHost, cache: PageCache, sink: TailSink, options: TailOptions) {
     super(options.subject ?? "");
@@ -171,6 +181,8 @@ export class TailStream extends TailEntry implements TailReader {
     this.#dropRead();
     this.#large?.close();
     this.#fetching?.abort();
+    this.#turn?.cancel();
+    this.#setThrottled(false);
     this.#tails.forget(this);
   }
 
@@ -225,7 +237,7 @@ export class TailStream extends TailEntry implements TailReader {
           this.#sink.caughtUp?.();
           return;
         }
-        if (this.#sink.hasCapacity?.() === false) {
+        if (this.#awaitsQuota() || this.#sink.hasCapacity?.() === false) {
           this.#tails.hold(this);
           return;
         }
@@ -257,6 +269,35 @@ export class TailStream extends TailEntry implements TailReader {
     this.#tails.ready(this);
   }
 
+  /**
+   * Whether the stream must wait for its client's quota. A completed read is sent first, because it occupies a slot
+   * that other clients need.
+   */
+  #awaitsQuota(): boolean {
+    const { client } = this.#sink;
+    if (client === undefined || this.#hasTurn || this.#read !== undefined) return false;
+    if (this.#turn === undefined && client.throttle("consumer_byte_rate") === undefined)
+      return false;
+    this.#turn ??= new QuotaTurn(client, "consumer_byte_rate", () => this.resume());
+    this.#hasTurn = this.#turn.take();
+    this.#setThrottled(!this.#hasTurn);
+    if (!this.#hasTurn) this.#sink.releaseCapacity?.();
+    return !this.#hasTurn;
+  }
+
+  #setThrottled(isThrottled: boolean): void {
+    if (isThrottled !== this.#isThrottled) this.#sink.setThrottled?.(isThrottled);
+    this.#isThrottled = isThrottled;
+  }
+
+  /** The size at which a page of batches ends. A quota keeps it small, because the page is sent in one piece. */
+  get #pageBytes(): number {
+    const readBytes = this.#sink.client?.throttle("consumer_byte_rate")?.readBytes ?? Infinity;
+    return readBytes < baseLimits.readChunkBytes
+      ? Math.min(readBytes, this.#bytesLeft)
+      : this.#bytesLeft;
+  }
+
   /** Returns the next chunk of the current large batch, or undefined if the stream has to wait for it. */
   #largeStep(): Step<Buffer> | undefined {
     const large = this.#large;
@@ -275,6 +316,8 @@ export class TailStream extends TailEntry implements TailReader {
     this.#sentRecords += records;
     this.#bytesLeft -= chunk.length;
     this.#offset = nextOffset;
+    this.#hasTurn = false;
+    this.#sink.client?.consumed(this.#tails.log.topic, chunk.length);
     const hasCapacity = this.#sink.write(chunk, isPartial);
     if (this.#ended || (!isPartial && this.#endIfDone())) return false;
     if (!hasCapacity) this.#tails.hold(this);
@@ -364,8 +407,8 @@ export class TailStream extends TailEntry implements TailReader {
    * limit, so other streams cannot share them.
    */
   get #trims(): boolean {
-    const ends = this.#recordsLeft < Infinity || this.#bytesLeft < Infinity;
-    return ends && this.format.kind === "batches";
+    if (this.format.kind !== "batches") return false;
+    return this.#recordsLeft < Infinity || this.#pageBytes < Infinity;
   }
 
   #enter(page: Page): Page {
@@ -389,7 +432,7 @@ export class TailStream extends TailEntry implements TailReader {
     if (this.format.kind === "records") {
       return this.#cache.find(firstOffset(run), offset) ?? new RecordPage(this.format, run);
     }
-    const batches = trimBatches(run.batches, offset, this.#recordsLeft, this.#bytesLeft);
+    const batches = trimBatches(run.batches, offset, this.#recordsLeft, this.#pageBytes);
     return new BatchPage(batches, offset, this.#tails.log);
   }
 

@@ -111,6 +111,7 @@ export class WholeTopicStream implements ChangeListener {
     this.subject = options.subject ?? "";
     this.#tails = tails;
     this.#sink = sink;
+    this.#visitSink.client = sink.client;
     this.#endOffsets = options.endOffsets;
     this.#formatOf = options.formatOf;
     this.#resumed = new Set(options.resumed);
@@ -322,6 +323,8 @@ export class WholeTopicStream implements ChangeListener {
   }
 
   readonly #visitSink: TailSink = {
+    client: undefined,
+    setThrottled: (isThrottled) => this.#sink.setThrottled?.(isThrottled),
     // Check `#isFull` too, because the previous partition's last record may have filled the sink.
     hasCapacity: () => !this.#isFull && this.#sink.hasCapacity?.() !== false,
     releaseCapacity: () => this.#sink.releaseCapacity?.(),

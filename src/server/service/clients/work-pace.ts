@@ -1,0 +1,104 @@
+/**
+ * Applies quotas to workers. Their results and lease renewals never wait. A worker that exceeds a quota, by the records
+ * that it receives or by its outputs, gets no new leases instead.
+ */
+import { onAbort, withFields } from "#base";
+import type { RecordInput, ScheduleRequest, WorkRequest, WorkResponse } from "#base";
+import type { ClientSession } from "./client-session.ts";
+import * as limits from "./limits.ts";
+
+/** Charges the outputs in a worker's results. */
+export function chargeOutputs(client: ClientSession, { results }: WorkRequest): void {
+  let bytes = 0;
+  for (const { outputs = [] } of results) {
+    for (const { topic, record } of outputs) {
+      const recordBytes = bytesOf(record);
+      client.countTopic(topic, recordBytes, 0);
+      bytes += recordBytes;
+    }
+  }
+  if (bytes > 0) client.row.outputsMark = client.produced(bytes);
+}
+
+/** Charges the records that a worker receives. */
+export function chargeLeases(client: ClientSession, { leases }: WorkResponse): void {
+  let totalBytes = 0;
+  let count = 0;
+  for (const { topic, records } of leases) {
+    let bytes = 0;
+    for (const record of records) bytes += bytesOf(record);
+    client.countTopic(topic, 0, bytes);
+    totalBytes += bytes;
+    count += records.length;
+  }
+  if (count === 0) return;
+  client.throttle("consumer_byte_rate")?.charge(totalBytes);
+  client.row.leasedRecordBytes = totalBytes / count;
+}
+
+/** Attributes delayed records and jobs to their topic. The protocol has charged them already, like any append. */
+export function countChanges(client: ClientSession, { topic, changes }: ScheduleRequest): void {
+  let bytes = 0;
+  for (const { record } of changes) bytes += record === undefined ? 0 : bytesOf(record);
+  client.countTopic(topic, bytes, 0);
+}
+
+/** Returns the request with as many leases as the quotas allow now. */
+export function withinQuotas(client: ClientSession, request: WorkRequest): WorkRequest {
+  if (request.maxLeases === 0) return request;
+  const isAllowed = client.delayMs(client.row.outputsMark) === 0 && client.polls.take();
+  return isAllowed ? sized(client, request) : withoutLeases(request);
+}
+
+/** Like `withinQuotas`, but waits for the client's turn, at most for the poll's `waitMs`. */
+export async function awaitQuotas(
+  client: ClientSession,
+  request: WorkRequest,
+  signal: AbortSignal,
+): Promise<WorkRequest> {
+  const endMs = client.clock.monotonic() + request.waitMs;
+  const leftMs = (): number => Math.floor(endMs - client.clock.monotonic());
+  for (let delayMs; (delayMs = client.delayMs(client.row.outputsMark)) > 0;) {
+    if (leftMs() <= 0 || signal.aborted) return withoutLeases(request);
+    await pauseThrottled(client, Math.min(delayMs, leftMs(), limits.quotaCheckMs), signal);
+  }
+  const isTaken = client.polls.take() || (await client.polls.wait(leftMs(), signal));
+  if (!isTaken) return withoutLeases(request);
+  return sized(client, withFields(request, { waitMs: Math.max(0, leftMs()) }));
+}
+
+function pauseThrottled(client: ClientSession, ms: number, signal: AbortSignal): Promise<void> {
+  const endThrottled = client.beginThrottled();
+  return new Promise((resolve) => {
+    const end = (): void => {
+      cancelTimer();
+      unsubscribe();
+      endThrottled();
+      resolve();
+    };
+    const cancelTimer = client.clock.after(ms, end);
+    const unsubscribe = onAbort(signal, end);
+  });
+}
+
+/** The call still goes to the leader, because the worker needs the group's lag to know whether it has finished. */
+function withoutLeases(request: WorkRequest): WorkRequest {
+  return withFields(request, { maxLeases: 0, waitMs: 0 });
+}
+
+/** Limits a delivery to about `Throttle.readBytes`. A batch keeps the size that the worker asked for. */
+function sized(client: ClientSession, request: WorkRequest): WorkRequest {
+  const throttle = client.throttle("consumer_byte_rate");
+  if (throttle === undefined || request.maxRecords !== undefined) return request;
+  const { readBytes } = throttle;
+  const records = Math.ceil(readBytes / (client.row.leasedRecordBytes || readBytes));
+  const maxLeases = Math.min(request.maxLeases, records);
+  const runRecords = Math.min(request.runRecords, Math.ceil(records / maxLeases));
+  return withFields(request, { maxLeases, runRecords });
+}
+
+function bytesOf({ key, value, headers = [] }: RecordInput): number {
+  let bytes = limits.quotaRecordOverheadBytes + (key?.length ?? 0) + (value?.length ?? 0);
+  for (const header of headers) bytes += header.key.length + (header.value?.length ?? 0);
+  return bytes;
+}
