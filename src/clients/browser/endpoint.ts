@@ -1,6 +1,8 @@
 import {
   ALL_PARTITIONS,
   basicAuthorization,
+  CLIENT_ID_HEADER,
+  encodeClientId,
   limits,
   misconfigured,
   type PasswordOptions,
@@ -24,6 +26,11 @@ import { asObject, type Json, parseJson } from "./record-json.ts";
 import { Retries } from "./retries.ts";
 
 export interface BrowserOptions extends PasswordOptions {
+  /**
+   * The name under which `proglog clients` lists this client, and to which quotas refer. At most 256 characters.
+   * @defaultValue the page's host name, or `"proglog-browser"` outside a page
+   */
+  readonly clientId?: string | undefined;
   /** Replaces the global `fetch`, for example in tests, or to add headers for a proxy. */
   readonly fetch?: typeof globalThis.fetch | undefined;
   /**
@@ -73,6 +80,11 @@ export class Endpoint {
   readonly #credentials: BrowserOptions["credentials"];
   readonly #authorization: string | undefined;
   /**
+   * Names the client in the `Accept` header. A header of its own would need a CORS preflight for every URL, and servers
+   * up to 0.7.0 would not allow it.
+   */
+  readonly #acceptParameter: string;
+  /**
    * The end offset of this client's latest append, by topic and partition. Reads wait for this offset, so that the
    * client sees its own writes even if a request reaches a lagging server.
    */
@@ -87,6 +99,10 @@ export class Endpoint {
     this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;
     this.recordBytesMax = checkRecordBytesMax(options.recordBytesMax);
     this.#credentials = options.credentials;
+    // A browser sends `Accept` without a preflight only if it has no parentheses, which percent-encoding leaves.
+    const clientId = encodeClientId(options.clientId ?? defaultClientId());
+    const escaped = clientId.replaceAll("(", "%28").replaceAll(")", "%29");
+    this.#acceptParameter = `;${CLIENT_ID_HEADER}=${escaped}`;
     this.#authorization = basicAuthorization(options);
     if (this.#authorization !== undefined && protocolOf(url) !== "https:") {
       throw misconfigured(`passwords can only be sent over TLS, but "${url}" is not an https: URL`);
@@ -186,10 +202,15 @@ export class Endpoint {
     signal: AbortSignal | undefined,
   ): Promise<Response> {
     const authorization = this.#authorization;
+    const accept = (init.headers?.["accept"] ?? "*/*") + this.#acceptParameter;
     const response = await this.#fetch(`${this.#base}${path}`, {
       ...init,
       ...NOT_CACHED,
-      ...(authorization === undefined ? {} : { headers: { authorization, ...init.headers } }),
+      headers: {
+        ...(authorization === undefined ? {} : { authorization }),
+        ...init.headers,
+        accept,
+      },
       ...(this.#credentials === undefined ? {} : { credentials: this.#credentials }),
       ...(signal === undefined ? {} : { signal }),
     });
@@ -216,6 +237,12 @@ export function epochParameter(topicEpoch = 0): string {
 
 export function queryOf(path: string): URLSearchParams {
   return new URLSearchParams(path.slice(path.indexOf("?")));
+}
+
+/** The end of a long host name is dropped, because an `Accept` header of over 128 bytes needs a preflight. */
+function defaultClientId(): string {
+  const { location } = globalThis as { readonly location?: { readonly hostname?: string } };
+  return location?.hostname?.replace(/[[\]:]/g, "").slice(0, 64) || "proglog-browser";
 }
 
 function protocolOf(url: string): string {

@@ -147,6 +147,7 @@ const OPTIONS: Readonly<Record<keyof AnyBrowserOptions, true>> = {
   password: true,
   recordBytesMax: true,
   partition: true,
+  clientId: true,
 };
 
 const TOPIC_OPTIONS: Readonly<Record<keyof TopicOptions, true>> = { partition: true, create: true };

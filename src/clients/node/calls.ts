@@ -16,6 +16,7 @@ import {
 import { checkRecordBytesMax, laterEnd, type OwnEnd, PriorityTopics } from "#clients/core";
 import { type AttemptOptions, timedOutInQueue, withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
+import { Deadline } from "./connection/throttling.ts";
 import { ClientConsumers } from "./consume/consumers.ts";
 import * as apiLimits from "../../api/codecs/limits.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -128,18 +129,19 @@ export class Calls {
     call: (timeoutMs: number) => Promise<T>,
   ): Promise<T> {
     checkSignal(signal);
-    const deadlineMs = performance.now() + totalMs;
+    const { appends, reads } = this.connection.throttled;
+    const deadline = new Deadline(totalMs, slots === this.appends ? appends : reads);
     const policy = this.retry;
     const budget = this.budget;
     // A read-only call has a shorter timeout for each attempt, so that an unresponsive server does not use up the
     // overall timeout.
     const attemptMsMax = isRepeatable === isRetryable ? limits.attemptTimeoutMs : Infinity;
     const attempt = (): Promise<T> => {
-      const timeoutMs = Math.min(deadlineMs - performance.now(), attemptMsMax);
+      const timeoutMs = Math.min(deadline.atMs - performance.now(), attemptMsMax);
       if (timeoutMs <= 0) throw timedOutInQueue();
       return call(timeoutMs);
     };
-    return retrying({ policy, budget, isRepeatable, deadlineMs, signal }, () =>
+    return retrying({ policy, budget, isRepeatable, deadline, signal }, () =>
       withinLimit(slots, signal, attempt),
     );
   }

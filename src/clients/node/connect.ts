@@ -18,6 +18,7 @@ const OPTIONS: Readonly<Record<keyof AnyConnectOptions, true>> = {
   partition: true,
   traceHeaders: true,
   recordBytesMax: true,
+  clientId: true,
 };
 
 /** Like `connect()`, but `topic(name)` selects all partitions of the topic. */

@@ -82,6 +82,8 @@ export const leasePlanBytesMax = 262_144;
 export const grpcResponseBytesMax: number = readableBatchBytesMax + 8 * readableHeadersMax;
 /** The default timeout of a unary call, including all attempts. */
 export const callTimeoutMs = 30_000;
+/** Timeouts do not count the time for which a quota delays the client, up to this much for each call. */
+export const throttledMsMax = 900_000;
 /**
  * A read stream waits at least this long for a record before it switches servers. This is also the minimum interval
  * between its checks of whether the leader has a record that the stream has not received.

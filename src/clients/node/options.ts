@@ -12,9 +12,14 @@ import type { PriorityOptions } from "#clients/core";
  */
 export interface ConnectOptions extends PasswordOptions {
   /**
+   * The name under which `proglog clients` lists this client, and to which quotas refer. At most 256 characters.
+   * @defaultValue the name of the program's script, or of its folder if the script has a name such as `index.js`
+   */
+  readonly clientId?: string | undefined;
+  /**
    * The timeout of a call with a single response, including retries. It also applies to each batch of a producer (see
    * `deliveryTimeoutMs`). For a stream, it limits each wait for a record that already exists, not the duration of the
-   * whole stream.
+   * whole stream. Time for which a quota delays the client does not count.
    * @defaultValue 30,000
    */
   readonly timeoutMs?: number | undefined;

@@ -12,7 +12,7 @@ test("if a pause ends after the deadline, the call fails with the error of its l
     setTimeout(() => (nowMs = 60_000), 0);
     return Promise.reject(refused);
   });
-  const options = { policy: DEFAULT_RETRY, budget: new RetryBudget(), deadlineMs: 10_000 };
+  const options = { policy: DEFAULT_RETRY, budget: new RetryBudget(), deadline: { atMs: 10_000 } };
   await assert.rejects(retrying({ ...options, isRepeatable: () => true }, attempt), refused);
   assert.equal(attempt.mock.callCount(), 1);
 });

@@ -117,8 +117,8 @@ export class RetryBudget {
 export interface RetryOptions {
   readonly policy: RetryPolicy;
   readonly budget: RetryBudget;
-  /** No attempt starts after this time, on the monotonic `performance.now()` clock. */
-  readonly deadlineMs: number;
+  /** No attempt starts after this time, on the monotonic `performance.now()` clock. Default: no limit. */
+  readonly deadline?: { readonly atMs: number };
   /** Whether the call may be retried after this error. */
   readonly isRepeatable: (error: ProglogError) => boolean;
   readonly signal?: AbortSignal | undefined;
@@ -139,17 +139,17 @@ export async function retrying<T>(options: RetryOptions, attempt: () => Promise<
 
 /** Counts a failed attempt, and resolves when the next one may begin. Rejects if no retry is allowed. */
 export async function beforeRetry(
-  { budget, deadlineMs, isRepeatable, signal }: Omit<RetryOptions, "policy">,
+  { budget, deadline = { atMs: Infinity }, isRepeatable, signal }: Omit<RetryOptions, "policy">,
   backoff: Backoff,
   error: ProglogError,
 ): Promise<void> {
   if (!isRepeatable(error) || backoff.failed(error)) throw error;
   const pauseMs = Math.max(backoff.pauseMs(error), budget.take(performance.now()));
-  if (performance.now() + pauseMs + limits.attemptTimeMsMin > deadlineMs) throw error;
+  if (performance.now() + pauseMs + limits.attemptTimeMsMin > deadline.atMs) throw error;
   await waitFor(pauseMs, error, signal);
   // Check the deadline again, because the timer can fire late in a busy process. A retry with too little time left
   // would time out, and the caller would get that timeout instead of `error`.
-  if (performance.now() + limits.attemptTimeMsMin > deadlineMs) throw error;
+  if (performance.now() + limits.attemptTimeMsMin > deadline.atMs) throw error;
 }
 
 /** Whether an append is safe to retry, because the error is retryable and guarantees that nothing was appended. */

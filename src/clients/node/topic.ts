@@ -36,6 +36,7 @@ import {
 import { checkAppend } from "./arguments.ts";
 import type { Calls } from "./calls.ts";
 import type { CallOptions } from "./connection/connection.ts";
+import { Deadline } from "./connection/throttling.ts";
 import { PartitionReader } from "./consume/partition-reader.ts";
 import type { BatchSource } from "./consume/read-batches.ts";
 import { PARTITION_RECORDS, type ReadRecord } from "./consume/read-record.ts";
@@ -186,14 +187,14 @@ export class Topic {
         expectedOffset,
         stamp,
       });
-      const deadlineMs = performance.now() + this.#calls.timeoutMs;
+      const { timeoutMs, connection } = this.#calls;
       this.#calls.plain.begin({
         request,
         target,
         timestampMs: record.timestampMs,
         isConditional: expectedOffset !== undefined,
         trace: activeTrace(),
-        deadlineMs,
+        deadline: new Deadline(timeoutMs, connection.throttled.appends),
         signal,
         resolve,
         reject: (error) => resolve(rejectionForCaller(error)),

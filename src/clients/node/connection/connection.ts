@@ -13,14 +13,19 @@ import { fromServiceError, GRPC_STATUS, type LogMethodName, METHODS } from "#api
 import {
   abortError,
   basicAuthorization,
+  CLIENT_ID_HEADER,
+  encodeClientId,
   isShutdownError,
   misconfigured,
   onAbort,
   type PasswordOptions,
   ProglogError,
+  THROTTLE_HEADER,
+  withFields,
 } from "#base";
 import type { ControlMethodName } from "#api/methods";
 import * as baseLimits from "../../../base/limits.ts";
+import { defaultClientId } from "../client-id.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import { formatHostPort, parseSeeds, targetOf } from "./addresses.ts";
@@ -38,9 +43,11 @@ import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
 import { fitReadAhead } from "./read-ahead.ts";
 import { type Route, routeOf, type Routing, setRouting } from "./route.ts";
 import { CERTIFICATE_OPTION, PLAINTEXT_OPTION, RENEWED_OPTION } from "./server-connection.ts";
+import { takeNotices, ThrottledTime, throttleMsOf } from "./throttling.ts";
 import { TlsFiles } from "./tls-files.ts";
 
 const CHANNEL_OPTIONS: ChannelOptions = {
+  "grpc.primary_user_agent": "proglog-node",
   "grpc.max_send_message_length": baseLimits.grpcAppendBytesMax,
   "grpc.max_receive_message_length": limits.grpcResponseBytesMax,
   "grpc-node.flow_control_window": limits.clientWindowBytes,
@@ -74,10 +81,21 @@ export interface UnaryOptions extends CallOptions {
   readonly isBackground?: boolean;
   /** Overrides the method's default route. */
   readonly route?: Route;
+  /** The call must end by this time on the `performance.now()` clock, even if a quota delays it. */
+  readonly latestMs?: number | undefined;
 }
 
 /** Read-only calls with short responses. They switch to another server instead of waiting for one that hangs. */
 const LEAVE_UNREADY_SERVERS: ReadonlySet<string> = new Set(["GetOffsets", "ListTopics"]);
+
+/** The unary methods that a quota can delay. */
+const THROTTLED: Readonly<Partial<Record<string, "appends" | "reads">>> = {
+  Produce: "appends",
+  ProduceAll: "appends",
+  Schedule: "appends",
+  Consume: "reads",
+  Search: "reads",
+};
 
 /** Set at most one of `tls` and `credentials`. Without either, and without a password, the connection is plaintext. */
 export interface SecurityOptions extends PasswordOptions {
@@ -85,11 +103,17 @@ export interface SecurityOptions extends PasswordOptions {
   readonly credentials?: ChannelCredentials | undefined;
 }
 
+export interface ConnectionOptions extends SecurityOptions {
+  readonly clientId?: string | undefined;
+}
+
 /** How another thread can reach the servers, without the channel. */
 export interface DirectAccess {
   readonly addresses: readonly string[];
   readonly tls: (TlsMaterial & Pick<ClientTls, "serverName">) | undefined;
   readonly authorization?: string | undefined;
+  /** The headers that name the client. */
+  readonly headers?: Readonly<Record<string, string>> | undefined;
 }
 
 /** A gRPC channel that tracks its open calls and converts every failure to a `ProglogError`. */
@@ -99,7 +123,13 @@ export class Connection {
    * credentials, or an address with a gRPC scheme such as `dns:`.
    */
   directAccess: DirectAccess | undefined;
+  readonly throttled: Readonly<Record<"appends" | "reads", ThrottledTime>> = {
+    appends: new ThrottledTime(),
+    reads: new ThrottledTime(),
+  };
   readonly #address: string;
+  /** The client id, encoded for its header. */
+  readonly #clientId: string;
   #grpc: GrpcClient;
   #open: () => GrpcClient;
   readonly #freezes: FreezeWatch | undefined;
@@ -113,8 +143,9 @@ export class Connection {
    * Throws `INVALID_ARGUMENT` for an invalid address, and `CONFIGURATION` for TLS material that
    * cannot be used.
    */
-  constructor(address: string, options: SecurityOptions = {}) {
+  constructor(address: string, options: ConnectionOptions = {}) {
     this.#address = address;
+    this.#clientId = encodeClientId(options.clientId ?? defaultClientId());
     const authorization = basicAuthorization(options);
     const { credentials } = options;
     const tls: ClientTls | undefined =
@@ -128,7 +159,7 @@ export class Connection {
       this.#open = () => openChannel(address, known, plaintextOptions);
       this.#grpc = this.#open();
       this.#freezes = this.#watchFreezes(address);
-      if (credentials === undefined) this.directAccess = directAccessOf(address, undefined);
+      if (credentials === undefined) this.directAccess = this.#directAccessOf(undefined);
       return;
     }
     const open = (material: TlsMaterial, more: ChannelOptions = {}): GrpcClient =>
@@ -144,10 +175,10 @@ export class Connection {
     this.#grpc = this.#open();
     this.#freezes = this.#watchFreezes(address);
     const { serverName } = tls;
-    this.directAccess = directAccessOf(address, { serverName, ...first }, authorization);
+    this.directAccess = this.#directAccessOf({ serverName, ...first }, authorization);
     this.#files = new TlsFiles(tls, first, (material) => {
       this.#open = () => open(material, { [RENEWED_OPTION]: 1 });
-      this.directAccess = directAccessOf(address, { serverName, ...material }, authorization);
+      this.directAccess = this.#directAccessOf({ serverName, ...material }, authorization);
       this.#reopen();
     });
   }
@@ -160,6 +191,17 @@ export class Connection {
     return targetOf(address).isCluster ? undefined : new FreezeWatch(() => this.#reopen());
   }
 
+  #directAccessOf(tls: DirectAccess["tls"], authorization?: string): DirectAccess | undefined {
+    if (!targetOf(this.#address).isCluster) return undefined;
+    const headers = { [CLIENT_ID_HEADER]: this.#clientId };
+    return {
+      addresses: parseSeeds(this.#address).map(formatHostPort),
+      tls,
+      authorization,
+      headers,
+    };
+  }
+
   #reopen(): void {
     const before = this.#grpc;
     this.#grpc = this.#open();
@@ -168,14 +210,50 @@ export class Connection {
     before.close();
   }
 
-  /** A call with one response, which fails after `timeoutMs`. */
+  /**
+   * A call with one response, which fails after `timeoutMs`. The deadline of a gRPC call cannot be extended. So if a
+   * quota would delay the call beyond it, the server rejects the call, and this method repeats it with more time.
+   */
   unary<T>(
     name: LogMethodName | ControlMethodName,
     request: Buffer,
     decode: (bytes: Uint8Array) => T,
     options: UnaryOptions,
   ): Promise<T> {
+    const direction = THROTTLED[name];
+    if (direction === undefined) return this.#unary(name, request, decode, options);
+    const beganMs = performance.now();
+    const latestMs = Math.min(
+      options.latestMs ?? Infinity,
+      beganMs + Math.min(options.timeoutMs + limits.throttledMsMax, baseLimits.timerMsMax),
+    );
+    const attempt = (wantedMs: number): Promise<T> => {
+      const timeoutMs = Math.min(wantedMs, latestMs - performance.now());
+      const own = withFields(options, { timeoutMs });
+      return this.#unary(name, request, decode, own, this.throttled[direction]).catch(retry);
+    };
+    const retry = (error: ProglogError): Promise<T> => {
+      const throttleMs = throttleMsOf(error);
+      const nowMs = performance.now();
+      if (throttleMs === undefined || nowMs + throttleMs + limits.attemptTimeMsMin * 2 > latestMs) {
+        throw error;
+      }
+      // Other calls may be ahead in the server's queue, so at least double the time with each attempt.
+      return attempt(options.timeoutMs + throttleMs + (nowMs - beganMs));
+    };
+    return attempt(options.timeoutMs);
+  }
+
+  #unary<T>(
+    name: LogMethodName | ControlMethodName,
+    request: Buffer,
+    decode: (bytes: Uint8Array) => T,
+    options: UnaryOptions,
+    throttled?: ThrottledTime,
+  ): Promise<T> {
     return new Promise<T>((resolve, reject) => {
+      let isOver = false;
+      let endThrottled: (() => void) | undefined;
       const cancels = options.isBackground === true ? this.#backgroundCancels : this.#cancels;
       if (options.isBackground !== true || this.#isChannelClosed) this.#assertOpen(options.signal);
       const { path, requestSerialize, responseDeserialize } = METHODS[name];
@@ -194,10 +272,16 @@ export class Connection {
         requestSerialize,
         responseDeserialize,
         request,
-        setRouting(callMetadata(), { route: options.route, onUnready, onAbandoned }),
+        setRouting(this.#metadata(throttled !== undefined), {
+          route: options.route,
+          onUnready,
+          onAbandoned,
+        }),
         { deadline: startedAtMs + options.timeoutMs },
         (error, response) => {
           release();
+          isOver = true;
+          endThrottled?.();
           try {
             if (response === undefined) {
               const converted = this.errorOf(error, options.signal);
@@ -211,10 +295,14 @@ export class Connection {
         },
       );
       const release = this.#track(() => call.cancel(), options.signal, cancels);
+      if (throttled === undefined) return;
+      call.on("metadata", (metadata) => {
+        if (!isOver && metadata.get(THROTTLE_HEADER).length > 0) endThrottled = throttled.begin();
+      });
     });
   }
 
-  /** A call with a stream of responses. */
+  /** A call with a stream of responses. It emits `throttled` with the milliseconds for which a quota has delayed it. */
   readStream(
     name: LogMethodName,
     request: Buffer,
@@ -231,12 +319,13 @@ export class Connection {
         return responseDeserialize(message);
       },
       request,
-      setRouting(streamMetadata(), routing),
+      setRouting(this.#streamMetadata(), routing),
     );
+    takeNotices(call, (ms) => call.emit("throttled", ms));
     return { call, release: this.#trackStream(call, options.signal) };
   }
 
-  /** A call with streams in both directions. */
+  /** A call with streams in both directions. It emits `throttled` like `readStream`. */
   duplex(name: LogMethodName | "Backup"): OpenCall<DuplexCall> {
     this.#assertOpen();
     const { path, requestSerialize, responseDeserialize } = METHODS[name];
@@ -245,8 +334,13 @@ export class Connection {
       path,
       requestSerialize,
       responseDeserialize,
-      setRouting(streamMetadata(), routing),
+      setRouting(this.#streamMetadata(), routing),
     );
+    takeNotices(call, (ms) => {
+      routing.heard?.();
+      this.throttled.appends.add(ms);
+      call.emit("throttled", ms);
+    });
     // Only streams to the leader get a `data` listener. It switches a stream to flowing mode, which would defeat the
     // backpressure that the other streams rely on.
     if (routeOf(path) === "leader") call.on("data", () => routing.heard?.());
@@ -310,6 +404,26 @@ export class Connection {
     }
     if (!NO_RESPONSE.test(error.message)) return error;
     return new ProglogError(code, this.timeoutMessage(waitedMs, call), { cause });
+  }
+
+  /** Names the client, and passes on the current trace context, if the program uses OpenTelemetry with a propagator. */
+  #metadata(mayBeThrottled: boolean): Metadata {
+    const metadata = new Metadata();
+    metadata.set(CLIENT_ID_HEADER, this.#clientId);
+    if (mayBeThrottled) metadata.set(THROTTLE_HEADER, "1");
+    propagation.inject(context.active(), metadata, setter);
+    return metadata;
+  }
+
+  /**
+   * A stream belongs to the trace in which it was opened. `priority: i` (RFC 9218) lets the server interleave its
+   * responses with those of other calls. Without it, servers on Node 24 and later finish the oldest stream first, so a
+   * few streams that use the whole connection would delay every later call.
+   */
+  #streamMetadata(): Metadata {
+    const metadata = this.#metadata(true);
+    metadata.set("priority", "i");
+    return metadata;
   }
 
   #assertOpen(signal?: AbortSignal): void {
@@ -414,15 +528,6 @@ function tlsOptions(address: string, { serverName }: ClientTls): ChannelOptions 
   return isIP(host) === 0 ? {} : { "grpc.ssl_target_name_override": tlsNameOf(host) };
 }
 
-function directAccessOf(
-  address: string,
-  tls: DirectAccess["tls"],
-  authorization?: string,
-): DirectAccess | undefined {
-  if (!targetOf(address).isCluster) return undefined;
-  return { addresses: parseSeeds(address).map(formatHostPort), tls, authorization };
-}
-
 /** Returns the address of a call's server, for use in error messages. Returns `fallback` if it is not known yet. */
 export function serverOf(call: { getPeer(): string } | undefined, fallback = "the server"): string {
   const peer = call?.getPeer() ?? "unknown";
@@ -441,24 +546,3 @@ export function decodeServerResponse<T>(decode: (bytes: Uint8Array) => T, bytes:
 const setter: TextMapSetter<Metadata> = {
   set: (metadata, key, value) => metadata.set(key, value),
 };
-
-/**
- * Metadata of a call: the current trace context, if the program uses OpenTelemetry with a
- * propagator. A stream belongs to the trace in which it was opened.
- */
-function callMetadata(): Metadata {
-  const metadata = new Metadata();
-  propagation.inject(context.active(), metadata, setter);
-  return metadata;
-}
-
-/**
- * Metadata of a stream. `priority: i` (RFC 9218) lets the server interleave its responses with
- * those of other calls. Without it, servers on Node 24 and later finish the oldest stream first, so
- * a few streams that use the whole connection would delay every later call.
- */
-function streamMetadata(): Metadata {
-  const metadata = callMetadata();
-  metadata.set("priority", "i");
-  return metadata;
-}

@@ -38,7 +38,7 @@ const SOURCE = `
   import("node:worker_threads").then(({ parentPort, workerData }) => {
     const { path, WORDS, total, blockedLeasesMax, responseBytesMax } = workerData;
 
-    async function call(address, { tls, authorization }, request, timeoutMs) {
+    async function call(address, { tls, authorization, headers: own }, request, timeoutMs) {
       const [{ connect }, { checkServerIdentity }] = [await import("node:http2"), await import("node:tls")];
       const session = connect((tls ? "https://" : "http://") + address, tls && {
         ...tls,
@@ -47,7 +47,7 @@ const SOURCE = `
       });
       session.on("error", () => {});
       try {
-        const headers = { ":method": "POST", ":path": path, "content-type": "application/grpc", te: "trailers" };
+        const headers = { ":method": "POST", ":path": path, "content-type": "application/grpc", te: "trailers", ...own };
         if (authorization) headers.authorization = authorization;
         const stream = session.request(headers, { signal: AbortSignal.timeout(timeoutMs) });
         const prefix = Buffer.alloc(5);

@@ -27,7 +27,7 @@ export interface ResumableRead<T> extends Watched {
  * While it waits for records, the read switches servers in two cases:
  *
  * - Its server fails a health check, and another server passes one.
- * - Its server sends nothing for the client's `timeoutMs`, although the next record exists.
+ * - Its server sends nothing for the client's `timeoutMs`, although the next record exists and no quota delays it.
  *
  * Without `follow`, the read fails if the cluster has no leader for `timeoutMs`.
  */
@@ -54,6 +54,10 @@ export async function* resumedStream<T>(
       const message = `${serverOf(call)} has not sent ${read.overdue(silentMs)}`;
       routing.avoidServer?.();
       call.destroy(new ProglogError("UNAVAILABLE", message));
+    });
+    call.on("throttled", () => {
+      progressedMs = performance.now();
+      silence.throttled();
     });
     try {
       silence.begin();

@@ -26,9 +26,8 @@ export function search(
     // With `follow`, a search retries like a stream does, so that it survives a server restart.
     const { followRetry: policy, budget, connection } = calls;
     const timeoutMs = limits.attemptTimeoutMs;
-    return retrying(
-      { policy, budget, deadlineMs: Infinity, signal, isRepeatable: (error) => error.retryable },
-      () => connection.unary("Search", request, decodeSearchResponse, { signal, timeoutMs }),
+    return retrying({ policy, budget, signal, isRepeatable: (error) => error.retryable }, () =>
+      connection.unary("Search", request, decodeSearchResponse, { signal, timeoutMs }),
     );
   };
   const heldBehind = async ({ end }: SearchPage, { from, to }: SearchRequest) => {

@@ -59,6 +59,13 @@ export class Silence {
     this.#wait();
   }
 
+  /** Restarts a running timer, because the server has reported that a quota delays the stream. */
+  throttled(): void {
+    if (this.#timer === undefined) return;
+    clearTimeout(this.#timer);
+    this.#wait();
+  }
+
   /**
    * Whether a failed health check may move the read to another server. That is allowed only once the read has been
    * waiting for a record for at least `#unreadyMs`.

@@ -3,6 +3,7 @@ import { type AppendOutcome, Deque, type ErrorCode, partitionCountIn, ProglogErr
 import * as baseLimits from "../../../base/limits.ts";
 import { timedOutInQueue } from "../call-limit.ts";
 import type { Connection } from "../connection/connection.ts";
+import type { Deadline } from "../connection/throttling.ts";
 import * as limits from "../limits.ts";
 import { Backoff, maySucceedLater, type RetryBudget, type RetryPolicy } from "../retry.ts";
 import type { PlainCall } from "./plain-call.ts";
@@ -12,7 +13,7 @@ import { StampedBatch } from "./stamped-batch.ts";
 
 /** The part of a client's `Calls` that is needed here. */
 export interface PartitionQueueCalls {
-  readonly connection: Pick<Connection, "timeoutMessage">;
+  readonly connection: Pick<Connection, "timeoutMessage" | "throttled">;
   readonly timeoutMs: number;
   readonly retry: RetryPolicy;
   readonly budget: RetryBudget;
@@ -108,7 +109,7 @@ export class PartitionQueue {
   failLate(nowMs: number): number {
     let nextMs = Infinity;
     for (const call of this.#openCalls()) {
-      const { deadlineMs } = call.given;
+      const deadlineMs = call.given.deadline.atMs;
       if (deadlineMs > nowMs) {
         nextMs = Math.min(nextMs, deadlineMs);
       } else {
@@ -152,10 +153,10 @@ export class PartitionQueue {
   #sendQueued(nowMs: number): void {
     const { registration } = this.#host;
     for (let call = this.#queue.peek(); call !== undefined; call = this.#queue.peek()) {
-      const { deadlineMs, isConditional } = call.given;
+      const { deadline, isConditional } = call.given;
       if (call.isOver) {
         this.#queue.shift();
-      } else if (deadlineMs <= nowMs) {
+      } else if (deadline.atMs <= nowMs) {
         call.fail(call.lastError ?? timedOutInQueue());
       } else if (this.#pause !== undefined) {
         return;
@@ -176,8 +177,8 @@ export class PartitionQueue {
     const producer = registration.use(this.#key);
     if ((this.#batches[0]?.producer ?? producer) !== producer) return false;
     if (producer === undefined) {
-      const { target, deadlineMs } = first.given;
-      registration.request(target.log, deadlineMs - nowMs, this.#registered);
+      const { target, deadline } = first.given;
+      registration.request(target.log, deadline.atMs - nowMs, this.#registered);
       return false;
     }
     // A request can carry only one trace context, so send a traced call in a batch of its own. Do this only if the
@@ -193,7 +194,7 @@ export class PartitionQueue {
       registration.retire(producer);
     }
     this.#batches.push(batch);
-    this.#send(batch, lastDeadlineOf(batch.calls));
+    this.#send(batch, lastDeadlineOf(batch.calls) ?? first.given.deadline);
     return true;
   }
 
@@ -202,19 +203,19 @@ export class PartitionQueue {
    * would leave a gap in the sequence numbers, and the server would reject the later batches.
    */
   #resend(oldest: StampedBatch, nowMs: number): void {
-    const deadlineMs = lastDeadlineOf(this.#batches.flatMap(({ calls }) => calls));
+    const deadline = lastDeadlineOf(this.#batches.flatMap(({ calls }) => calls));
     // Once a server has expired the producer's state for this partition, it accepts sequence 0 as new, so a late retry
     // could be stored twice. Other sequences are safe to retry, because that server rejects them.
     const mayBeForgotten =
       oldest.stamp.sequence === 0 && nowMs - oldest.stampedAtMs > limits.produceRememberedMs;
-    if (deadlineMs <= nowMs || mayBeForgotten) {
+    if (deadline === undefined || deadline.atMs <= nowMs || mayBeForgotten) {
       this.#giveUp(oldest.error as ProglogError);
     } else if (this.#pause === undefined) {
-      for (const batch of this.#batches) if (batch.state === "due") this.#send(batch, deadlineMs);
+      for (const batch of this.#batches) if (batch.state === "due") this.#send(batch, deadline);
     }
   }
 
-  #send(batch: StampedBatch, deadlineMs: number): void {
+  #send(batch: StampedBatch, deadline: Deadline): void {
     const {
       calls,
       first: { trace, signal },
@@ -224,11 +225,18 @@ export class PartitionQueue {
     for (const call of calls) call.isSent = true;
     const isShared =
       signal?.aborted === false && calls.every(({ given }) => given.signal === signal);
+    // A quota must not delay the retry of a first batch until the server has forgotten the producer (see `#resend`).
+    // Only a unary call has a deadline that the server observes.
+    const isUrgent =
+      batch.mayBeStored &&
+      batch.stamp.sequence === 0 &&
+      this.#host.calls.connection.throttled.appends.totalMs > 0;
     this.#host.groups.send({
       request: batch.rejection === undefined ? batch.request() : batch.probe(),
-      isUnary: trace !== undefined,
+      isUnary: trace !== undefined || isUrgent,
       trace,
-      deadlineMs,
+      deadline,
+      latestMs: isUrgent ? batch.stampedAtMs + limits.produceRememberedMs : undefined,
       signal: isShared ? signal : undefined,
       settle: (outcome) => {
         batch.wasAborted = isShared && signal.aborted;
@@ -396,7 +404,7 @@ export class PartitionQueue {
         call.retryAtMs = nowMs + (pausesMs[backoff.failures] ??= backoff.pauseMs(error));
       }
       const atMs = Math.max(call.retryAtMs, earliestMs);
-      if (atMs + limits.attemptTimeMsMin > call.given.deadlineMs) call.fail(call.lastError);
+      if (atMs + limits.attemptTimeMsMin > call.given.deadline.atMs) call.fail(call.lastError);
       if (!call.isOver) resumeAtMs = Math.min(resumeAtMs, atMs);
     }
     if (resumeAtMs < Infinity) this.#pauseUntil(resumeAtMs);
@@ -413,7 +421,7 @@ export class PartitionQueue {
     // that they report their last error instead of a timeout.
     const neededMs = performance.now() + limits.attemptTimeMsMin;
     for (const call of this.#openCalls()) {
-      if (call.lastError && call.given.deadlineMs < neededMs) call.fail(call.lastError);
+      if (call.lastError && call.given.deadline.atMs < neededMs) call.fail(call.lastError);
     }
     this.resume();
   }
@@ -424,10 +432,12 @@ export class PartitionQueue {
   }
 }
 
-function lastDeadlineOf(calls: readonly PlainCall[]): number {
-  let lastMs = -Infinity;
-  for (const { isOver, given } of calls) if (!isOver) lastMs = Math.max(lastMs, given.deadlineMs);
-  return lastMs;
+function lastDeadlineOf(calls: readonly PlainCall[]): Deadline | undefined {
+  let last: Deadline | undefined;
+  for (const { isOver, given } of calls) {
+    if (!isOver && given.deadline.atMs > (last?.atMs ?? -Infinity)) last = given.deadline;
+  }
+  return last;
 }
 
 /** Whether a single record may have failed the batch, by being invalid, too large, or too costly to validate. */

@@ -69,14 +69,14 @@ export class PlainAppends implements PartitionQueueHost {
   sendUnstamped(call: PlainCall): void {
     if (!call.leave()) return;
     const { given } = call;
-    const { request, isConditional, trace, deadlineMs, signal } = given;
+    const { request, isConditional, trace, deadline, signal } = given;
     const settle = (outcome: AppendOutcome): void => {
       this.calls.appends.release();
       if (outcome instanceof ProglogError) this.#retry(given, outcome, call.backoff);
       else this.#succeed(given, outcome);
     };
     const isUnary = isConditional || trace !== undefined;
-    this.groups.send({ request, isUnary, trace, deadlineMs, signal, settle });
+    this.groups.send({ request, isUnary, trace, deadline, signal, settle });
   }
 
   #succeed({ target, resolve }: ProduceCall, response: AppendResponse): void {
@@ -85,8 +85,8 @@ export class PlainAppends implements PartitionQueueHost {
   }
 
   #retry(call: ProduceCall, error: ProglogError, backoff = new Backoff(this.calls.retry)): void {
-    const { deadlineMs, signal } = call;
-    const options = { budget: this.calls.budget, deadlineMs, isRepeatable: isNotAppended, signal };
+    const { deadline, signal } = call;
+    const options = { budget: this.calls.budget, deadline, isRepeatable: isNotAppended, signal };
     beforeRetry(options, backoff, error).then(() => this.begin(call, backoff), call.reject);
   }
 
@@ -103,7 +103,7 @@ export class PlainAppends implements PartitionQueueHost {
     const call = new PlainCall(given, this.calls.appends);
     call.backoff = backoff;
     queue.add(call);
-    this.#checkAt(given.deadlineMs);
+    this.#checkAt(given.deadline.atMs);
   }
 
   #checkAt(dueAtMs: number): void {

@@ -1,6 +1,7 @@
 import type { RequestedTarget } from "#api/codecs";
 import { type AppendResponse, onAbort, ProglogError, type Semaphore, withFields } from "#base";
 import * as apiLimits from "../../../api/codecs/limits.ts";
+import type { Deadline } from "../connection/throttling.ts";
 import { notSent } from "../not-sent.ts";
 import type { ProduceAnswer } from "../options.ts";
 import { type Backoff, endedAfter } from "../retry.ts";
@@ -16,8 +17,8 @@ export interface ProduceCall {
   /** Whether the call has an `expectedOffset`. */
   readonly isConditional: boolean;
   readonly trace: CallerTrace;
-  /** The deadline for all attempts together, on the `performance.now()` clock. */
-  readonly deadlineMs: number;
+  /** The deadline for all attempts together. */
+  readonly deadline: Deadline;
   readonly signal: AbortSignal | undefined;
   readonly resolve: (response: ProduceAnswer) => void;
   readonly reject: (error: unknown) => void;

@@ -7,6 +7,7 @@ import {
   type DuplexCall,
   type OpenCall,
 } from "../connection/connection.ts";
+import { Deadline } from "../connection/throttling.ts";
 import * as apiLimits from "../../../api/codecs/limits.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -28,8 +29,9 @@ export interface ProduceAttempt {
   readonly isUnary: boolean;
   /** The caller's context. Only a unary call can carry a trace. */
   readonly trace: CallerTrace;
-  /** The deadline, on the `performance.now()` clock. */
-  readonly deadlineMs: number;
+  readonly deadline: Deadline;
+  /** See `UnaryOptions.latestMs`. Needs `isUnary`. */
+  readonly latestMs?: number | undefined;
   readonly signal: AbortSignal | undefined;
   /** Called once, and never within `send`. */
   readonly settle: (outcome: AppendOutcome) => void;
@@ -44,7 +46,8 @@ interface Attempt {
 
 /** A stream, with the request groups that await a response. */
 interface OpenStream extends OpenCall<DuplexCall> {
-  readonly openedAtMs: number;
+  /** When the stream is replaced. Not while it is throttled: calls on a new stream would overtake its backlog. */
+  readonly expiry: Deadline;
   readonly groups: PendingMap<readonly Attempt[]>;
   /** One timer for all calls. It is due at or before the earliest of their deadlines. */
   timer: NodeJS.Timeout | undefined;
@@ -86,9 +89,9 @@ export class ProduceGroups {
 
   /** Returns whether the attempt should still be sent. An aborted or timed-out attempt is failed here instead. */
   #isDue(attempt: Attempt, nowMs: number): boolean {
-    const { signal, deadlineMs } = attempt.call;
+    const { signal, deadline } = attempt.call;
     if (signal?.aborted) this.#settle(attempt, notSent(abortError(signal)));
-    else if (deadlineMs <= nowMs) this.#settle(attempt, timedOutInQueue());
+    else if (deadline.atMs <= nowMs) this.#settle(attempt, timedOutInQueue());
     return attempt.state === "queued";
   }
 
@@ -135,8 +138,8 @@ export class ProduceGroups {
 
   /** Sends an attempt as a unary call, which enforces the deadline and the signal itself. */
   #sendAlone(attempt: Attempt): void {
-    const { request, signal, deadlineMs, trace } = attempt.call;
-    const timeoutMs = deadlineMs - performance.now();
+    const { request, signal, deadline, latestMs, trace } = attempt.call;
+    const timeoutMs = deadline.atMs - performance.now();
     attempt.state = "sent";
     const settle = (outcome: AppendOutcome): void => {
       if (!attempt.call.isUnary) this.#respondedAtMs = performance.now();
@@ -144,7 +147,7 @@ export class ProduceGroups {
     };
     const { connection } = this.#calls;
     withinTrace(trace, () =>
-      connection.unary("Produce", request, decodeProduceResponse, { signal, timeoutMs }),
+      connection.unary("Produce", request, decodeProduceResponse, { signal, timeoutMs, latestMs }),
     ).then(settle, (caught: unknown) => settle(ProglogError.from(caught)));
   }
 
@@ -156,7 +159,7 @@ export class ProduceGroups {
       attempt.state = "sent";
       const { signal } = attempt.call;
       if (signal) attempt.forget = onAbort(signal, (error) => this.#settle(attempt, error));
-      dueAtMs = Math.min(dueAtMs, attempt.call.deadlineMs);
+      dueAtMs = Math.min(dueAtMs, attempt.call.deadline.atMs);
     }
     this.#checkAt(stream, dueAtMs);
     stream.call.write(encodeProduceGroup({ id, parts: group.map(({ call }) => call.request) }));
@@ -173,19 +176,19 @@ export class ProduceGroups {
   /** Returns the stream to use for new calls. Reopens it periodically, so that calls follow a leader change. */
   #current(nowMs: number): OpenStream {
     const stream = this.#stream;
-    if (stream !== undefined && nowMs - stream.openedAtMs < limits.produceGroupsMs) return stream;
+    if (stream !== undefined && nowMs < stream.expiry.atMs) return stream;
     this.#end();
-    return (this.#stream = this.#open(nowMs));
+    return (this.#stream = this.#open());
   }
 
-  #open(openedAtMs: number): OpenStream {
+  #open(): OpenStream {
     const { connection } = this.#calls;
     const { call, release } = withinTrace(undefined, () => connection.duplex("ProduceGroups"));
     const groups = new PendingMap<readonly Attempt[]>();
     const stream: OpenStream = {
       call,
       release,
-      openedAtMs,
+      expiry: new Deadline(limits.produceGroupsMs, connection.throttled.appends),
       groups,
       timer: undefined,
       dueAtMs: Infinity,
@@ -253,7 +256,7 @@ export class ProduceGroups {
     const nowMs = performance.now();
     let dueAtMs = Infinity;
     for (const attempt of pendingAttemptsOf(stream)) {
-      const { deadlineMs } = attempt.call;
+      const deadlineMs = attempt.call.deadline.atMs;
       if (deadlineMs > nowMs) {
         dueAtMs = Math.min(dueAtMs, deadlineMs);
         continue;

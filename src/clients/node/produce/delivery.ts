@@ -283,6 +283,10 @@ export class Delivery {
       this.#failStream = reject;
       call.on("error", reject);
       call.on("end", resolve);
+      call.on("throttled", (ms: number) => {
+        this.#waitingSinceMs = performance.now();
+        this.#silentSinceMs = Math.min(this.#silentSinceMs + ms, this.#waitingSinceMs);
+      });
       call.on("data", (message: Buffer) => {
         if (call !== this.#call) return;
         try {

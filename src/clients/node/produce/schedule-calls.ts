@@ -1,6 +1,7 @@
 import { decodeScheduleResponse } from "#api/codecs";
 import { hasCode, ProglogError, type ScheduleResult } from "#base";
 import { type Connection, decodeServerResponse } from "../connection/connection.ts";
+import { Deadline } from "../connection/throttling.ts";
 import { WorkStreams } from "../consume/work-streams.ts";
 import * as limits from "../limits.ts";
 
@@ -17,24 +18,38 @@ export class ScheduleCalls {
 
   /**
    * `areJobs` means that every change has a `jobId`. Other changes use no stream: one that ends can leave the outcome
-   * of a request unknown, and not all of them can be retried then.
+   * of a request unknown, and not all of them can be retried then. For `latestMs`, see `UnaryOptions`.
    */
-  async send(request: Buffer, timeoutMs: number, areJobs: boolean): Promise<ScheduleResult[]> {
+  async send(
+    request: Buffer,
+    timeoutMs: number,
+    areJobs: boolean,
+    latestMs?: number,
+  ): Promise<ScheduleResult[]> {
     const isBusy = areJobs && performance.now() - this.#jobsAcceptedAtMs < limits.workStreamIdleMs;
     const results = await (isBusy
       ? this.#streamed(request, timeoutMs)
-      : this.#unary(request, timeoutMs));
+      : this.#unary(request, timeoutMs, latestMs));
     if (areJobs) this.#jobsAcceptedAtMs = performance.now();
     return results;
   }
 
-  #unary(request: Buffer, timeoutMs: number): Promise<ScheduleResult[]> {
-    return this.#connection.unary("Schedule", request, decodeScheduleResponse, { timeoutMs });
+  #unary(request: Buffer, timeoutMs: number, latestMs?: number): Promise<ScheduleResult[]> {
+    return this.#connection.unary("Schedule", request, decodeScheduleResponse, {
+      timeoutMs,
+      latestMs,
+    });
   }
 
   async #streamed(request: Buffer, timeoutMs: number): Promise<ScheduleResult[]> {
     const timeout = new AbortController();
-    const timer = setTimeout(() => timeout.abort(), Math.ceil(timeoutMs));
+    const deadline = new Deadline(timeoutMs, this.#connection.throttled.appends);
+    const check = (): void => {
+      const leftMs = deadline.atMs - performance.now();
+      if (leftMs > 0) timer = setTimeout(check, Math.ceil(leftMs));
+      else timeout.abort();
+    };
+    let timer = setTimeout(check, Math.ceil(timeoutMs));
     try {
       return decodeServerResponse(
         decodeScheduleResponse,

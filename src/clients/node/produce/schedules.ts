@@ -32,6 +32,7 @@ import type { ScheduleAnswer, ScheduleOptions } from "#clients/core";
 import { inBytes } from "../arguments.ts";
 import { type AttemptOptions, timedOutInQueue } from "../call-limit.ts";
 import type { Connection } from "../connection/connection.ts";
+import { Deadline } from "../connection/throttling.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { warnings } from "../warnings.ts";
@@ -62,7 +63,9 @@ interface Calls {
 interface Waiting {
   readonly bytes: Buffer;
   readonly change: ScheduleChange;
-  readonly deadlineMs: number;
+  readonly deadline: Deadline;
+  /** A quota must not delay a retry beyond this time, at which the record of the first attempt may become due. */
+  readonly retryUntilMs: number;
   readonly signal: AbortSignal | undefined;
   /**
    * True if the change can be retried without creating a duplicate record. A retry can still overwrite a concurrent
@@ -105,7 +108,8 @@ export class Schedules {
     const given = changeOf(record, partition, options, warnings, this.#newToken);
     // Generate the id here, because the server would generate a different id for each attempt.
     const needsId =
-      (given.id ?? given.dedupeId ?? given.jobId) === undefined && this.#outlastsCall(given);
+      (given.id ?? given.dedupeId ?? given.jobId) === undefined &&
+      safeRetryMs(given) > this.#calls.timeoutMs;
     const change = needsId
       ? withFields(given, { id: randomBytes(ID_BYTES).toString("hex") })
       : given;
@@ -130,21 +134,14 @@ export class Schedules {
     const queue = this.#queues.get(key) ?? new Deque<Waiting>();
     if (!this.#queues.has(key)) void this.#drain(key, { topic, create }, queue);
     const result = new Deferred<ScheduleResult>();
-    const deadlineMs = performance.now() + this.#calls.timeoutMs;
-    const isIdempotent =
-      (change.jobId ?? change.dedupeId ?? change.cron) !== undefined ||
-      change.cancel === true ||
-      this.#outlastsCall(change);
-    queue.push({ change, isIdempotent, bytes: encodeChange(change), deadlineMs, signal, result });
+    const { timeoutMs, connection } = this.#calls;
+    const deadline = new Deadline(timeoutMs, connection.throttled.appends);
+    const retryMs = safeRetryMs(change);
+    const isIdempotent = retryMs > timeoutMs;
+    const retryUntilMs = performance.now() + retryMs;
+    const bytes = encodeChange(change);
+    queue.push({ change, isIdempotent, retryUntilMs, bytes, deadline, signal, result });
     return unlessAborted(result.promise, signal).catch(throwToCaller);
-  }
-
-  /**
-   * Whether the delayed record becomes due only after the call's deadline. If so, a retry is safe, because it replaces
-   * the pending record with the same id. A retry after the record was appended would create a duplicate.
-   */
-  #outlastsCall({ delayMs, atMs = 0 }: ScheduleChange): boolean {
-    return (delayMs ?? atMs - Date.now()) > this.#calls.timeoutMs + limits.scheduleRepeatMarginMs;
   }
 
   async #drain(key: string, target: Target, queue: Deque<Waiting>): Promise<void> {
@@ -185,7 +182,7 @@ export class Schedules {
       }
       if (lacksRoom(error)) {
         // Keep half of the time for finding the changes that need no room.
-        const leftMs = (open[0]?.deadlineMs ?? 0) - performance.now();
+        const leftMs = (open[0]?.deadline.atMs ?? 0) - performance.now();
         const mustSplit =
           open.length > 1 && leftMs < calls.timeoutMs / 2 && open.some(mayNeedNoRoom);
         if (full !== undefined || mustSplit) return false;
@@ -194,6 +191,8 @@ export class Schedules {
     };
     const attempt = async (timeoutMs: number): Promise<ScheduleResult[]> => {
       open = open.filter(({ signal }) => signal?.aborted !== true);
+      const isUnsafe = (each: Waiting): boolean => latestMsOf(each) <= performance.now();
+      if (open.some(isUnsafe)) drop(timedOutInQueue(), isUnsafe);
       if (open.length === 0) return [];
       const changes = open.map(({ bytes }) => bytes);
       const request = encodeScheduleRequest(
@@ -203,14 +202,18 @@ export class Schedules {
       sentMs = performance.now();
       const areJobs = open.every(({ change }) => change.jobId !== undefined);
       this.#sender ??= new ScheduleCalls(calls.connection);
-      return this.#sender.send(request, timeoutMs, areJobs);
+      return this.#sender.send(request, timeoutMs, areJobs, Math.min(...open.map(latestMsOf)));
     };
     const nowMs = performance.now();
-    const isLate = ({ deadlineMs }: Waiting): boolean => deadlineMs <= nowMs;
+    const isLate = ({ deadline }: Waiting): boolean => deadline.atMs <= nowMs;
     if (open.some(isLate)) drop(full ?? timedOutInQueue(), isLate);
     if (open[0] === undefined) return;
     try {
-      const options = { isRepeatable, slots: calls.appends, timeoutMs: open[0].deadlineMs - nowMs };
+      const options = {
+        isRepeatable,
+        slots: calls.appends,
+        timeoutMs: open[0].deadline.atMs - nowMs,
+      };
       const results = await calls.attempts(options, attempt);
       open.forEach(({ result }, at) => result.resolve(results[at] as ScheduleResult));
     } catch (caught) {
@@ -230,6 +233,15 @@ export class Schedules {
   }
 }
 
+/**
+ * For how long the change can be retried safely. The retry of a delayed record replaces the pending record with the
+ * same id, but creates a duplicate once that record has been appended.
+ */
+function safeRetryMs({ jobId, dedupeId, cron, cancel, delayMs, atMs = 0 }: ScheduleChange): number {
+  if ((jobId ?? dedupeId ?? cron) !== undefined || cancel === true) return Infinity;
+  return (delayMs ?? atMs - Date.now()) - limits.scheduleRepeatMarginMs;
+}
+
 function takeGroup(queue: Deque<Waiting>): Waiting[] {
   const group: Waiting[] = [];
   let bytes = 0;
@@ -243,6 +255,10 @@ function takeGroup(queue: Deque<Waiting>): Waiting[] {
     queue.shift();
   }
   return group;
+}
+
+function latestMsOf({ maybeAppliedMs, retryUntilMs }: Waiting): number {
+  return maybeAppliedMs === undefined ? Infinity : retryUntilMs;
 }
 
 /** How long ago the first attempt was sent that may have added one of these jobs. */

@@ -81,7 +81,6 @@ async function call<Name extends ControlMethodName>(
         policy: calls.followRetry,
         budget: calls.budget,
         isRepeatable,
-        deadlineMs: Infinity,
         signal,
       },
       () => attempt(jobWaitMs + attemptTimeoutMs),
