@@ -11,7 +11,7 @@ import type { JobRunner, ProglogError } from "#base";
 import type { ClusterLog } from "#cluster/replica";
 import { memoryProblems, setMemoryLimit } from "#memory";
 import { SchemaRegistry } from "#schemas/registry";
-import { ClientTable, Tails } from "#server/service";
+import { clientCollector, ClientTable, Tails } from "#server/service";
 import type { Gate } from "#server/service";
 import type { ObjectStore } from "#storage/archive";
 import * as raftLimits from "../cluster/raft/limits.ts";
@@ -533,11 +533,12 @@ function collectGauges(
   { config, telemetry, state }: Startup,
   { data, archiving }: Storage,
   cluster: Cluster,
-  { tails }: Services,
+  { tails, clients }: Services,
   listeners: Listeners,
 ): void {
   const { observer } = telemetry;
   telemetry.onCollect(tieringCollector(cluster.replica.log.tiering, observer));
+  telemetry.onCollect(clientCollector(clients, observer));
   telemetry.onCollect(() => {
     cluster.collect();
     archiving?.collect();

@@ -197,6 +197,7 @@ export function timeoutOption(): Option {
 
 export function connectOptionsOf(context: Context, options: ConnectionOptions): ConnectOptions {
   return {
+    clientId: "proglog-cli",
     timeoutMs: 1_000 * options.timeout,
     tls: tlsOf(context, options),
     ...passwordOf(context, options),

@@ -89,7 +89,11 @@ async function watchedFetch(input: RequestInfo | URL, init?: RequestInit): Promi
 }
 
 /** The console's client. It does not retry, because polls repeat anyway, and actions show their error. */
-export const log: HttpLog = connect(location.origin, { fetch: watchedFetch, attemptsMax: 1 });
+export const log: HttpLog = connect(location.origin, {
+  clientId: "proglog-console",
+  fetch: watchedFetch,
+  attemptsMax: 1,
+});
 
 /** Sends a GET request to the schema registry, and returns the parsed JSON response. */
 export async function askRegistry<Result>(path: string, signal: AbortSignal): Promise<Result> {

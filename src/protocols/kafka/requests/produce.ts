@@ -61,6 +61,8 @@ export async function produce(
   const transaction = transactionalId === null ? undefined : { transactionalId, addsPartition };
   const rejection = rejectionOf(call.version, acks);
   const access = call.access();
+  const { pace } = call.connection;
+  const { mark } = pace;
   // A timeout of 0 must not fail the append. Kafka starts the timer only after the leader's local write, so such a
   // request succeeds on a single Kafka broker.
   const waitMs = timeoutMs > 0 ? timeoutMs : limits.kafkaWaitMsMax;
@@ -80,6 +82,7 @@ export async function produce(
           // this copy now could place it after the client's later batches.
           const lost = client.isConnected ? undefined : KAFKA_ERROR.requestTimedOut;
           const log = rejection ?? lost ?? partitionOf(call, topic, index, access);
+          if (typeof log !== "number") call.session.countTopic(log.topic, records?.length ?? 0, 0);
           if (!isCopied(records, log)) inUse.add(records);
           const sent = { topic: topic ?? topicId, index, records, transaction, timeout: signal };
           return append(call, log, sent);
@@ -99,7 +102,9 @@ export async function produce(
   // Free the request's buffer only if every append succeeded. After a timeout, the log may still append the batch from
   // that buffer.
   if (failed === undefined && inUse.size === 0) freeBatches(request, call);
-  if (acks !== NO_RESPONSE) return { responses };
+  if (acks !== NO_RESPONSE) {
+    return { responses, throttleTimeMs: pace.throttleTimeMs(call.session, mark) };
+  }
   if (failed === undefined) return undefined;
   const reason = failed.errorMessage ?? `error ${failed.errorCode}`;
   throw new ProglogError("INVALID_ARGUMENT", `a batch with acks=0 was rejected: ${reason}`);
