@@ -42,7 +42,12 @@ import { FreezeWatch } from "./freeze-watch.ts";
 import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
 import { fitReadAhead } from "./read-ahead.ts";
 import { type Route, routeOf, type Routing, setRouting } from "./route.ts";
-import { CERTIFICATE_OPTION, PLAINTEXT_OPTION, RENEWED_OPTION } from "./server-connection.ts";
+import {
+  CERTIFICATE_OPTION,
+  CLIENT_ID_OPTION,
+  PLAINTEXT_OPTION,
+  RENEWED_OPTION,
+} from "./server-connection.ts";
 import { takeNotices, ThrottledTime, throttleMsOf } from "./throttling.ts";
 import { TlsFiles } from "./tls-files.ts";
 
@@ -146,6 +151,7 @@ export class Connection {
   constructor(address: string, options: ConnectionOptions = {}) {
     this.#address = address;
     this.#clientId = encodeClientId(options.clientId ?? defaultClientId());
+    const named = { [CLIENT_ID_OPTION]: this.#clientId };
     const authorization = basicAuthorization(options);
     const { credentials } = options;
     const tls: ClientTls | undefined =
@@ -156,7 +162,7 @@ export class Connection {
     if (tls === undefined || credentials !== undefined) {
       const plaintextOptions = credentials === undefined ? { [PLAINTEXT_OPTION]: 1 } : {};
       const known = ownCredentials(credentials ?? grpcCredentials.createInsecure());
-      this.#open = () => openChannel(address, known, plaintextOptions);
+      this.#open = () => openChannel(address, known, named, plaintextOptions);
       this.#grpc = this.#open();
       this.#freezes = this.#watchFreezes(address);
       if (credentials === undefined) this.directAccess = this.#directAccessOf(undefined);
@@ -166,6 +172,7 @@ export class Connection {
       openChannel(
         address,
         withAuthorization(secureCredentials(material, tls), authorization),
+        named,
         tlsOptions(address, tls),
         material.cert === undefined ? {} : { [CERTIFICATE_OPTION]: 1 },
         more,
@@ -235,7 +242,7 @@ export class Connection {
     const retry = (error: ProglogError): Promise<T> => {
       const throttleMs = throttleMsOf(error);
       const nowMs = performance.now();
-      if (throttleMs === undefined || nowMs + throttleMs + limits.attemptTimeMsMin * 2 > latestMs) {
+      if (throttleMs === undefined || nowMs + 2 * limits.attemptTimeMsMin > latestMs) {
         throw error;
       }
       // Other calls may be ahead in the server's queue, so at least double the time with each attempt.

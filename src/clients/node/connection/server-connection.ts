@@ -15,6 +15,8 @@ import {
 export const CONNECT_TIMEOUT_OPTION = "proglog.connect_timeout_ms";
 /** A channel option: 1 if the connection is known to be plaintext. */
 export const PLAINTEXT_OPTION = "proglog.plaintext";
+/** A channel option with the value of `CLIENT_ID_HEADER`, for the calls that bypass the channel. */
+export const CLIENT_ID_OPTION = "proglog.client_id";
 /** A channel option: 1 if the client has a certificate. */
 export const CERTIFICATE_OPTION = "proglog.has_certificate";
 /**
@@ -46,6 +48,7 @@ export interface ServerConnectionEvents {
  */
 export class ServerConnection {
   readonly address: string;
+  readonly clientId: string;
   readonly #create: () => Subchannel;
   readonly #events: ServerConnectionEvents;
   readonly #firstTimeoutMs: number;
@@ -96,6 +99,7 @@ export class ServerConnection {
         withFields(options, { [SUBCHANNEL_OPTION]: subchannels++ }),
       );
     };
+    this.clientId = String(options[CLIENT_ID_OPTION] ?? "");
     this.#events = events;
     this.#where = where;
     this.#isPlaintext = options[PLAINTEXT_OPTION] === 1;

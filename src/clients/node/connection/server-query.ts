@@ -8,7 +8,7 @@ import {
   LOG_METHODS,
   type ServerListings,
 } from "#api/codecs";
-import { ProglogError } from "#base";
+import { CLIENT_ID_HEADER, ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { ServerConnection } from "./server-connection.ts";
 
@@ -45,7 +45,7 @@ export async function checkHealth(server: ServerConnection): Promise<CheckResult
  * channel, because the channel's picker needs the result before it can choose a server.
  */
 async function query(
-  { address, subchannel }: ServerConnection,
+  { address, subchannel, clientId }: ServerConnection,
   path: string,
   request: Buffer,
   timeoutMs: number,
@@ -55,6 +55,7 @@ async function query(
     .getCallCredentials()
     .generateMetadata({ method_name: path, service_url: `https://${address}/${service}` });
   const metadata = new Metadata();
+  metadata.set(CLIENT_ID_HEADER, clientId);
   metadata.merge(callCredentials);
   return new Promise((resolve, reject) => {
     let body: Buffer | undefined;

@@ -341,7 +341,7 @@ export class FetchReads {
     for (const { log, bytes } of this.#all) {
       if (log !== undefined && bytes > 0) session.countTopic(log.topic, 0, bytes);
     }
-    session.throttle("consumer_byte_rate")?.charge(this.#bytes);
+    session.throttle("consumer_byte_rate")?.chargeRead(this.#bytes);
   }
 
   /**

@@ -115,7 +115,7 @@ export class ClientSession {
   /** Charges bytes that the client has read to its quota, and attributes them to their topic. */
   consumed(topic: string, bytes: number): void {
     this.countTopic(topic, 0, bytes);
-    this.throttle("consumer_byte_rate")?.charge(bytes);
+    this.throttle("consumer_byte_rate")?.chargeRead(bytes);
   }
 
   /** Stops counting the connection. Requests that are still running can continue to use the session. */

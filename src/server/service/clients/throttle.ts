@@ -32,7 +32,7 @@ export class Throttle {
   /** The bytes that the rate had covered at `#paidAtMs`. Exceeds `chargedBytes` by at most one burst. */
   #paidBytes: number;
   #paidAtMs: number;
-  #lastChargeBytes = 0;
+  #lastReadBytes = 0;
   /**
    * The mark that the first waiter waits for. It does not wait for the whole debt, because Kafka producers bypass the
    * queue and can keep the throttle in debt forever.
@@ -78,7 +78,13 @@ export class Throttle {
   charge(bytes: number): void {
     this.#pay();
     this.chargedBytes += bytes;
-    this.#lastChargeBytes = bytes;
+  }
+
+  /** A read has had its turn before its size was known, so the first waiter must wait for it too. */
+  chargeRead(bytes: number): void {
+    this.charge(bytes);
+    this.#lastReadBytes = bytes;
+    this.#firstMark = undefined;
   }
 
   /** The time until `mark` is paid. */
@@ -133,7 +139,7 @@ export class Throttle {
       const before = this.chargedBytes;
       this.#waiting.shift()?.release();
       this.#firstMark = undefined;
-      if (this.chargedBytes === before) expectedBytes += this.#lastChargeBytes;
+      if (this.chargedBytes === before) expectedBytes += this.#lastReadBytes;
     }
     return 0;
   }

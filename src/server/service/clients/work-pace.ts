@@ -32,7 +32,7 @@ export function chargeLeases(client: ClientSession, { leases }: WorkResponse): v
     count += records.length;
   }
   if (count === 0) return;
-  client.throttle("consumer_byte_rate")?.charge(totalBytes);
+  client.throttle("consumer_byte_rate")?.chargeRead(totalBytes);
   client.row.leasedRecordBytes = totalBytes / count;
 }
 
