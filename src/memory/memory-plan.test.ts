@@ -41,3 +41,13 @@ test("requests and calls are bounded by both the limit and the heap", () => {
   assert.ok(planFor(256).callBytes < 100 * MiB, "Node's default heap may be far above the limit");
   assert.equal(planFor(8_192, true, 80 * MiB).requestBytes, 30 * MiB);
 });
+
+test("connections follow the real limit, even if other programs share it", () => {
+  const limitsMiB = [128, 256, 1_024, 2_048, 64_000];
+  for (const isDedicated of [true, false]) {
+    assert.deepEqual(
+      limitsMiB.map((limitMiB) => planFor(limitMiB, isDedicated).connections),
+      [1_000, 1_000, 8_000, 20_000, 20_000],
+    );
+  }
+});

@@ -50,6 +50,11 @@ const OWN_MIB = {
    * for delivery. In addition, all topics share one budget of this size for records that are being rescheduled.
    */
   delayedRecordBytes: [2, 8, 16, 16],
+  /**
+   * The dead-letter indexes of all consumer groups. An evicted index is read again when needed. The budget must hold
+   * the largest index of one group, which takes 8 MB.
+   */
+  letterIndexBytes: [8, 12, 16, 64],
   /** Workers' outputs that wait for disk space or for a topic's backlog to shrink. */
   waitingOutputBytes: [8, 24, 64, 128],
   /**
@@ -149,10 +154,18 @@ const COUNTS = {
   schemaThreads: [2, 2, 3, 3],
 } as const;
 
+/**
+ * The connections of all ports, by memory limit. With TLS, an idle one takes about 80 KiB for HTTP/2, and 45 KiB for
+ * Kafka's protocol. They are not a cache that other programs could use better, so `SHARED_LIMIT_MIB` does not apply.
+ */
+const CONNECTIONS: Row = [1_000, 3_000, 8_000, 20_000];
+const CONNECTION_LIMITS_MIB: Row = [256, 512, 1_024, 2_048];
+
 /** Requests consist partly of JavaScript objects, so their budget is also capped at a fraction of the heap. */
 const REQUESTS = { ofLimit: 1 / 4, ofHeap: 3 / 8, bytesMin: 16 * MiB };
 export const REQUEST_BYTES_MAX: number = 1_024 * MiB;
 const KEY_TABLE_OF_REQUESTS = 1 / 4;
+const READ_AHEAD_OF_REQUESTS = 1 / 16;
 /** The fraction of the heap that in-flight client calls may use. They use about the same amount off-heap as well. */
 const CALLS_OF_HEAP = 0.4;
 /** The fraction of the memory limit for the old generation. Buffers, threads and the page cache need the rest. */
@@ -194,6 +207,10 @@ export interface MemoryPlan extends Columns<
    * passes.
    */
   readonly keyTableBytes: number;
+  /** The part of `requestBytes` for batches that are prefetched for Kafka's consumers. */
+  readonly readAheadBytes: number;
+  /** The maximum number of connections of all ports together. */
+  readonly connections: number;
   /** The heap budget for the objects and headers of in-flight client calls. */
   readonly callBytes: number;
 }
@@ -217,6 +234,8 @@ export function planMemory({ limitBytes, heapBytes, isDedicated }: AvailableMemo
     criticalBytes: CRITICAL_OF_LIMIT * limitBytes,
     requestBytes,
     keyTableBytes: Math.floor(KEY_TABLE_OF_REQUESTS * requestBytes),
+    readAheadBytes: Math.floor(READ_AHEAD_OF_REQUESTS * requestBytes),
+    connections: Math.floor(interpolate(CONNECTIONS, limitBytes / MiB, CONNECTION_LIMITS_MIB)),
     callBytes: CALLS_OF_HEAP * usableHeapBytes,
   };
 }
@@ -233,10 +252,10 @@ function columnOf<Table extends Record<string, Row>>(
   return Object.fromEntries(values) as Columns<Table>;
 }
 
-function interpolate(row: Row, limitMiB: number): number {
-  const upper = LIMITS_MIB.findIndex((each) => each >= limitMiB);
+function interpolate(row: Row, limitMiB: number, limitsMiB: Row = LIMITS_MIB): number {
+  const upper = limitsMiB.findIndex((each) => each >= limitMiB);
   if (upper <= 0) return upper === 0 ? row[0] : row[3];
-  const [lowMiB, highMiB] = LIMITS_MIB.slice(upper - 1) as [number, number];
+  const [lowMiB, highMiB] = limitsMiB.slice(upper - 1) as [number, number];
   const [low, high] = row.slice(upper - 1) as [number, number];
   return low + ((high - low) * (limitMiB - lowMiB)) / (highMiB - lowMiB);
 }

@@ -219,9 +219,12 @@ export const jobChecksPerMs = 100;
  * limits the number of such attempts per lookup.
  */
 export const jobLookupPassesMax = 100;
-/** The maximum number of indexed dead letters per group, and in total. Each takes 16 bytes. */
+/**
+ * The maximum number of indexed dead letters per group, and the memory of each. The limit decides which outcomes are
+ * known, so it is the same on every server. All groups together have `letterIndexBytes` of the memory plan.
+ */
 export const indexedLettersMax = 500_000;
-export const allIndexedLettersMax = 1_000_000;
+export const indexedLetterBytes = 16;
 
 /** The interval at which outputs, dead letters and due records that wait for room are tried again. */
 export const roomCheckMs = 100;

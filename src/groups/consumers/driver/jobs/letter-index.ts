@@ -10,6 +10,7 @@
 import { abortError, firstIndexWhere, ProglogError } from "#base";
 import type { RecordHeader } from "#base";
 import type { Group } from "#groups/consumers/core";
+import { memoryPlan } from "#memory";
 import type { PartitionReader, ReadCaller } from "#server/service";
 import { originOfLetter, trailOfLetter } from "../dead-letter.ts";
 import * as limits from "../limits.ts";
@@ -130,6 +131,11 @@ function positionIn(origins: readonly number[], offset: number): number {
 /** The dead-letter indexes of all groups, with LRU eviction. */
 export class LetterIndexes {
   readonly #byGroup = new Map<Group, LetterIndex>();
+  readonly #sizeMax: number;
+
+  constructor(bytesMax: number = memoryPlan().letterIndexBytes) {
+    this.#sizeMax = bytesMax / limits.indexedLetterBytes;
+  }
 
   of(group: Group, log: PartitionReader): LetterIndex {
     const known = this.#byGroup.get(group);
@@ -163,7 +169,7 @@ export class LetterIndexes {
     let isKept = false;
     for (const [group, index] of [...this.#byGroup].reverse()) {
       size += index.size;
-      if (group.isDeleted || size > limits.allIndexedLettersMax) this.#byGroup.delete(group);
+      if (group.isDeleted || size > this.#sizeMax) this.#byGroup.delete(group);
       else isKept ||= index === grown;
     }
     if (!isKept) {
