@@ -67,7 +67,7 @@ export function limitTable(): string {
         "memory for requests and unread responses of all clients; on small machines a share of the memory",
         bytes(REQUEST_BYTES_MAX),
       ],
-      ["connections per port", count(baseLimits.connectionsMax)],
+      ["[connections](#connection-limit) of all ports together", count(baseLimits.connectionsMax)],
       [
         "concurrent calls: per connection; per server",
         `${count(grpcLimits.connectionStreamsMax)}; ${count(serviceLimits.callsMax)}`,

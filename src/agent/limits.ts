@@ -290,3 +290,15 @@ export const clientReportTimeoutMs = 3_000;
 export const listedClientsDefault = 100;
 /** The maximum number of topics, and of hosts and libraries, that are listed for one client. */
 export const listedClientDetailsMax = 5;
+
+/**
+ * The connections of a host may be this many times what its principal has left, and those of a client id this many
+ * times what its host has left. See `ConnectionShares`.
+ */
+export const connectionShareOfFree = 31;
+/** The minimum interval between two searches for idle connections. */
+export const idleConnectionsScanMs = 250;
+/** How many evicted connections may wait for their clients to close them. Beyond that, the oldest is cut off. */
+export const closingConnectionsMax = 8;
+/** How many evictions per `connectionIdleMs` may replace a connection without making the shares more even. */
+export const connectionSwapsMax = 1_000;

@@ -1,8 +1,10 @@
+import type { Socket } from "node:net";
 import { hostname } from "node:os";
 import { errorText, formatAddress, ProglogError, silentCallObserver } from "#base";
 import type { CallObserver, Observer, TopicSettings } from "#base";
 import type { GroupService } from "#groups/kafka/driver";
-import { GrpcServer } from "#protocols/grpc";
+import { memoryPlan } from "#memory";
+import { GrpcServer, refuseHttp2 } from "#protocols/grpc";
 import { CONSOLE_PATH, HttpGateway } from "#protocols/http";
 import type { HttpGatewayOptions } from "#protocols/http";
 import { KafkaServer, sniffKafka } from "#protocols/kafka";
@@ -24,7 +26,6 @@ import { explainTakenAddress, KAFKA_PORT } from "./config/settings.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import { parseAddress } from "./config/values.ts";
 import { ConnectionShares } from "./connection-shares.ts";
-import * as baseLimits from "../base/limits.ts";
 import type { Security } from "./security.ts";
 import type { TestSeam } from "./test-seam.ts";
 
@@ -103,6 +104,7 @@ export class Listeners {
   readonly #peers: Protocol;
   readonly #shares: ConnectionShares;
   readonly #seam: TestSeam | undefined;
+  #leaveSlots: (() => void) | undefined;
   #draining: Promise<unknown> | undefined;
   /**
    * The ports that were opened. Each number is stored separately from its `Mux`, because connections that are still
@@ -122,12 +124,12 @@ export class Listeners {
     this.#peers = options.peers;
     this.#groups = options.groups;
     this.#seam = options.seam;
-    const connectionsMax = Math.min(processSlots().max, baseLimits.connectionsMax);
-    this.#shares = new ConnectionShares(connectionsMax, options.observer);
+    processSlots().limitByMemory(memoryPlan().connections);
+    this.#shares = new ConnectionShares(processSlots(), options.observer);
     const { tails, control, status, registry, work, gate, observer, calls } = options;
     const { name, backups, readiness, metrics, registryListener, clients } = options;
     const services = { tails, control, status, registry, work, clients };
-    const sharedOptions = { ...services, gate, observer, calls };
+    const sharedOptions = { ...services, gate, observer, calls, connectionLimit: this.#shares };
     const external = this.#external("externalPort", this.#addresses("externalAddress", options));
     this.#gateway = new HttpGateway({
       ...sharedOptions,
@@ -241,17 +243,13 @@ export class Listeners {
   /** Opens the ports. Rejects with `ADDRESS_IN_USE`, or `CONFIGURATION` if an address cannot be used. */
   async open(): Promise<ListenerAddresses> {
     const http = this.#shared(http1Protocol(this.#gateway.server));
-    const grpc = this.#shared(
-      http2Protocol(
-        (socket) => this.#grpc.accept(socket),
-        () => this.#grpc.closeUnused(),
-      ),
-    );
+    const grpc = this.#shared(http2Protocol((socket) => this.#grpc.accept(socket)));
+    this.#leaveSlots = processSlots().onFull((count) => this.#shares.evictOfLargest(count));
     const { rpcPort } = this.#config;
     const rpcAddress = await this.#listen("rpcPort", rpcPort, [this.#peers, grpc, http]);
     const httpAddress = await this.#listenIfSet("httpPort", [http]);
     const externalAddress = await this.#listenIfSet("externalPort", [grpc, http]);
-    const kafka = this.#kafka && kafkaProtocol(this.#kafka);
+    const kafka = this.#kafka && this.#kafkaProtocol(this.#kafka);
     const kafkaAddress = kafka && (await this.#openKafka(kafka));
     this.#advertisedKafka = this.#advertisedKafkaFor(kafkaAddress);
     const kafkaExternalAddress = kafka && (await this.#listenIfSet("kafkaExternalPort", [kafka]));
@@ -269,22 +267,31 @@ export class Listeners {
     };
   }
 
-  /** Wraps a protocol so that a new connection is closed if its client has exhausted its connection quota. */
+  /** Wraps HTTP/1.1 or HTTP/2, so that a new connection is closed if its client has exhausted its share. */
   #shared(protocol: Protocol): Protocol {
-    const gate = this.#gate;
     const { logins } = this.#security;
-    if (gate === undefined) return protocol;
     const accept: Protocol["accept"] = (socket, reset) => {
-      const { subject } = gate.callerOf(socket);
       const needsLogin = logins?.accept(socket, (user) => this.#shares.admit(socket, user));
-      const isAdmitted =
-        needsLogin === true
-          ? this.#shares.admitUntilLogin(socket, subject)
-          : this.#shares.admit(socket, subject);
-      if (isAdmitted) protocol.accept(socket, reset);
+      const subject = needsLogin === true ? undefined : this.#subjectOf(socket);
+      if (this.#shares.open(socket, subject)) protocol.accept(socket, reset);
+      else if (protocol.name === "h2") refuseHttp2(socket);
       else socket.destroy();
     };
     return { ...protocol, accept };
+  }
+
+  #kafkaProtocol(kafka: KafkaServer): Protocol {
+    const { kafkaLogin } = this.#security;
+    const accept: Protocol["accept"] = (socket, reset) => {
+      const subject = kafkaLogin ? kafkaLogin.certified(socket)?.subject : this.#subjectOf(socket);
+      if (this.#shares.open(socket, subject, reset)) kafka.accept(socket, reset);
+      else reset();
+    };
+    return { name: "kafka", sniff: sniffKafka, rejectsWithReset: true, accept };
+  }
+
+  #subjectOf(socket: Socket): string {
+    return this.#gate?.callerOf(socket).subject ?? "";
   }
 
   async #openRegistry(): Promise<string | undefined> {
@@ -350,6 +357,7 @@ export class Listeners {
 
   /** Rejects new calls and completes running ones. Connections of other servers stay open. */
   async drain(): Promise<void> {
+    this.#leaveSlots?.();
     for (const mux of this.#muxes) mux.stop();
     this.#draining ??= Promise.all([
       this.#gateway.close(),
@@ -413,15 +421,6 @@ export class Listeners {
     if (context === undefined) return;
     for (const mux of this.#muxes) mux.renew(context);
   }
-}
-
-function kafkaProtocol(kafka: KafkaServer): Protocol {
-  return {
-    name: "kafka",
-    sniff: sniffKafka,
-    rejectsWithReset: true,
-    accept: (socket, reset) => kafka.accept(socket, reset),
-  };
 }
 
 function isEverywhere(host: string): boolean {

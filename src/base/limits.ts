@@ -153,8 +153,10 @@ export const forwardCallBytesMax: number = 1 * MiB;
 export const forwardTimeoutMs = 30_000;
 export const controlTimeoutMs = 10_000;
 
-/** The maximum number of connections per port. */
+/** The maximum number of connections of all ports together. With little memory, the memory plan allows fewer. */
 export const connectionsMax = 20_000;
+/** At the connection limit, a connection without a call, stream or fetch for this long may be closed for a new one. */
+export const connectionIdleMs = 10_000;
 /** How long a new connection has to send the bytes that identify its protocol. */
 export const handshakeTimeoutMs = 5_000;
 /** How often an idle server-sent event (SSE) stream gets a keep-alive comment. */

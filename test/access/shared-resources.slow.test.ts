@@ -10,6 +10,7 @@ import { createGunzip, gzipSync } from "node:zlib";
 import type { Gunzip } from "node:zlib";
 import { CommandSender } from "../../src/agent/methods/command-sender.ts";
 import { ConnectionShares } from "../../src/agent/connection-shares.ts";
+import { ConnectionSlots } from "../../src/cluster/transport/index.ts";
 import * as agentLimits from "../../src/agent/limits.ts";
 import * as baseLimits from "../../src/base/limits.ts";
 import * as authLimits from "../../src/server/auth/limits.ts";
@@ -185,13 +186,13 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
   connections: {
     limits: ["connections"],
     run: async (observer) => {
-      const shares = new ConnectionShares(32, observer);
+      const shares = new ConnectionShares(new ConnectionSlots(64), observer);
       const sockets = times(32, () => new PassThrough());
       let next = 0;
-      fillThenServe((subject) => shares.admit(sockets[next++] as PassThrough, subject), 31);
+      fillThenServe((subject) => shares.open(sockets[next++] as PassThrough, subject), 31);
       for (const socket of sockets) socket.destroy();
       await nextTurn();
-      assert.equal(shares.admit(new PassThrough(), "alice"), true);
+      assert.equal(shares.open(new PassThrough(), "alice"), true);
     },
   },
   "running calls, each on a connection of its own": {

@@ -2,6 +2,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import type { Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
+import type { SecureContext } from "node:tls";
 import type { Api, ApiTable } from "../../src/protocols/kafka/api.ts";
 import type { Decoded } from "../../src/protocols/kafka/fields.ts";
 import { Frames } from "../../src/protocols/kafka/frames.ts";
@@ -17,6 +18,7 @@ const KEEPALIVE_MS = 3_000;
 /** A connection to the port for Kafka's clients that sends any request, in any order. */
 export class KafkaClient implements Disposable {
   readonly closed: Promise<unknown>;
+  clientId = "t";
   readonly #socket: Socket;
   readonly #frames: AsyncIterator<Buffer, undefined>;
 
@@ -26,15 +28,16 @@ export class KafkaClient implements Disposable {
     this.#frames = framesOf(socket);
   }
 
-  /** With an authority, the connection uses TLS, and presents `pair`. */
+  /** With an authority, the connection uses TLS, and presents `pair`. Many connections can share a context. */
   static async open(
     address: string,
-    ca?: string,
+    ca?: string | SecureContext,
     pair?: { cert: string; key: string },
   ): Promise<KafkaClient> {
     const [host = "", port] = address.split(":");
     const at = { host, port: Number(port) };
-    const socket = ca === undefined ? connect(at) : connectTls({ ...at, ca, ...pair });
+    const trust = typeof ca === "string" ? { ca, ...pair } : { secureContext: ca };
+    const socket = ca === undefined ? connect(at) : connectTls({ ...at, ...trust });
     socket.on("error", () => undefined);
     await once(socket, ca === undefined ? "connect" : "secureConnect");
     // A killed server resets the connection with a single packet. If a congested link drops that packet, only a
@@ -50,7 +53,12 @@ export class KafkaClient implements Disposable {
     request: object,
   ): Promise<Decoded<T["response"]>> {
     const writer = new WireWriter();
-    const header = { apiKey: api.key, apiVersion: version, correlationId: 1, clientId: "t" };
+    const header = {
+      apiKey: api.key,
+      apiVersion: version,
+      correlationId: 1,
+      clientId: this.clientId,
+    };
     encodeRequestHeader(writer, header);
     api.encodeRequest(writer, request as never, version);
     const reader = new WireReader(await this.askBare(Buffer.concat(writer.finish())));

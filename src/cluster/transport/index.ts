@@ -43,4 +43,5 @@ export { PeerListener } from "./peers/listener.ts";
 export type { PeerMessage } from "./peers/message.ts";
 export { sniffPrefix } from "./port/sniff.ts";
 export { PEER_SERVER_NAME, type TlsListenerOptions } from "./port/tls-listener.ts";
-export { descriptorsMax, processSlots } from "./port/connection-slots.ts";
+export { ConnectionSlots, descriptorsMax, processSlots } from "./port/connection-slots.ts";
+export { processPacer } from "./port/handshake-pacer.ts";

@@ -6,24 +6,27 @@ const MiB = 1024 * KiB;
 
 /** How many ephemeral ports are tried to find one that is free on both addresses of `localhost`. */
 export const freePortAttemptsMax = 16;
-/** Limits how many connections on one port may await protocol detection. Above the limit, the oldest is closed. */
-export const handshakesMax = 4_096;
+/** How many connections may wait in the kernel to be accepted. The system can have a lower limit (`somaxconn`). */
+export const listenBacklog = 16_384;
+/** Handshakes get this much time and this many steps of each event loop turn; see `HandshakePacer`. */
+export const handshakeMsPerTurn = 5;
+export const handshakeStepsPerTurn = 32;
+/** How much a client may send before the server begins its TLS handshake: a record of 16 KiB, and some more. */
+export const clientHelloBytesMax: number = 20 * KiB;
+/**
+ * How long a client has to complete its TLS handshake after the server has begun it. A process that opens thousands of
+ * connections needs several seconds for its side. Kafka's clients give up after the same time.
+ */
+export const tlsHandshakeTimeoutMs = 10_000;
 /**
  * The number of file descriptors reserved for uses other than client connections: 64 segments, links to other servers,
  * gossip, health checks, and Node itself. At most half of the process's descriptor limit is reserved.
  */
 export const otherDescriptors = 256;
-/**
- * How many connections are provisionally accepted above the client connection limit, to allow for sockets that are
- * still closing. If the limit is still exceeded when a connection's protocol has been detected, that connection is
- * closed, unless it comes from another server.
- */
+/** How many connections may exceed the connection limit: handshakes, peers, and sockets that are still closing. */
 export const connectionsOverMax = 32;
-/**
- * How many connections with an undetermined protocol are kept when file descriptors run out. They may come from other
- * servers, so new clients must not evict them all.
- */
-export const handshakesSpared = 16;
+/** On a full server, new connections displace none of this many handshakes that claim to come from other servers. */
+export const peerHandshakesSpared = 16;
 /** A rejection is logged once per reason and client address within this interval. */
 export const rejectionsLogIntervalMs = 60_000;
 /** The maximum number of rejected connections logged per `rejectionsLogIntervalMs`, across all addresses. */

@@ -12,10 +12,10 @@ import { ServerCredentials } from "@grpc/grpc-js";
 import type { ConnectionInjector, Server } from "@grpc/grpc-js";
 import { assert, reportLimit, silentObserver, systemClock, withFields } from "#base";
 import type { Clock, Observer } from "#base";
-import { isGrpc } from "#protocols/http";
+import { clientIdIn, isGrpc } from "#protocols/http";
 import type { StreamEvent, StreamReceiver } from "#protocols/http";
 import { processMeter } from "#server/service";
-import type { Caller, Gate, Meter } from "#server/service";
+import type { Caller, ConnectionLimit, Gate, Meter } from "#server/service";
 import { GrpcConnection } from "./connection.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -27,6 +27,8 @@ export interface GrpcConnectionsOptions {
   readonly clock?: Clock | undefined;
   /** Tracks the memory used on behalf of clients. Defaults to the process-wide meter. */
   readonly meter?: Meter | undefined;
+  /** Default: connections are not limited. */
+  readonly connectionLimit?: ConnectionLimit | undefined;
   /** Handles non-gRPC requests. By default, grpc-js rejects them. */
   readonly http?: StreamReceiver | undefined;
 }
@@ -50,6 +52,7 @@ export class GrpcConnections {
   readonly #clock: Clock;
   readonly #meter: Meter;
   readonly #http: StreamReceiver | undefined;
+  readonly #limit: ConnectionLimit | undefined;
   readonly #connections = new Set<GrpcConnection>();
   readonly #bySession = new WeakMap<Http2Session, GrpcConnection>();
   #accepting: GrpcConnection | undefined;
@@ -66,6 +69,7 @@ export class GrpcConnections {
     this.#clock = options.clock ?? systemClock;
     this.#meter = options.meter ?? processMeter();
     this.#http = options.http;
+    this.#limit = options.connectionLimit;
   }
 
   /** The call whose interceptors are running. */
@@ -103,6 +107,12 @@ export class GrpcConnections {
     }, caller?.subject);
     const connection: GrpcConnection = new GrpcConnection(socket, caller, account);
     this.#connections.add(connection);
+    this.#limit?.watch(socket, {
+      get isIdle() {
+        return connection.isUnused;
+      },
+      evict: () => connection.dismiss(),
+    });
     socket.once("close", () => {
       this.#connections.delete(connection);
       account.close();
@@ -168,6 +178,7 @@ export class GrpcConnections {
     };
     const guard: StreamListener = (stream, headers, flags, rawHeaders) => {
       stream.on("error", ignore);
+      if (!this.#identify(stream, headers)) return;
       if (this.#http !== undefined && !isGrpc(headers)) {
         this.#receive(this.#http, stream, headers, flags, rawHeaders);
         return;
@@ -184,6 +195,16 @@ export class GrpcConnections {
       }
     };
     http2.on("stream", guard);
+  }
+
+  /** Counts the connection for its client id. If that client has too many, refuses the call and returns false. */
+  #identify(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean {
+    const connection = this.#connectionOf(stream);
+    if (connection === undefined) return true;
+    if (this.#limit?.identify(connection.socket, clientIdIn(headers)) !== false) return true;
+    stream.close(constants.NGHTTP2_REFUSED_STREAM);
+    connection.dismiss();
+    return false;
   }
 
   /**

@@ -12,3 +12,4 @@
  */
 export { HealthServer, type HealthServerOptions } from "./health-server.ts";
 export { GrpcServer, type GrpcServerOptions } from "./server.ts";
+export { refuseHttp2 } from "./refuse.ts";

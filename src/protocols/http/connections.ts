@@ -4,7 +4,9 @@ import type { Duplex } from "node:stream";
 import { reportLimit, silentObserver } from "#base";
 import type { Observer } from "#base";
 import { ResponseSlots, headersCost, Holding, processMeter } from "#server/service";
-import type { Account, Gate, Meter } from "#server/service";
+import type { Account, ConnectionLimit, Gate, Meter } from "#server/service";
+import { clientIdIn } from "./client-id.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 /** The memory that Node and this server use for the objects of one request and its response. */
@@ -18,6 +20,8 @@ export interface HttpConnectionsOptions {
   readonly gate?: Gate | undefined;
   /** Tracks the memory used by client requests. Default: the process-wide meter. */
   readonly meter?: Meter | undefined;
+  /** Default: connections are not limited. */
+  readonly connectionLimit?: ConnectionLimit | undefined;
 }
 
 /** A request, and the memory held for it until its response is closed. */
@@ -46,6 +50,8 @@ interface Connection {
   /** The response to the newest request. */
   last: ServerResponse | undefined;
   waiting: number;
+  /** When the latest response was closed. */
+  usedAtMs: number;
 }
 
 /**
@@ -59,6 +65,7 @@ export class HttpConnections {
   readonly #observer: Observer;
   readonly #meter: Meter;
   readonly #gate: Gate | undefined;
+  readonly #limit: ConnectionLimit | undefined;
   readonly #bySocket = new WeakMap<Socket, Connection>();
 
   constructor(options: HttpConnectionsOptions) {
@@ -66,6 +73,7 @@ export class HttpConnections {
     this.#observer = options.observer ?? silentObserver;
     this.#gate = options.gate;
     this.#meter = options.meter ?? processMeter();
+    this.#limit = options.connectionLimit;
   }
 
   /**
@@ -81,6 +89,10 @@ export class HttpConnections {
     const { socket } = request;
     // A single socket read may contain more requests after the request that caused the socket to be closed.
     if (socket.destroyed) return;
+    if (this.#limit?.identify(socket, clientIdIn(request.headers)) === false) {
+      socket.destroy();
+      return;
+    }
     const connection = this.#bySocket.get(socket) ?? this.#open(socket);
     const { account, responseSlots, last } = connection;
     connection.last = response;
@@ -88,7 +100,10 @@ export class HttpConnections {
     // `OpenRequest` adds the headers' size to the connection's memory account. If that exceeded the memory limit, the
     // account is now closed, and the request must not start.
     if (account.isClosed) return;
-    response.once("close", () => open.end());
+    response.once("close", () => {
+      connection.usedAtMs = performance.now();
+      open.end();
+    });
     // Start the request now if no earlier response is pending. Node sets `response.socket` only when the response is
     // first in line. Checking only the previous response (`last`) is not enough, because this class does not see the
     // responses that Node itself sends to some invalid requests.
@@ -113,12 +128,20 @@ export class HttpConnections {
       this.#cut(socket, reason);
     }, subject);
     socket.once("close", () => account.close());
-    const connection = {
+    const connection: Connection = {
       account,
       responseSlots: new ResponseSlots(account),
       last: undefined,
       waiting: 0,
+      usedAtMs: performance.now(),
     };
+    this.#limit?.watch(socket, {
+      get isIdle() {
+        const isBusy = connection.last?.closed === false;
+        return !isBusy && performance.now() - connection.usedAtMs >= baseLimits.connectionIdleMs;
+      },
+      evict: () => socket.destroy(),
+    });
     this.#bySocket.set(socket, connection);
     return connection;
   }

@@ -8,6 +8,7 @@
  * Invariants: each route of the API has a permission in the table of `service`, and each request and unsent response is
  * charged to the memory meter.
  */
+export { clientIdIn } from "./client-id.ts";
 export { HttpConnections, type OpenRequest } from "./connections.ts";
 export { CONSOLE_PATH } from "./console.ts";
 export { PROMETHEUS_TYPE } from "./operations.ts";

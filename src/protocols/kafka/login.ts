@@ -37,6 +37,8 @@ export interface Authentication {
   /** Returns the identity of a client that has authenticated as `user` with SASL. */
   named(socket: Socket, user: string): Caller;
   mechanisms(socket: Socket): readonly string[];
+  /** Resolves when the next step of a login may be computed, so that many logins do not share one event loop turn. */
+  pace(): Promise<void>;
   begin(mechanism: string): SaslExchange;
   users(): ReadonlyMap<string, ListedUser>;
   /** Calls back when users or passwords have changed. Returns a function that unsubscribes. */
@@ -112,8 +114,9 @@ export class KafkaLogin {
     return authentication?.onChange(check) ?? ((): void => undefined);
   }
 
-  choose(mechanism: string, version: number): ResponseOf<typeof SASL_HANDSHAKE> {
+  async choose(mechanism: string, version: number): Promise<ResponseOf<typeof SASL_HANDSHAKE>> {
     const { authentication } = this.#options;
+    await authentication?.pace();
     if (authentication === undefined || this.#exchange !== undefined) {
       return { errorCode: KAFKA_ERROR.illegalSaslState, mechanisms: [] };
     }
@@ -136,6 +139,7 @@ export class KafkaLogin {
           : "SaslHandshake must be sent exactly once, before SaslAuthenticate";
       return { errorCode: KAFKA_ERROR.illegalSaslState, errorMessage, authBytes: NOTHING };
     }
+    await authentication.pace();
     try {
       const { response, user } = await this.#exchange.next(message);
       if (user !== undefined) {

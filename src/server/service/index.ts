@@ -43,6 +43,7 @@ export type {
   ClientUsageSource,
   Traffic,
 } from "./clients/client-usage.ts";
+export type { ConnectionLimit, EvictableConnection } from "./connection-limit.ts";
 export { checkOffsets, consume, readRecord, type ReadRequest } from "./consume.ts";
 export type {
   ConsumerChange,

@@ -1,43 +1,133 @@
 import { readFileSync } from "node:fs";
 import type { Socket } from "node:net";
+import { largestUser, systemClock } from "#base";
+import type { Fields, Observer } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
+/** Closes a connection whose protocol is not known yet, because another one needs its slot. */
+type Displace = () => void;
+
+/** Takes the place of the host for handshakes that claim to come from another server. */
+const PEER_HOST = "peer";
+
 /**
- * Counts the accepted connections on all ports of a process. The system limits the number of file
- * descriptors (`ulimit -n`), and the log needs some of them.
+ * Counts the accepted connections on all ports of a process. Two resources limit them: memory, and file descriptors
+ * (`ulimit -n`), of which the log needs some.
+ *
+ * A full server must still find out who is connecting, because it may be a peer, or a client with few connections.
+ * Handshakes can therefore exceed the limit by `connectionsOverMax`, and beyond that they displace each other.
  */
 export class ConnectionSlots {
-  /** The maximum number of client connections. */
-  readonly max: number;
-  readonly #idleClosers = new Set<() => void>();
-  #taken = 0;
+  readonly #maxByDescriptors: number;
+  #maxByMemory: number = baseLimits.connectionsMax;
+  readonly #idleClosers = new Set<(handshakeCount: number) => void>();
+  readonly #sockets = new Set<Socket>();
+  /** The handshakes of each host, oldest first. */
+  readonly #handshakes = new Map<string, Map<Socket, Displace>>();
+  readonly #hostOf = new Map<Socket, string>();
+  #occupied = 0;
+  #warnedAtMs = -Infinity;
 
   /** `descriptorsMax` is the process's limit; undefined if there is none. */
   constructor(descriptorsMax: number | undefined) {
     const others = Math.min(limits.otherDescriptors, (descriptorsMax ?? Infinity) / 2);
-    this.max = Math.floor((descriptorsMax ?? Infinity) - others);
+    this.#maxByDescriptors = Math.floor((descriptorsMax ?? Infinity) - others);
   }
 
-  /** Whether the number of open connections exceeds the client connection limit. */
-  get isFull(): boolean {
-    return this.#taken > this.max;
+  /** The maximum number of connections. */
+  get max(): number {
+    return Math.min(this.#maxByDescriptors, this.#maxByMemory);
   }
 
-  /**
-   * Registers a function that closes unused connections. It is called when a new connection finds
-   * no free slot.
-   */
-  onFull(closeIdle: () => void): () => void {
+  /** How many more connections can be admitted after their handshakes. Peers can make it negative. */
+  get free(): number {
+    return this.max - this.#occupied;
+  }
+
+  /** Sets the number of connections that fit into the memory limit. */
+  limitByMemory(connectionsMax: number): void {
+    this.#maxByMemory = connectionsMax;
+  }
+
+  /** Counts admitted connections. A negative `count` releases them. */
+  occupy(count: number): void {
+    this.#occupied += count;
+  }
+
+  /** Registers a function that closes an idle connection. It is called when a new connection finds no free slot. */
+  onFull(closeIdle: (handshakeCount: number) => void): () => void {
     this.#idleClosers.add(closeIdle);
     return () => this.#idleClosers.delete(closeIdle);
   }
 
-  /** Counts a connection until it is closed. Returns false if there is no slot. */
-  take(socket: Socket): boolean {
-    if (this.#taken >= this.max) for (const closeIdle of this.#idleClosers) closeIdle();
-    if (this.#taken >= this.max + limits.connectionsOverMax) return false;
-    this.#taken += 1;
-    socket.once("close", () => (this.#taken -= 1));
+  /** Counts a connection until it is closed, and as a handshake until `settle`. Returns false if there is no slot. */
+  take(socket: Socket, displace: Displace): boolean {
+    if (this.#sockets.size >= this.max) {
+      for (const closeIdle of this.#idleClosers) closeIdle(this.#hostOf.size);
+    }
+    const isOver = this.#sockets.size >= this.max + limits.connectionsOverMax;
+    if (isOver && !this.#displace()) return false;
+    this.#sockets.add(socket);
+    this.#list(socket, socket.remoteAddress ?? "", displace);
+    socket.once("close", () => this.#release(socket));
+    return true;
+  }
+
+  /** Protects a handshake that claims to come from another server against displacement by clients. */
+  prefer(socket: Socket): void {
+    const displace = this.#handshakes.get(this.#hostOf.get(socket) ?? "")?.get(socket);
+    this.settle(socket);
+    if (displace !== undefined) this.#list(socket, PEER_HOST, displace);
+  }
+
+  /** Ends a connection's handshake. */
+  settle(socket: Socket): void {
+    const host = this.#hostOf.get(socket) ?? "";
+    const ofHost = this.#handshakes.get(host);
+    this.#hostOf.delete(socket);
+    ofHost?.delete(socket);
+    if (ofHost?.size === 0) this.#handshakes.delete(host);
+  }
+
+  /** Logs that the limit was reached, at most once per `shortageLogIntervalMs`. */
+  warn(observer: Observer, fields?: Fields): void {
+    const nowMs = systemClock.monotonic();
+    if (nowMs - this.#warnedAtMs < baseLimits.shortageLogIntervalMs) return;
+    this.#warnedAtMs = nowMs;
+    observer.log("warn", "connections.full", { max: this.max, ...fields, remedy: this.#remedy });
+  }
+
+  get #remedy(): string {
+    if (this.#maxByDescriptors < this.#maxByMemory) {
+      return "raise the open file limit (ulimit -n, LimitNOFILE)";
+    }
+    const more = this.max < baseLimits.connectionsMax ? "raise the memory limit" : "add servers";
+    return `make the client reuse or close its connections, or ${more}`;
+  }
+
+  #list(socket: Socket, host: string, displace: Displace): void {
+    const ofHost = this.#handshakes.get(host) ?? new Map<Socket, Displace>();
+    this.#handshakes.set(host, ofHost.set(socket, displace));
+    this.#hostOf.set(socket, host);
+  }
+
+  #release(socket: Socket): void {
+    this.settle(socket);
+    this.#sockets.delete(socket);
+  }
+
+  /** Closes the oldest handshake of the host that has the most. Returns false if there is no handshake. */
+  #displace(): boolean {
+    const ofPeers = this.#handshakes.get(PEER_HOST);
+    const host = largestUser(this.#handshakes, (ofHost) =>
+      ofHost === ofPeers ? ofHost.size - limits.peerHandshakesSpared : ofHost.size,
+    );
+    const [oldest] = this.#handshakes.get(host ?? PEER_HOST) ?? [];
+    if (oldest === undefined) return false;
+    const [socket, displace] = oldest;
+    this.#release(socket);
+    displace();
     return true;
   }
 }

@@ -89,7 +89,7 @@ export async function openPort(options: ListenOptions): Promise<OpenPort> {
 
 async function listen(host: string, port: number, options: ListenOptions): Promise<Server> {
   const server = createServer({ noDelay: true }, options.accept);
-  server.listen(port, host);
+  server.listen(port, host, limits.listenBacklog);
   await once(server, "listening");
   // A failed accept (no file descriptors left) must not crash the process.
   server.on("error", (error) => {

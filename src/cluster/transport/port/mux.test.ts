@@ -8,6 +8,7 @@ import type { Socket } from "node:net";
 import { test } from "node:test";
 import fc from "fast-check";
 import { needsIpv6 } from "../../../../test/support/capabilities.ts";
+import { untilTurn } from "../../../../test/support/until.ts";
 import { silentObserver } from "#base";
 import type { Clock } from "#base";
 import { http1Protocol, http2Protocol, Mux, sniffPrefix } from "../index.ts";
@@ -164,82 +165,36 @@ test("after the protocol is known, the timeout no longer applies", async () => {
   socket.destroy();
 });
 
-test("the limit of open files applies to the connections of all ports together", async () => {
-  assert.equal(new ConnectionSlots(undefined).max, Infinity);
-  assert.equal(new ConnectionSlots(20_000).max, 20_000 - limits.otherDescriptors);
+test("silent connections of one port make room for a peer on another, which then has a slot", async () => {
   const slots = new ConnectionSlots(4);
-  assert.equal(slots.max, 2);
-  const servers = { ...taking("peer"), isEssential: true };
-  const protocols = [taking("one!"), servers];
-  await using first = await Mux.listen({ ...loopback, protocols, slots });
-  await using second = await Mux.listen({ ...loopback, protocols, slots });
-  const greet = async (mux: Mux, greeting: string): Promise<Socket> => {
-    const socket = dial(mux);
-    socket.write(greeting);
-    assert.equal(await read(socket, 4), greeting);
-    return socket;
-  };
-  const one = await greet(first, "one!");
-  const two = await greet(second, "one!");
-  const three = dial(first);
-  three.write("one!");
-  await once(three, "close");
-  const peer = await greet(first, "peer");
-  for (const socket of [one, two, peer]) socket.destroy();
-});
-
-test("unused connections are closed to accept new ones", async () => {
-  const silentCount = limits.handshakesSpared + 1;
-  const slots = new ConnectionSlots(2 * (silentCount + 1));
-  const web = createServer((_, response) => void response.end("hello"));
   const events: string[] = [];
   const observer = {
     ...silentObserver,
     log: (_: unknown, event: string) => void events.push(event),
   };
-  const protocols = [http1Protocol(web)];
-  await using mux = await Mux.listen({ ...loopback, protocols, slots, observer });
-  const get = async (): Promise<Socket> => {
-    const socket = dial(mux);
-    socket.write("GET / HTTP/1.1\r\nhost: a\r\n\r\n");
-    assert.match(await read(socket, 12), /^HTTP\/1.1 200/);
-    return socket;
-  };
-  const silent = Array.from({ length: silentCount }, () => dial(mux));
-  await Promise.all(silent.map((socket) => once(socket, "connect")));
-  const idle = await get();
-  const closed = Promise.all([Promise.race(silent.map(closing)), closing(idle)]);
-  const third = await get();
-  await closed;
-  assert.ok(events.includes("connections.full"));
-  for (const socket of [...silent, third]) socket.destroy();
-});
-
-test("if clients use all file descriptors, other servers are still accepted", async () => {
-  const slots = new ConnectionSlots(4);
+  const options = { ...loopback, slots, observer };
+  await using first = await Mux.listen({ ...options, protocols: [taking("one!")] });
   const servers = { ...taking("peer"), isEssential: true };
-  await using mux = await Mux.listen({ ...loopback, protocols: [taking("one!"), servers], slots });
-  const greet = (greeting: string): Socket => {
-    const socket = dial(mux);
-    socket.write(greeting);
-    return socket;
-  };
-  const served = [greet("one!"), greet("one!")];
-  await Promise.all(served.map((socket) => read(socket, 4)));
-  const peer = greet("peer");
-  const refused = Array.from({ length: limits.handshakesSpared - 1 }, () => greet("one!"));
-  const allRefused = Promise.all(refused.map(closing));
+  await using second = await Mux.listen({ ...options, protocols: [servers] });
+  const silent = Array.from({ length: slots.max + limits.connectionsOverMax }, () => dial(first));
+  await untilTurn(() => first.connections === silent.length);
+  const displaced = Promise.race(silent.map(closing));
+  const peer = dial(second);
+  peer.write("peer");
   assert.equal(await read(peer, 4), "peer");
-  await allRefused;
-  for (const socket of [...served, peer]) socket.destroy();
+  await displaced;
+  assert.ok(events.includes("connections.full"));
+  assert.equal(slots.free, slots.max - 1);
+  for (const socket of [...silent, peer]) socket.destroy();
+  await untilTurn(() => slots.free === slots.max);
 });
 
 test("a full port resets connections if its protocol asks for that", async () => {
   const protocols = [{ ...taking("one!"), rejectsWithReset: true }];
   await using mux = await Mux.listen({ ...loopback, protocols, slots: new ConnectionSlots(0) });
-  const socket = dial(mux).resume();
-  socket.write("one!");
-  await assert.rejects(once(socket, "end"), { code: "ECONNRESET" });
+  const sockets = Array.from({ length: limits.connectionsOverMax + 1 }, () => dial(mux).resume());
+  const ended = Promise.race(sockets.map((socket) => once(socket, "end")));
+  await assert.rejects(ended, { code: "ECONNRESET" });
 });
 
 test("connections above the limit are closed", async () => {

@@ -7,6 +7,8 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { processSlots } from "./connection-slots.ts";
 import type { ConnectionSlots } from "./connection-slots.ts";
+import { processPacer } from "./handshake-pacer.ts";
+import type { HandshakePacer } from "./handshake-pacer.ts";
 import { openPort } from "./listen.ts";
 import type { OpenPort, PortOpener } from "./listen.ts";
 import { sniffHttp1, sniffHttp2, sniffTls } from "./sniff.ts";
@@ -20,15 +22,16 @@ import type { Rejection } from "./tls-rejection.ts";
 export interface Protocol {
   /** The ALPN name. */
   readonly name: string;
-  /** Whether connections that use this protocol are accepted even after the client connection limit is reached. */
+  /**
+   * Whether connections that use this protocol are accepted even after the connection limit is reached. For other
+   * protocols, `accept` must admit each connection with `ConnectionSlots.occupy`, or else close it.
+   */
   readonly isEssential?: boolean | undefined;
   /**
    * If true, a port that serves this protocol rejects connections with RST instead of FIN, so that clients retry. This
    * applies when the port is at its connection limit or is shutting down.
    */
   readonly rejectsWithReset?: boolean | undefined;
-  /** Closes connections that have no request in progress, to make room for new ones. */
-  readonly closeIdle?: (() => void) | undefined;
   /** Checks the first bytes. Called again with more bytes while the result is "maybe". */
   sniff(bytes: Uint8Array): Verdict;
   /** Receives the connection; its first bytes are still unread. `reset` closes it with RST, even with TLS. */
@@ -36,8 +39,8 @@ export interface Protocol {
 }
 
 /** Creates the protocol handler for HTTP/2, which gRPC uses. The handler passes each connection to `accept`. */
-export function http2Protocol(accept: (socket: Socket) => void, closeIdle?: () => void): Protocol {
-  return { name: "h2", sniff: sniffHttp2, accept, closeIdle };
+export function http2Protocol(accept: (socket: Socket) => void): Protocol {
+  return { name: "h2", sniff: sniffHttp2, accept };
 }
 
 /**
@@ -50,7 +53,6 @@ export function http1Protocol(server: HttpServer): Protocol {
     name: "http/1.1",
     sniff: sniffHttp1,
     accept: (socket) => void server.emit("connection", socket),
-    closeIdle: () => server.closeIdleConnections(),
   };
 }
 
@@ -61,11 +63,12 @@ export interface MuxOptions {
   readonly port: number;
   /** Checked in this order. */
   readonly protocols: readonly Protocol[];
+  /** A limit for this port alone. Default: none. */
   readonly connectionsMax?: number;
   /** Enforces a connection limit across all ports. Default: the process-wide `processSlots()`. */
   readonly slots?: ConnectionSlots;
-  /** The maximum number of connections whose protocol is not known yet. */
-  readonly handshakesMax?: number;
+  /** Default: the process-wide `processPacer()`. */
+  readonly pacer?: HandshakePacer;
   readonly clock?: Clock;
   readonly observer?: Observer;
   /** If undefined, the port does not use TLS. */
@@ -75,7 +78,7 @@ export interface MuxOptions {
 
 /**
  * Serves several protocols on one TCP port. Detects each connection's protocol from its first bytes or its TLS
- * handshake. Closes the connection if the protocol is unsupported, or is not detected within
+ * handshake. Closes the connection if the protocol is unsupported, or the client stays silent for
  * `baseLimits.handshakeTimeoutMs`.
  */
 export class Mux implements AsyncDisposable {
@@ -89,11 +92,9 @@ export class Mux implements AsyncDisposable {
   readonly #rejections: RejectionLog;
   readonly #tls: TlsListener | undefined;
   readonly #connectionsMax: number;
-  readonly #handshakesMax: number;
   readonly #slots: ConnectionSlots;
-  #leaveSlots: (() => void) | undefined;
+  readonly #pacer: HandshakePacer;
   readonly #undecided = new Map<string, Socket>();
-  #fullToldAt = Number.NEGATIVE_INFINITY;
 
   private constructor(options: MuxOptions) {
     const { host, opener } = options;
@@ -106,23 +107,29 @@ export class Mux implements AsyncDisposable {
     this.#clock = options.clock ?? systemClock;
     this.#observer = options.observer ?? silentObserver;
     this.#rejections = new RejectionLog(this.#observer, this.#clock);
-    this.#handshakesMax = options.handshakesMax ?? limits.handshakesMax;
+    this.#pacer = options.pacer ?? processPacer();
     this.#slots = options.slots ?? processSlots();
-    this.#connectionsMax = options.connectionsMax ?? baseLimits.connectionsMax;
+    this.#connectionsMax = options.connectionsMax ?? Infinity;
     this.#tls =
       options.tls &&
-      new TlsListener(options.tls, {
-        names: options.protocols.map(({ name }) => name),
-        onSecure: (socket) => this.#route(socket),
-        onRejected: (rejection) => this.#rejections.rejected(rejection),
-      });
+      new TlsListener(
+        options.tls,
+        {
+          names: options.protocols.map(({ name }) => name),
+          servesPeers: options.protocols.some(({ isEssential }) => isEssential === true),
+          onPeerClaimed: (socket) => this.#slots.prefer(socket),
+          onSecure: (socket) => this.#route(socket),
+          onRejected: (rejection) => this.#rejections.rejected(rejection),
+        },
+        this.#pacer,
+        this.#clock,
+      );
   }
 
   /** Throws `ADDRESS_IN_USE`, or `CONFIGURATION` if the address is not available. */
   static async listen(options: MuxOptions): Promise<Mux> {
     const mux = new Mux(options);
     mux.#port = await mux.#open(options.port);
-    mux.#leaveSlots = mux.#slots.onFull(() => mux.#closeIdle());
     return mux;
   }
 
@@ -166,7 +173,6 @@ export class Mux implements AsyncDisposable {
   /** Accepts no new connections. Existing ones remain open. */
   stop(): void {
     this.#state = "stopped";
-    this.#leaveSlots?.();
     this.#port?.stop();
   }
 
@@ -195,11 +201,15 @@ export class Mux implements AsyncDisposable {
       reportLimit(this.#observer, "connections", undefined);
       return;
     }
-    if (!this.#slots.take(socket)) {
+    const displace = (): void => {
       this.#reject(socket);
       this.#reportFull();
+    };
+    if (!this.#slots.take(socket, displace)) {
+      displace();
       return;
     }
+    this.#pacer.accepted();
     this.#sockets.add(socket);
     const key = endOf(socket);
     this.#undecided.set(key, socket);
@@ -207,33 +217,8 @@ export class Mux implements AsyncDisposable {
       this.#sockets.delete(socket);
       if (this.#undecided.get(key) === socket) this.#undecided.delete(key);
     });
-    this.#limitHandshakes();
     if (this.#tls === undefined) this.#sniff(socket);
     else this.#tls.take(socket);
-  }
-
-  #limitHandshakes(): void {
-    if (this.#undecided.size <= this.#handshakesMax) return;
-    this.#closeOldestUndecided();
-    this.#reportRejection("too many connections have not completed a handshake");
-  }
-
-  /** Frees file descriptors for a new connection. */
-  #closeIdle(): void {
-    if (this.#undecided.size > limits.handshakesSpared) {
-      this.#closeOldestUndecided();
-      this.#reportFull();
-    }
-    for (const { closeIdle } of this.#protocols) closeIdle?.();
-  }
-
-  /**
-   * Closes the oldest connection whose protocol is still unknown. It has been silent the longest, so it is the least
-   * likely to be used.
-   */
-  #closeOldestUndecided(): void {
-    const [oldest] = this.#undecided.values();
-    if (oldest !== undefined) this.#reject(oldest);
   }
 
   /**
@@ -255,16 +240,25 @@ export class Mux implements AsyncDisposable {
   }
 
   #give(socket: Socket, protocol: Protocol): void {
-    const key = endOf(socket);
     // Node can reset only the TCP socket, not the TLS socket that wraps it.
-    const tcp = this.#undecided.get(key) ?? socket;
-    this.#undecided.delete(key);
-    if (this.#slots.isFull && protocol.isEssential !== true) {
-      this.#reject(tcp);
-      socket.destroy();
-      this.#reportFull();
-      return;
+    const tcp = this.#undecided.get(endOf(socket)) ?? socket;
+    if (tcp.destroyed) return;
+    if (protocol.isEssential === true) {
+      this.#slots.occupy(1);
+      tcp.once("close", () => this.#slots.occupy(-1));
+      this.#handOver(socket, tcp, protocol);
+    } else if (this.#tls === undefined) {
+      this.#handOver(socket, tcp, protocol);
+    } else {
+      // Setting up the protocol includes checking the client's certificate, which costs as much as a handshake step.
+      this.#pacer.continue(() => this.#handOver(socket, tcp, protocol));
     }
+  }
+
+  #handOver(socket: Socket, tcp: Socket, protocol: Protocol): void {
+    if (socket.destroyed || tcp.destroyed) return;
+    this.#undecided.delete(endOf(socket));
+    this.#slots.settle(tcp);
     protocol.accept(socket, () => {
       if (socket.writable) reset(tcp);
       socket.destroy();
@@ -278,13 +272,8 @@ export class Mux implements AsyncDisposable {
 
   #reportFull(): void {
     reportLimit(this.#observer, "connections", undefined);
-    this.#reportRejection("all file descriptors available to clients are in use");
-    if (this.#clock.monotonic() - this.#fullToldAt < baseLimits.shortageLogIntervalMs) return;
-    this.#fullToldAt = this.#clock.monotonic();
-    this.#observer.log("warn", "connections.full", {
-      max: this.#slots.max,
-      remedy: "raise the open file limit (ulimit -n, LimitNOFILE)",
-    });
+    this.#reportRejection("the server is at its connection limit");
+    this.#slots.warn(this.#observer);
   }
 
   #reportRejection(reason: string): void {

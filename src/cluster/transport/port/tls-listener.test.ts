@@ -1,16 +1,21 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import type { EventEmitter } from "node:events";
 import { connect as connectPlain } from "node:net";
 import type { Socket } from "node:net";
+import { Duplex } from "node:stream";
 import { describe, test } from "node:test";
-import { connect as connectTls } from "node:tls";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { connect as connectTls, createSecureContext, Server as TlsServer } from "node:tls";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
 import { credentials } from "../../../../test/support/credentials.ts";
+import { until } from "../../../../test/support/until.ts";
 import { silentObserver, systemClock } from "#base";
 import type { Clock, Observer } from "#base";
 import { Mux, sniffPrefix } from "../index.ts";
 import type { MuxOptions, Protocol } from "../index.ts";
 import * as limits from "../limits.ts";
+import { HandshakePacer } from "./handshake-pacer.ts";
 import { PEER_SERVER_NAME } from "./tls-listener.ts";
 
 function echo(name: string): Protocol {
@@ -42,12 +47,26 @@ async function listening(protocols: readonly Protocol[], more: Partial<MuxOption
       ...made.root,
       ALPNProtocols: [...alpn],
       servername,
+      checkServerIdentity: () => undefined,
     });
     socket.on("error", () => undefined);
     return socket;
   };
   const end = (): Promise<void> => mux.close();
   return { made, mux, refused, dial, [Symbol.asyncDispose]: end };
+}
+
+/** Runs no first step of a client's handshake until `open`. */
+class ClosedPacer extends HandshakePacer {
+  readonly held: (() => void)[] = [];
+
+  override begin(host: string, step: () => void): void {
+    this.held.push(() => super.begin(host, step));
+  }
+
+  open(): void {
+    for (const queue of this.held.splice(0)) queue();
+  }
 }
 
 describe("a port with TLS", () => {
@@ -86,25 +105,75 @@ describe("a port with TLS", () => {
     await assert.rejects(once(socket, "end"), { code: "ECONNRESET" });
   });
 
-  test("beyond the limit, the oldest silent connection is closed, and active ones remain", async () => {
-    await using port = await listening([echo("h2")], { handshakesMax: 3 });
-    const { mux, refused, dial } = port;
-    const spoken = dial(["h2"]);
-    spoken.write("x");
-    await once(spoken, "data");
-    const silent: Socket[] = [];
-    for (let count = 0; count < 4; count++) {
-      const socket = connectPlain(mux.address.port, "127.0.0.1");
-      await once(socket, "connect");
-      silent.push(socket);
+  test("a handshake is queued only when its hello is complete, and then has no deadline", async () => {
+    const pacer = new ClosedPacer();
+    const timeouts = new Set<() => void>();
+    const after: Clock["after"] = (_ms, callback) => {
+      timeouts.add(callback);
+      return () => timeouts.delete(callback);
+    };
+    await using port = await listening([echo("h2")], { pacer, clock: { ...systemClock, after } });
+    const plain = (): Socket => connectPlain(port.mux.address.port, "127.0.0.1").resume();
+    const stalled = [plain(), plain()];
+    stalled[1]?.write(Buffer.from([0x16, 0x03, 0x01, 0x02, 0x00, 0x01]));
+    await until(() => port.mux.connections === 2);
+    const client = port.dial(["h2"]);
+    client.write("x");
+    await until(() => pacer.held.length > 0);
+    assert.deepEqual([pacer.held.length, timeouts.size], [1, 2]);
+    for (const expire of timeouts) expire();
+    await Promise.all(stalled.map((socket) => once(socket, "close")));
+    pacer.open();
+    await once(client, "data");
+    client.destroy();
+  });
+
+  test("a peer does not wait behind clients, and a queued client cannot send without limit", async () => {
+    const pacer = new ClosedPacer();
+    await using port = await listening([{ ...echo("raft"), isEssential: true }], { pacer });
+    const flood = connectPlain(port.mux.address.port, "127.0.0.1").on("error", () => undefined);
+    flood.write(Buffer.from([0x16, 0x03, 0x01, 0x00, 0x01, 0x01]));
+    await until(() => pacer.held.length === 1);
+    const peer = port.dial(["raft"], PEER_SERVER_NAME);
+    peer.write("x");
+    await once(peer, "data");
+    peer.destroy();
+    flood.write(Buffer.alloc(limits.clientHelloBytesMax));
+    await until(() => port.refused.some((reason) => reason.includes("too much data")));
+    pacer.open();
+  });
+
+  test("handshakes whose last messages arrive together are finished in several turns", async (t) => {
+    const count = limits.handshakeStepsPerTurn + 8;
+    await using port = await listening([echo("h2")]);
+    const { root, authority } = port.made;
+    const secureContext = createSecureContext({ ...root, ca: authority.cert });
+    const lastMessages: (() => void)[] = [];
+    const clients = Array.from({ length: count }, () => {
+      const tcp = connectPlain(port.mux.address.port, "127.0.0.1").on("error", () => undefined);
+      let writes = 0;
+      const write = (bytes: Buffer, _encoding: string, done: () => void): void => {
+        if (++writes === 2) lastMessages.push(() => void tcp.write(bytes, done));
+        else tcp.write(bytes, done);
+      };
+      const socket = new Duplex({ read: () => undefined, write });
+      tcp.on("data", (bytes) => socket.push(bytes));
+      return connectTls({ socket, secureContext, ALPNProtocols: ["h2"] });
+    });
+    await until(() => lastMessages.length === count);
+    const finished = t.mock.method(TlsServer.prototype as EventEmitter, "emit");
+    const finishedCount = (): number =>
+      finished.mock.calls.filter(({ arguments: [event] }) => String(event) === "secureConnection")
+        .length;
+    for (const send of lastMessages) send();
+    let mostInTurn = 0;
+    for (let before = 0; before < count; before = finishedCount()) {
+      await nextTurn();
+      mostInTurn = Math.max(mostInTurn, finishedCount() - before);
     }
-    const [oldest] = silent;
-    assert.ok(oldest !== undefined);
-    if (!oldest.closed) await once(oldest.resume(), "close");
-    assert.equal(refused[0], "too many connections have not completed a handshake");
-    spoken.write("y");
-    await once(spoken, "data");
-    for (const socket of [spoken, ...silent]) socket.destroy();
+    assert.equal(mostInTurn, limits.handshakeStepsPerTurn + 1);
+    for (const client of clients) client.write("x");
+    await Promise.all(clients.map((client) => once(client, "data")));
   });
 
   test("a refused client is logged with its address and the reason", async () => {

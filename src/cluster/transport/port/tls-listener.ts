@@ -2,8 +2,11 @@ import { constants } from "node:crypto";
 import type { Socket } from "node:net";
 import { createSecureContext, createServer } from "node:tls";
 import type { SecureContext, SecureContextOptions, Server, TLSSocket } from "node:tls";
-import * as baseLimits from "../../../base/limits.ts";
-import { tlsRejection } from "./tls-rejection.ts";
+import type { Clock } from "#base";
+import * as limits from "../limits.ts";
+import { ClientHello } from "./client-hello.ts";
+import type { HandshakePacer } from "./handshake-pacer.ts";
+import { clientOf, tlsRejection } from "./tls-rejection.ts";
 import type { Rejection } from "./tls-rejection.ts";
 
 /** The TLS server name (SNI) that servers send to each other. It makes the listener present its peer certificate. */
@@ -23,6 +26,9 @@ export interface TlsListenerOptions {
 export interface TlsEvents {
   /** The ALPN names of the supported protocols, in order of preference. */
   readonly names: readonly string[];
+  readonly servesPeers: boolean;
+  /** Called if a connection claims to come from another server. Its handshake has not proved that yet. */
+  readonly onPeerClaimed: (socket: Socket) => void;
   readonly onSecure: (socket: TLSSocket) => void;
   readonly onRejected: (rejection: Rejection) => void;
 }
@@ -35,22 +41,41 @@ const FIXED: SecureContextOptions = {
 };
 
 /**
- * Performs the TLS handshakes of a port and returns connections that are encrypted and verified.
+ * Node's private handle of a TCP socket. `socket.pause()` has no effect during a handshake, because TLS reads from the
+ * handle directly. A test fails if a later Node version removes these methods.
+ */
+interface Handle {
+  readonly readStop?: () => void;
+  readonly readStart?: () => void;
+}
+
+/**
+ * Performs the TLS handshakes of a port and returns connections that are encrypted and verified. The server computes
+ * twice in a handshake: for the client's hello, and for its certificate and last message. Both are paced.
  */
 export class TlsListener {
   readonly #server: Server;
+  readonly #events: TlsEvents;
+  readonly #pacer: HandshakePacer;
+  readonly #clock: Clock;
+  /** The TCP sockets that are being read for their client's last message, and whether each claims to be a peer. */
+  readonly #finishing = new Map<Socket, boolean>();
+  #finishedInTurn = 0;
   readonly #peerContext: (() => SecureContextOptions) | undefined;
   /** The cached TLS context for connections from other servers. `of` holds the options that it was built from. */
   #peer: { readonly of: SecureContextOptions; readonly context: SecureContext } | undefined;
 
-  constructor(options: TlsListenerOptions, events: TlsEvents) {
+  constructor(options: TlsListenerOptions, events: TlsEvents, pacer: HandshakePacer, clock: Clock) {
+    this.#events = events;
+    this.#pacer = pacer;
+    this.#clock = clock;
     this.#peerContext = options.peerContext;
     this.#server = createServer({
       ...FIXED,
       ...options.context,
       requestCert: options.asksForCertificate,
       rejectUnauthorized: options.asksForCertificate && options.isCertificateOptional !== true,
-      handshakeTimeout: baseLimits.handshakeTimeoutMs,
+      handshakeTimeout: limits.tlsHandshakeTimeoutMs,
       ALPNCallback: ({ protocols }) => events.names.find((name) => protocols.includes(name)),
       SNICallback: (name, callback) => callback(null, this.#contextFor(name)),
     });
@@ -59,17 +84,65 @@ export class TlsListener {
       events.onRejected(tlsRejection(error, socket));
     };
     this.#server.on("secureConnection", (socket) => {
+      this.#finished(socket);
       // If client certificates are optional, Node verifies a certificate but does not reject an invalid one, so reject
       // it here.
       const isWrong = !socket.authorized && socket.getPeerX509Certificate() !== undefined;
       if (options.asksForCertificate && isWrong) reject(socket.authorizationError, socket);
       else events.onSecure(socket);
     });
-    this.#server.on("tlsClientError", reject);
+    this.#server.on("tlsClientError", (error, socket) => {
+      this.#finished(socket);
+      reject(error, socket);
+    });
   }
 
   take(socket: Socket): void {
+    const hello: ClientHello = new ClientHello(socket, this.#clock, {
+      onRejected: (reason) => this.#events.onRejected({ reason }),
+      onArrived: (bytes) => {
+        // The server name is in the hello as plain text.
+        const isPeer = this.#events.servesPeers && bytes.includes(PEER_SERVER_NAME);
+        const begin = (): void => {
+          if (hello.release()) this.#begin(socket, isPeer);
+        };
+        if (isPeer) {
+          this.#events.onPeerClaimed(socket);
+          this.#pacer.forPeer(begin);
+        } else {
+          this.#pacer.begin(socket.remoteAddress ?? "", begin);
+        }
+      },
+    });
+  }
+
+  #begin(socket: Socket, isPeer: boolean): void {
+    this.#finishing.set(socket, isPeer);
+    socket.once("close", () => this.#finishing.delete(socket));
     this.#server.emit("connection", socket);
+  }
+
+  /**
+   * Counts a finished handshake. Node computes its end as soon as the client's bytes are read, and thousands of clients
+   * can respond at the same moment. So when a turn has had its share, this stops reading the other handshakes, and
+   * lets the pacer resume them a few at a time.
+   */
+  #finished(secure: TLSSocket): void {
+    this.#finishing.delete(clientOf(secure) ?? secure);
+    if (this.#finishedInTurn === 0) setImmediate(() => (this.#finishedInTurn = 0));
+    this.#finishedInTurn += 1;
+    if (this.#finishedInTurn <= limits.handshakeStepsPerTurn) return;
+    for (const [socket, isPeer] of this.#finishing) {
+      handleOf(socket)?.readStop?.();
+      const resume = (): void => {
+        if (socket.destroyed) return;
+        this.#finishing.set(socket, isPeer);
+        handleOf(socket)?.readStart?.();
+      };
+      if (isPeer) this.#pacer.forPeer(resume);
+      else this.#pacer.continue(resume);
+    }
+    this.#finishing.clear();
   }
 
   /** Sets the certificates for new handshakes. */
@@ -85,4 +158,8 @@ export class TlsListener {
     }
     return this.#peer.context;
   }
+}
+
+function handleOf(socket: Socket): Handle | undefined {
+  return (socket as { readonly _handle?: Handle | null })._handle ?? undefined;
 }

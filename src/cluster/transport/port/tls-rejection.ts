@@ -74,7 +74,7 @@ export function addressOf({ remoteAddress = "unknown", remotePort = 0 }: Socket)
  * longer reports. `_parent` is private to Node. If Node removes it, the address is logged as "unknown", and a test
  * fails.
  */
-function clientOf(socket: TLSSocket): Socket | undefined {
+export function clientOf(socket: TLSSocket): Socket | undefined {
   return (socket as unknown as { readonly _parent?: Socket })._parent;
 }
 

@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { EventEmitter } from "node:events";
+import type { Socket } from "node:net";
+import { test } from "node:test";
+import * as baseLimits from "../../../base/limits.ts";
+import * as limits from "../limits.ts";
+import { ConnectionSlots } from "./connection-slots.ts";
+
+function fullServer() {
+  const slots = new ConnectionSlots(0);
+  const displaced: string[] = [];
+  const take = (remoteAddress: string, name = remoteAddress): Socket | undefined => {
+    const socket = Object.assign(new EventEmitter(), { remoteAddress }) as Socket;
+    return slots.take(socket, () => displaced.push(name)) ? socket : undefined;
+  };
+  return { slots, displaced, take };
+}
+
+test("the limit is the lower one of open files and memory", () => {
+  assert.equal(new ConnectionSlots(undefined).max, baseLimits.connectionsMax);
+  assert.equal(new ConnectionSlots(4).max, 2);
+  const slots = new ConnectionSlots(4_096);
+  slots.limitByMemory(8_000);
+  assert.equal(slots.max, 4_096 - limits.otherDescriptors);
+  slots.limitByMemory(1_000);
+  assert.equal(slots.max, 1_000);
+});
+
+test("a flood displaces its own oldest handshakes, and not those of other hosts or of peers", () => {
+  const { slots, displaced, take } = fullServer();
+  take("other");
+  slots.prefer(take("flood", "peer") ?? assert.fail());
+  for (let at = 0; at < 100; at++) assert.ok(take("flood", `${at}`));
+  assert.equal(displaced.length, 102 - limits.connectionsOverMax);
+  assert.deepEqual(displaced, [...displaced.keys()].map(String));
+});
+
+test("handshakes that claim to be peers cannot keep clients out", () => {
+  const { slots, displaced, take } = fullServer();
+  take("client");
+  for (let at = 0; at < 100; at++) slots.prefer(take("liar") ?? assert.fail());
+  assert.deepEqual(new Set(displaced), new Set(["liar"]));
+});
+
+test("a connection is not displaced after its handshake, and frees its slot when it closes", () => {
+  const { slots, displaced, take } = fullServer();
+  const sockets = Array.from({ length: limits.connectionsOverMax }, () => take("a") as Socket);
+  for (const socket of sockets) slots.settle(socket);
+  assert.equal(take("b"), undefined);
+  sockets[0]?.emit("close");
+  assert.ok(take("b"));
+  assert.deepEqual(displaced, []);
+});
