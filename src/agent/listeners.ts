@@ -212,7 +212,7 @@ export class Listeners {
       authentication: options.security.kafkaLogin,
       accessLines: () => options.security.accessLines,
       observer,
-      admit: (socket, subject) => this.#shares.admit(socket, subject),
+      connectionLimit: this.#shares,
       calls: calls ?? silentCallObserver,
     });
   }

@@ -12,7 +12,8 @@ const REPAIR = "Fix the failing handlers: proglog group list shows their stuck k
  * documented in `docs/reference/metrics.md`.
  */
 const REMEDIES = {
-  connections: "Make the client reuse its connections, or raise the server's open file limit.",
+  connections:
+    "Make the client reuse or close its connections, or raise the server's memory limit and open file limit.",
   calls: "Reduce the client's concurrent calls, or give the server more memory.",
   call_memory: "Make the client read its responses faster, or give the server more memory.",
   read_memory: "Make clients read their responses faster, or give the server more memory.",

@@ -125,15 +125,6 @@ export class GrpcConnections {
     }
   }
 
-  /** Closes the oldest unused connection, to free its slot. */
-  closeUnused(): void {
-    for (const connection of this.#connections) {
-      if (!connection.isUnused) continue;
-      connection.dismiss();
-      return;
-    }
-  }
-
   /** Closes each connection once its mutating calls have finished. Resolves when all connections are closed. */
   async dismiss(): Promise<void> {
     const connections = [...this.#connections];

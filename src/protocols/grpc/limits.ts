@@ -1,3 +1,5 @@
+import { connectionIdleMs } from "../../base/limits.ts";
+
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
@@ -33,10 +35,10 @@ export const callsRejectedLogIntervalMs = 60_000;
  * client waits for data on stream B before it reads stream A.
  */
 export const stillChecksMin = 4;
-/** After this many checks without a call (10 s), a gRPC connection may be closed to admit a new connection. */
-export const unusedChecksMin = 20;
 /** How often each gRPC connection is checked against its limits. */
 export const connectionCheckIntervalMs = 500;
+/** After this many checks without a call, a gRPC connection is idle. The first check can follow the call immediately. */
+export const unusedChecksMin: number = connectionIdleMs / connectionCheckIntervalMs + 1;
 /** The waste (received bytes that belong to no call) that a gRPC connection is allowed per check interval. */
 export const wasteBytesPerCheck: number = 512 * KiB;
 /**

@@ -10,6 +10,7 @@ import { ClientTable, WorkCalls } from "#server/service";
 import type {
   BackupControl,
   ClusterControl,
+  ConnectionLimit,
   ExternalPort,
   Gate,
   Meter,
@@ -62,6 +63,8 @@ export interface GrpcServerOptions {
   readonly isConnected?: ((name: string) => boolean) | undefined;
   /** Counts the traffic of each client, and applies the quotas. Default: a table of its own, without quotas. */
   readonly clients?: ClientTable | undefined;
+  /** Default: connections are not limited. */
+  readonly connectionLimit?: ConnectionLimit | undefined;
   /** Tracks the memory used by client requests. Default: the process-wide meter. */
   readonly meter?: Meter | undefined;
   /** Handles non-gRPC requests on the same connections. Default: they get status 415. */
@@ -85,9 +88,9 @@ export class GrpcServer implements AsyncDisposable {
   #closing: Promise<void> | undefined;
 
   constructor(options: GrpcServerOptions) {
-    const { gate, observer = silentObserver, meter, http, name = "" } = options;
+    const { gate, observer = silentObserver, meter, http, connectionLimit, name = "" } = options;
     this.#tails = options.tails;
-    this.#connections = new GrpcConnections({ gate, observer, meter, http });
+    this.#connections = new GrpcConnections({ gate, observer, meter, http, connectionLimit });
     this.#callMeter = new CallMeter(options.clients ?? new ClientTable(), this.#connections);
     this.#service = new LogService(options.tails, {
       observer,
@@ -143,11 +146,6 @@ export class GrpcServer implements AsyncDisposable {
       return;
     }
     this.#connections.accept(socket);
-  }
-
-  /** Closes one idle connection, to make room for a new connection. */
-  closeUnused(): void {
-    this.#connections.closeUnused();
   }
 
   /** Sets the result of health checks. */

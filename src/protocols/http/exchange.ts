@@ -2,14 +2,7 @@ import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from "node:
 import type { Http2ServerRequest } from "node:http2";
 import type { Socket } from "node:net";
 import { messageOf, NOT_APPENDED_HEADER, quote, WIRE_STATUS } from "#api/codecs";
-import {
-  CLIENT_ID_HEADER,
-  decodeClientId,
-  DEFAULT_TOPIC,
-  formatAddress,
-  invalid,
-  ProglogError,
-} from "#base";
+import { DEFAULT_TOPIC, formatAddress, invalid, ProglogError } from "#base";
 import type {
   AppendOrigin,
   CallFacts,
@@ -22,6 +15,7 @@ import { boundedText, failureOf, QuotaTurn } from "#server/service";
 import type { CallAccess, Caller, ClientSession, ClientTable, QuotaKey } from "#server/service";
 import { checkBody, declaredLength, receiveBody } from "./body.ts";
 import type { TooLarge } from "./body.ts";
+import { clientIdIn } from "./client-id.ts";
 import type { OpenRequest } from "./connections.ts";
 import type { HttpLimits, OpenStream } from "./context.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
@@ -33,11 +27,6 @@ export const JSON_TYPE = "application/json";
 
 /** The origin of a request until `identify` is called. */
 const ANONYMOUS: AppendOrigin = { subject: "", deadlineMs: undefined };
-/**
- * A web page sends its client id as a parameter in `Accept`. A header of its own would need a CORS preflight, which
- * servers up to 0.7.0 fail.
- */
-const ID_IN_ACCEPT = new RegExp(`;\\s*${CLIENT_ID_HEADER}=([^\\s,;]*)`);
 
 /** The state shared by all exchanges of a gateway. */
 export interface ExchangeHost {
@@ -127,9 +116,8 @@ export class HttpExchange {
   /** Counts the request for its client, and sets `origin`. */
   identify(subject: string): void {
     const { headers } = this.request;
-    const given = headers[CLIENT_ID_HEADER] ?? ID_IN_ACCEPT.exec(headers.accept ?? "")?.[1];
     const sessions = this.#host.clients.connectionOf(this.open.socket);
-    const client = sessions.session(subject, decodeClientId(given), headers["user-agent"]);
+    const client = sessions.session(subject, clientIdIn(headers), headers["user-agent"]);
     client.count(1, 0, 0);
     this.client = client;
     const { clientId } = client;

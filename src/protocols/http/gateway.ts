@@ -16,6 +16,7 @@ import { ClientTable, OPERATIONS, permissionOfRoute, WorkCalls } from "#server/s
 import type {
   Caller,
   ClusterControl,
+  ConnectionLimit,
   ExternalPort,
   Gate,
   Meter,
@@ -78,6 +79,8 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly gate?: Gate | undefined;
   /** Counts the traffic of each client, and applies the quotas. Default: a table of its own, without quotas. */
   readonly clients?: ClientTable | undefined;
+  /** Default: connections are not limited. */
+  readonly connectionLimit?: ConnectionLimit | undefined;
   /** Tracks the memory used by client requests. Default: the process-wide meter. */
   readonly meter?: Meter | undefined;
 }
@@ -115,6 +118,7 @@ export class HttpGateway implements ExchangeHost {
       observer: this.observer,
       gate: options.gate,
       meter: options.meter,
+      connectionLimit: options.connectionLimit,
     });
     this.calls = options.calls ?? silentCallObserver;
     this.clients = options.clients ?? new ClientTable();

@@ -1,4 +1,3 @@
-import type { Duplex } from "node:stream";
 import { ProglogError } from "#base";
 import type { AppendOrigin, Observer, TopicSettings } from "#base";
 import type { Coordinator, GroupClient } from "#groups/kafka/driver";
@@ -9,6 +8,7 @@ import type {
   ClientSoftware,
   ClientTable,
   ClusterControl,
+  ConnectionLimit,
   Gate,
   KafkaApiName,
   KafkaClientTraits,
@@ -62,11 +62,8 @@ export interface KafkaServices {
   /** Counts the traffic of each client, and applies the quotas. Default: a table of its own, without quotas. */
   readonly clients?: ClientTable | undefined;
   readonly intercept?: Interceptor | undefined;
-  /**
-   * Counts the socket against the authenticated client's connection limit until the socket closes. Returns false if
-   * that client has too many connections.
-   */
-  readonly admit?: ((socket: Duplex, subject: string) => boolean) | undefined;
+  /** Default: connections are not limited. */
+  readonly connectionLimit?: ConnectionLimit | undefined;
 }
 
 /** The state shared by the requests of one connection. */

@@ -68,6 +68,7 @@ type Attempt =
   | { readonly hasCapacity: false; readonly workBytes: number };
 
 const NO_LEADER = "this server has no known leader, but the other servers may have one";
+const TOO_MANY = "the client has reached its connection limit";
 const NO_BYTES: Buffer = Buffer.alloc(0);
 /** The position of the client id's length in a request header. */
 const CLIENT_ID_AT = 8;
@@ -118,6 +119,8 @@ export class KafkaConnection {
   #heartbeat: { readonly frame: Buffer; readonly header: RequestHeader; atMs: number } | undefined;
   readonly #clientHost: string;
   #willProceed = false;
+  /** When the latest request arrived or finished. */
+  #usedAtMs = performance.now();
   /** True until the connection completes its first request, not counting ApiVersions and SASL requests. */
   #isNew = true;
   readonly #state: ConnectionState;
@@ -188,9 +191,21 @@ export class KafkaConnection {
     const { isOpen, caller } = this.#login;
     if (!isOpen || caller === undefined || this.#account.subject === caller.subject) return;
     this.#account.subject = caller.subject;
-    if (this.#options.services.admit?.(this.#socket, caller.subject) !== false) return;
-    this.#options.onRejected("the client has reached its connection limit", this.#clientId);
+    const { connectionLimit } = this.#options.services;
+    if (connectionLimit?.admit(this.#socket, caller.subject) !== false) return;
+    this.#options.onRejected(TOO_MANY, this.#clientId);
     this.disconnect();
+  }
+
+  /** See `EvictableConnection`. */
+  get isIdle(): boolean {
+    const isBusy = this.#exchanges.length > 0 || this.#frames.isPartial || this.#outbox.isBehind;
+    return !isBusy && performance.now() - this.#usedAtMs >= baseLimits.connectionIdleMs;
+  }
+
+  /** Closes the idle connection as Kafka does after `connections.max.idle.ms`, which all clients expect. */
+  evict(): void {
+    this.#socket.destroy();
   }
 
   /**
@@ -228,6 +243,7 @@ export class KafkaConnection {
   /** Sends finished responses, starts the next requests, and decides whether to read more. */
   #proceed(): void {
     const socket = this.#socket;
+    this.#usedAtMs = performance.now();
     try {
       do this.#sendResponses();
       while (this.#startLast() || this.#takeNext());
@@ -490,7 +506,8 @@ export class KafkaConnection {
 
   /** Returns the reason why the client should use another server, if there is one. */
   #rejectionOf(header: RequestHeader | undefined): string | undefined {
-    const { topics, availability } = this.#options.services;
+    const { topics, availability, connectionLimit } = this.#options.services;
+    if (connectionLimit?.identify(this.#socket, this.#clientId) === false) return TOO_MANY;
     if (availability?.isCutOff() === true) return NO_LEADER;
     const needsLeader =
       header?.apiKey === API_VERSIONS.key &&

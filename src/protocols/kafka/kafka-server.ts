@@ -68,6 +68,7 @@ export class KafkaServer {
       reset,
     });
     this.#connections.set(socket, connection);
+    services.connectionLimit?.watch(socket, connection);
     socket.on("close", () => this.#connections.delete(socket));
   }
 

@@ -58,11 +58,6 @@ export const kafkaWorkFraction: number = 4 / 16;
 export const kafkaResponsesFraction: number = 4 / 16;
 export const kafkaReadsFraction: number = 2 / 16;
 /**
- * The fraction of the request memory that prefetched batches may use. Prefetching also stops while less than half of
- * the request memory is free.
- */
-export const kafkaAheadFraction: number = 1 / 16;
-/**
  * The fraction of the request memory that fetch sessions may use. In addition, a session may grow only if at least half
  * of the request memory stays free.
  */
@@ -89,7 +84,7 @@ export const kafkaKnownClientsMax = 4_096;
 export const kafkaKnownClientCharsMax = 512;
 /** The most topic ids whose text form is cached. Each takes about 300 bytes. */
 export const kafkaCachedUuidsMax = 10_000;
-/** The read-ahead limits of one connection. */
+/** The read-ahead limits of one connection. All connections together have `readAheadBytes` of the memory plan. */
 export const kafkaAheadBytesMax: number = 2 * kafkaFetchBytesMax;
 export const kafkaAheadPartitionsMax = 64;
 /**

@@ -18,6 +18,7 @@
  * Fetch sessions and prefetched batches (`fetch/`) are outside these pools, and may use only spare memory.
  */
 import { ProglogError, Quota, usedRatio } from "#base";
+import { memoryPlan } from "#memory";
 import { processMeter, readQueueOf } from "#server/service";
 import type { Account, Meter, PartitionReader } from "#server/service";
 import * as baseLimits from "../../base/limits.ts";
@@ -55,6 +56,7 @@ export class KafkaMemory {
   readonly reads: Pool;
   /** The memory used for prefetching batches from disk (`ReadAhead`), summed over all connections. */
   aheadBytes = 0;
+  readonly aheadBytesMax: number;
   /** The bytes of all fetch sessions, by subject. */
   readonly sessions: Quota;
   /** The sessions that were unused for `kafkaSessionIdleMs`, oldest first. */
@@ -62,7 +64,8 @@ export class KafkaMemory {
   readonly #watchers = new Set<() => void>();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(meter: Meter) {
+  constructor(meter: Meter, aheadBytesMax: number = memoryPlan().readAheadBytes) {
+    this.aheadBytesMax = aheadBytesMax;
     const pool = (fraction: number): Pool =>
       new Pool(Math.floor(fraction * meter.bytesMax), meter, () => this.#checkSoon());
     this.meter = meter;
@@ -79,7 +82,7 @@ export class KafkaMemory {
   /** Whether there is enough spare memory to prefetch another `bytes` from disk. */
   maySpare(bytes: number): boolean {
     if (this.#isCrowded || !this.#leavesHalfFree(bytes)) return false;
-    return this.aheadBytes + bytes <= limits.kafkaAheadFraction * this.meter.bytesMax;
+    return this.aheadBytes + bytes <= this.aheadBytesMax;
   }
 
   /**

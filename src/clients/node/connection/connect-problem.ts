@@ -121,6 +121,10 @@ export function connectProblem(
         : "";
     return { text: `it closed the connection immediately${hint}`, hungUp: true };
   }
+  // The TLS handshake has agreed on HTTP/2, so this is the GOAWAY of a full server.
+  if (!isPlaintext && text === "Protocol error") {
+    return { text: "it refused the connection: perhaps it has reached its connection limit" };
+  }
   for (const [pattern, words, tls] of CAUSES) {
     const found = pattern.exec(text);
     if (found === null) continue;

@@ -33,7 +33,7 @@ class Partition {
   }
 }
 
-function connect(memory = new KafkaMemory(new Meter({ bytesMax: 1024 * MiB }))) {
+function connect(memory = new KafkaMemory(new Meter({ bytesMax: 1024 * MiB }), 48 * MiB)) {
   const account = memory.meter.open((reason) => assert.fail(reason));
   const ahead = new ReadAhead(memory, account, new AbortController().signal);
   const fetched = (log: Partition, ...offsets: number[]): void => {
@@ -208,7 +208,7 @@ test("a connection and the process have limits, and memory that is short is not 
     await settle(20);
     assert.ok(account.held <= limits.kafkaAheadBytesMax);
   }
-  const bytesMax = limits.kafkaAheadFraction * memory.meter.bytesMax;
+  const bytesMax = 48 * MiB;
   assert.ok(memory.aheadBytes > bytesMax / 2 && memory.aheadBytes <= bytesMax);
   for (const { ahead } of connections) ahead.clear();
   assert.equal(memory.meter.free, memory.meter.bytesMax);
