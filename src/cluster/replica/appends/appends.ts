@@ -454,6 +454,7 @@ export class Appends {
   decide(): void {
     if (!this.#wasEstablished) this.#flow.window.clear();
     this.#wasEstablished = true;
+    this.#flow.stored();
     if (this.#queue.length > 0) {
       this.#decideRound();
       this.#traces.decided();
@@ -515,7 +516,7 @@ export class Appends {
 
   /** Called when a majority has stored the log up to `index`, before this replica applies it. */
   agreed(index: number): void {
-    this.#flow.window.committed(index, this.#clock.monotonic());
+    this.#flow.agreed(index);
     this.#traces.agreed(index);
   }
 

@@ -79,6 +79,16 @@ test("one slow fsync of a small write changes nothing", () => {
   assert.equal(commit(MB, 54), MB / 2);
 });
 
+test("a round that is sent just before a slow one commits does not open the window", () => {
+  const window = new CommitWindow();
+  window.sent(1, MB, MB, 0);
+  window.sent(2, 200, 200, 499);
+  window.committed(1, 500);
+  assert.equal(window.bytesMax, limits.commitWindowBytesMin);
+  window.committed(2, 502);
+  assert.equal(window.bytesMax, limits.commitWindowBytesMin);
+});
+
 test("uncommitted control entries do not keep the window closed for a probe", () => {
   const window = new CommitWindow();
   window.sent(1, MB, 0, 0);

@@ -7,16 +7,21 @@ interface Flight {
   readonly sentAtMs: number;
   readonly bytes: number;
   readonly dataBytes: number;
-  /** The uncommitted bytes just after this round. The cluster commits all of them during this round's latency. */
+  /** The uncommitted bytes just after this round. */
   readonly totalBytes: number;
+  /**
+   * When the cluster began to work on `totalBytes`: at the previous commit, or when the log stopped being idle. A round
+   * that is sent just before an earlier one commits has a short latency, which alone would suggest a huge rate.
+   */
+  readonly busySinceMs: number;
 }
 
 /**
  * Limits the leader's uncommitted data to what the cluster commits in a short time. Entries commit in log order, so a
  * backlog in the log delays every client, whereas a backlog in the fair queue delays only its owner.
  *
- * This is delay-based congestion control, like FAST TCP (Wei et al., 2006). Each round measures how many bytes were
- * committed during its latency. The window is that rate multiplied by the target latency, which is twice the *base
+ * This is delay-based congestion control, like FAST TCP (Wei et al., 2006). Each round measures the rate at which it and
+ * its predecessors were committed. The window is that rate multiplied by the target latency, which is twice the *base
  * latency* plus `commitQueueMs`. The base latency is that of a small write to an idle log: an fsync and a round trip.
  * Distant followers and slow fsyncs therefore get a large window, and little bandwidth gets a small one.
  *
@@ -28,6 +33,7 @@ export class CommitWindow {
   readonly #flights = new Deque<Flight>();
   #bytes = 0;
   #dataBytes = 0;
+  #busySinceMs = 0;
   /** The last two samples of the base latency. The lower one counts, so that one slow fsync does not. */
   #baseMs: [number, number] = [Infinity, Infinity];
   #baseAtMs = -Infinity;
@@ -55,9 +61,17 @@ export class CommitWindow {
 
   /** Records a round of `bytes`, of which `dataBytes` count towards the window. */
   sent(lastIndex: number, bytes: number, dataBytes: number, nowMs: number): void {
+    if (this.#flights.length === 0) this.#busySinceMs = nowMs;
     this.#bytes += bytes;
     this.#dataBytes += dataBytes;
-    this.#flights.push({ lastIndex, sentAtMs: nowMs, bytes, dataBytes, totalBytes: this.#bytes });
+    this.#flights.push({
+      lastIndex,
+      sentAtMs: nowMs,
+      bytes,
+      dataBytes,
+      totalBytes: this.#bytes,
+      busySinceMs: this.#busySinceMs,
+    });
     // Control entries never stop, so a probe cannot wait until they are committed too. It then gives no sample.
     if (this.#bytes > limits.smallAppendBytesMax && !this.isProbeDue) return;
     this.#wantsProbe = false;
@@ -70,7 +84,8 @@ export class CommitWindow {
       flights.shift();
       this.#bytes -= first.bytes;
       this.#dataBytes -= first.dataBytes;
-      this.#adapt(first.totalBytes, nowMs - first.sentAtMs);
+      this.#busySinceMs = nowMs;
+      this.#adapt(first, nowMs);
     }
   }
 
@@ -87,7 +102,8 @@ export class CommitWindow {
     return baseMs === Infinity ? 0 : baseMs;
   }
 
-  #adapt(bytes: number, latencyMs: number): void {
+  #adapt({ totalBytes: bytes, sentAtMs, busySinceMs }: Flight, nowMs: number): void {
+    const latencyMs = nowMs - sentAtMs;
     const [, latestMs] = this.#baseMs;
     const isSmall = bytes <= limits.smallAppendBytesMax;
     if (isSmall || latencyMs < this.#base) this.#baseMs = [latestMs, latencyMs];
@@ -97,7 +113,8 @@ export class CommitWindow {
     // A prompt commit shows only a lower bound for the rate. A large window is not kept without proof, because the next
     // burst may meet a disk that has become slow.
     const keptBytes = isLate ? 0 : Math.min(this.#bytesMax, limits.commitWindowBytesInitial);
-    const measuredBytes = latencyMs > 0 ? (bytes * targetMs) / latencyMs : Infinity;
+    const busyMs = nowMs - busySinceMs;
+    const measuredBytes = busyMs > 0 ? (bytes * targetMs) / busyMs : Infinity;
     const wantedBytes = Math.max(measuredBytes, keptBytes, limits.commitWindowBytesMin);
     this.#bytesMax = Math.min(wantedBytes, limits.raftInflightBytesMax);
   }
