@@ -493,8 +493,9 @@ export class Consensus {
 
   #advance(): void {
     this.#drain();
-    if (!this.isEstablished || this.#core.transferTarget !== 0 || !this.#persister.isIdle) return;
+    if (!this.isEstablished) return;
     this.joinPace.update(this.configuration, this.#commitIndex);
+    if (this.#core.transferTarget !== 0 || !this.#persister.isIdle) return;
     this.#handler?.decide();
     this.#drain();
   }

@@ -66,6 +66,23 @@ test("a slow joiner stays close to the leader until shortly after its promotion"
   assert.equal(cluster.run(1_000, 1), 1);
 });
 
+test("a joiner with a disk of 0.3 MB/s catches up", () => {
+  const cluster = new Cluster();
+  const storeEntries = (count: number): void => {
+    for (let n = 0; n < count; n++) {
+      cluster.run(10, 1);
+      cluster.run(320, 0);
+    }
+  };
+  storeEntries(10);
+  const gap = cluster.lastIndex - cluster.matched;
+  storeEntries(90);
+  assert.ok(
+    gap - (cluster.lastIndex - cluster.matched) >= 28,
+    "the gap closes at a third of its speed",
+  );
+});
+
 test("a joiner stops slowing the writers when it is silent, stuck or removed", () => {
   const ends = {
     silent: (cluster: Cluster) => (cluster.silentMs = limits.joinSilentMs),

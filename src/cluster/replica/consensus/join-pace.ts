@@ -13,6 +13,8 @@ interface Joiner {
   readonly sent: Deque<{ readonly lastIndex: number; readonly bytes: number }>;
   /** How many bytes the leader may append. Undefined until the joiner has made progress while it was behind. */
   creditBytes: number | undefined;
+  /** Credit from `#trickle` that the joiner has not earned yet. */
+  advanceBytes: number;
   progressAtMs: number;
   /** The joiner is behind if it lacks `index`, the commit index at `atMs`, `joinLagMs` later. */
   goal: { readonly index: number; readonly atMs: number };
@@ -92,7 +94,7 @@ export class JoinPace {
     if (joiner !== undefined) this.#credit(joiner, bytesOf(entries), this.#clock.monotonic());
   }
 
-  /** Call this on the leader before each decision round. */
+  /** Call this on the leader in each turn. Entries that were sent before a joiner is known here earn no credit. */
   update({ learners, voters }: Configuration, commitIndex: number): void {
     if (learners.length === 0 && this.#joiners.size === 0) return;
     const nowMs = this.#clock.monotonic();
@@ -141,14 +143,22 @@ export class JoinPace {
     joiner.progressAtMs = nowMs;
     if (joiner.creditBytes === undefined && !joiner.isBehind) return;
     const gain = joiner.isBehind ? limits.joinGainBehind : limits.joinGainCaughtUp;
-    const creditBytes = (joiner.creditBytes ?? 0) + gain * bytes;
+    const repaidBytes = Math.min(joiner.advanceBytes, gain * bytes);
+    joiner.advanceBytes -= repaidBytes;
+    const creditBytes = (joiner.creditBytes ?? 0) + gain * bytes - repaidBytes;
     joiner.creditBytes = Math.min(creditBytes, limits.joinCreditBytesMax);
   }
 
-  /** Only appends earn credit from a joiner that has caught up, so exhausted credit must also recover by itself. */
+  /**
+   * Only appends earn credit from a joiner that has caught up, so exhausted credit must also recover by itself. For a
+   * joiner that is behind, this is an advance. If it came on top of the earned credit, a slow joiner would never catch up.
+   */
   #trickle(joiner: Joiner, bytes: number): void {
     if (joiner.creditBytes === undefined || joiner.creditBytes > 0) return;
-    joiner.creditBytes = Math.min(joiner.creditBytes + bytes, limits.smallAppendBytesMax);
+    const addedBytes = Math.min(bytes, limits.smallAppendBytesMax - joiner.creditBytes);
+    joiner.creditBytes += addedBytes;
+    const advanceBytes = Math.min(joiner.advanceBytes + addedBytes, limits.joinCreditBytesMax);
+    joiner.advanceBytes = joiner.isBehind ? advanceBytes : 0;
   }
 }
 
@@ -157,6 +167,7 @@ function newJoiner(name: string, nowMs: number): Joiner {
     name,
     sent: new Deque(),
     creditBytes: undefined,
+    advanceBytes: 0,
     progressAtMs: nowMs,
     goal: { index: 0, atMs: nowMs },
     isBehind: false,
