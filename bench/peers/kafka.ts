@@ -38,11 +38,15 @@ export class KafkaSetup {
     return setup as KafkaSetup;
   }
 
-  /** Each server is a controller too, and has a replica of each topic. */
+  /**
+   * Each server is a controller too, and has a replica of each topic. `replication` gives a server a separate listener
+   * for the other brokers, with an address of its own.
+   */
   static async formatCluster(
     folder: string,
     count: number,
     more: readonly string[] = [],
+    replication?: () => Promise<{ readonly port: number; readonly advertised: string }>,
   ): Promise<KafkaSetup[]> {
     const java = findProgram("java");
     const classPath = kafkaClassPath();
@@ -56,12 +60,21 @@ export class KafkaSetup {
       const own = count === 1 ? folder : join(folder, String(id));
       mkdirSync(own, { recursive: true });
       const file = join(own, "server.properties");
+      const listeners = `listeners=PLAINTEXT://${address},CONTROLLER://${controller}`;
+      const peers = await replication?.();
       const settings = [
         "process.roles=broker,controller",
         `node.id=${id}`,
         `controller.quorum.voters=${voters}`,
         "controller.listener.names=CONTROLLER",
-        `listeners=PLAINTEXT://${address},CONTROLLER://${controller}`,
+        ...(peers === undefined
+          ? [listeners]
+          : [
+              `${listeners},PEERS://127.0.0.1:${peers.port}`,
+              `advertised.listeners=PLAINTEXT://${address},PEERS://${peers.advertised}`,
+              "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,PEERS:PLAINTEXT",
+              "inter.broker.listener.name=PEERS",
+            ]),
         `default.replication.factor=${count}`,
         `min.insync.replicas=${Math.floor(count / 2) + 1}`,
         // Without these, a single server has no groups or transactions, and a new group waits for 3 s.
@@ -80,9 +93,10 @@ export class KafkaSetup {
     return Promise.all(formatted);
   }
 
-  /** Resolves when the process exists; it accepts connections some seconds later. */
-  start(): Promise<Launched> {
-    return launch(findProgram("java"), this.#args);
+  /** Resolves when the process exists; it accepts connections some seconds later. `wrapper` is a command that runs Java. */
+  start(wrapper: readonly string[] = []): Promise<Launched> {
+    const [program, ...args] = [...wrapper, findProgram("java"), ...this.#args];
+    return launch(program as string, args);
   }
 }
 

@@ -72,6 +72,8 @@ export type RowName =
   | "cluster-calls"
   | "cluster-catch-up"
   | "cluster-slow-reads"
+  | "fair-writers"
+  | "backfill-cluster"
   | `memory-${256 | 512 | 1024}`
   | "cluster-tails"
   | "backup"
@@ -370,6 +372,18 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "appends and short reads while 50 consumers catch up from a slow disk; needs strace",
     load: () => import("./cluster/cluster-slow-reads.ts"),
     minutesMax: 8,
+  },
+  "fair-writers": {
+    subject: "Replication",
+    title: "a small append and a commit beside a backfill at 50 MB/s, against Apache Kafka; needs gcc",
+    load: () => import("./neighbours/fair-writers.ts"),
+    minutesMax: 12,
+  },
+  "backfill-cluster": {
+    subject: "Replication",
+    title: "a backfill with distant followers, and while a server joins; needs gcc",
+    load: () => import("./neighbours/backfill-cluster.ts"),
+    minutesMax: 5,
   },
   "memory-256": memoryRow(256),
   "memory-512": memoryRow(512),

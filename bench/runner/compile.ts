@@ -32,8 +32,8 @@ export async function compile(root: string, into: string): Promise<void> {
       .filter((name) => !name.startsWith(".data-"))
       .map((name) => join(folder, name)),
   );
-  // Kafka's client runs from its source.
-  for (const name of ["package.json", "proto", ...files.filter((each) => each.endsWith(".java"))]) {
+  // Rows compile the programs in other languages themselves.
+  for (const name of ["package.json", "proto", ...files.filter((each) => /\.(java|c)$/.test(each))]) {
     cpSync(join(root, name), join(into, name), { recursive: true });
   }
   await build({

@@ -20,7 +20,7 @@ export class AgentCluster implements AsyncDisposable {
   static async start(
     directory: string,
     count = 3,
-    more: Partial<AgentConfig> = {},
+    more: Partial<AgentConfig> | ((at: number) => Partial<AgentConfig>) = {},
     wrapper?: readonly string[],
   ): Promise<AgentCluster> {
     const servers: AgentServer[] = [];
@@ -28,9 +28,10 @@ export class AgentCluster implements AsyncDisposable {
     try {
       let startJoinAddrs: readonly string[] = [];
       for (let at = 0; at < count; at++) {
-        const nodeName = `server-${at}`;
+        const nodeName = nameAt(at);
         const bootstrap = at === 0;
-        const settings = { nodeName, bootstrap, startJoinAddrs, ...more };
+        const own = typeof more === "function" ? more(at) : more;
+        const settings = { nodeName, bootstrap, startJoinAddrs, ...own };
         const server = await AgentServer.start(join(directory, nodeName), settings, wrapper);
         servers.push(server);
         startJoinAddrs = [...startJoinAddrs, await server.gossipAddress()];
@@ -57,7 +58,7 @@ export class AgentCluster implements AsyncDisposable {
     const end = performance.now() + PATIENCE_MS;
     for (;;) {
       const leader = (await this.#listing()).find(({ isLeader }) => isLeader);
-      const found = this.servers.find(({ address }) => address === leader?.rpcAddress);
+      const found = this.servers.find((_, at) => nameAt(at) === leader?.id);
       if (found !== undefined) return found;
       if (performance.now() > end) throw new Error("the cluster has no leader");
       await sleep(LOOK_MS);
@@ -113,6 +114,10 @@ export class AgentCluster implements AsyncDisposable {
     await using client = only(first);
     return (await client.servers()).servers;
   }
+}
+
+function nameAt(at: number): string {
+  return `server-${at}`;
 }
 
 /** A client of one server, which does not look for others. */

@@ -1,0 +1,116 @@
+/** A backfill at full speed, and the latency of another client beside it. */
+import { setTimeout as sleep } from "node:timers/promises";
+import kafkajs from "kafkajs";
+import { connect } from "../../../src/clients/node/index.ts";
+import type { KafkaDriver } from "../../peers/kafka.ts";
+import type { Backfill } from "../../processes/backfill-process.ts";
+import { Child } from "../../processes/child.ts";
+import { paced } from "../../support/pace.ts";
+import { percentile } from "../../support/statistics.ts";
+
+export const TOPICS = { backfill: "history", small: "orders" } as const;
+export const PARTITIONS = 12;
+export const CALLS_PER_SECOND = 25;
+
+export type Writer = "Java" | "kafkajs" | "proglog";
+
+export interface Target {
+  readonly kafkaAddress: string;
+  /** Undefined for Kafka's brokers. */
+  readonly rpcAddress?: string;
+}
+
+export interface Times {
+  readonly warmUpMs: number;
+  readonly forMs: number;
+}
+
+export interface Neighbours {
+  readonly backfillMBPerSecond: number;
+  readonly appendP99Ms: number;
+  readonly commitP99Ms: number;
+}
+
+function kafkaAt({ kafkaAddress }: Target): kafkajs.Kafka {
+  return new kafkajs.Kafka({ clientId: "shop", brokers: [kafkaAddress], logLevel: 0 });
+}
+
+/** With `replicas`, the first of these brokers leads all partitions, and fsyncs each append. */
+export async function createTopics(target: Target, replicas?: number[]): Promise<void> {
+  const admin = kafkaAt(target).admin();
+  const topics = Object.values(TOPICS).map((topic) => {
+    const numPartitions = topic === TOPICS.backfill ? PARTITIONS : 1;
+    if (replicas === undefined) return { topic, numPartitions };
+    const replicaAssignment = Array.from({ length: numPartitions }, (_, partition) => {
+      return { partition, replicas };
+    });
+    return { topic, replicaAssignment, configEntries: [{ name: "flush.messages", value: "1" }] };
+  });
+  await admin.createTopics({ topics, waitForLeaders: false });
+  await admin.disconnect();
+}
+
+/** Resolves with the MB/s of values after the warm-up. */
+export async function backfill(
+  java: KafkaDriver,
+  writer: Writer,
+  { kafkaAddress, rpcAddress = "" }: Target,
+  times: Times,
+): Promise<number> {
+  const topic = TOPICS.backfill;
+  if (writer === "Java") {
+    const { perSecond } = await java.flood(kafkaAddress, { topic, kept: topic }, times);
+    return (perSecond * 1_024) / 1e6;
+  }
+  await using child = await Child.start("backfill-process");
+  const address = writer === "kafkajs" ? kafkaAddress : rpcAddress;
+  const load: Backfill = { client: writer, address, topic, partitions: PARTITIONS, ...times };
+  return ((await child.call("run", load)) as number) / 1e6;
+}
+
+/** The small appends use our client if the backfill does, and kafkajs otherwise. */
+export async function besideBackfill(
+  java: KafkaDriver,
+  writer: Writer,
+  target: Target,
+  times: Times,
+): Promise<Neighbours> {
+  const topic = TOPICS.small;
+  const kafka = kafkaAt(target);
+  const producer = kafka.producer();
+  const consumer = kafka.consumer({ groupId: `shop-${writer}`, maxWaitTimeInMs: 500 });
+  await using ours = writer === "proglog" ? connect(`ipv4:${target.rpcAddress}`) : undefined;
+  try {
+    await producer.connect();
+    await consumer.subscribe({ topic });
+    await consumer.run({ autoCommit: false, eachBatch: () => Promise.resolve() });
+    const append = (): Promise<unknown> =>
+      ours?.topic(topic).produce({ value: "order" }) ??
+      producer.send({ topic, messages: [{ value: "order" }] });
+    const commit = (): Promise<void> =>
+      consumer.commitOffsets([{ topic, partition: 0, offset: "1" }]);
+    await append();
+    await commit();
+    const [backfillMBPerSecond, appendP99Ms, commitP99Ms] = await Promise.all([
+      backfill(java, writer, target, times),
+      p99MsOf(append, times),
+      p99MsOf(commit, times),
+    ]);
+    return { backfillMBPerSecond, appendP99Ms, commitP99Ms };
+  } finally {
+    await Promise.all([producer.disconnect(), consumer.disconnect()]);
+  }
+}
+
+/** Calls begin at a fixed rate, so that a long wait counts for every call that it delays. */
+async function p99MsOf(call: () => Promise<unknown>, { warmUpMs, forMs }: Times): Promise<number> {
+  const latencies: Promise<number>[] = [];
+  const timed = async (): Promise<number> => {
+    const startMs = performance.now();
+    await call();
+    return performance.now() - startMs;
+  };
+  await sleep(warmUpMs);
+  await paced(CALLS_PER_SECOND, forMs / 1_000, () => void latencies.push(timed()));
+  return percentile(await Promise.all(latencies), 0.99);
+}
