@@ -375,7 +375,8 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
   },
   "fair-writers": {
     subject: "Replication",
-    title: "a small append and a commit beside a backfill at 50 MB/s, against Apache Kafka; needs gcc",
+    title:
+      "a small append and a commit beside a backfill at 50 MB/s, against Apache Kafka; needs gcc",
     load: () => import("./neighbours/fair-writers.ts"),
     minutesMax: 12,
   },

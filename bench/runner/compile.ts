@@ -33,7 +33,11 @@ export async function compile(root: string, into: string): Promise<void> {
       .map((name) => join(folder, name)),
   );
   // Rows compile the programs in other languages themselves.
-  for (const name of ["package.json", "proto", ...files.filter((each) => /\.(java|c)$/.test(each))]) {
+  for (const name of [
+    "package.json",
+    "proto",
+    ...files.filter((each) => /\.(java|c)$/.test(each)),
+  ]) {
     cpSync(join(root, name), join(into, name), { recursive: true });
   }
   await build({

@@ -44,9 +44,11 @@ async function distantFollowers(java: KafkaDriver, context: RowContext): Promise
 function joiner(java: KafkaDriver, { directory }: RowContext): Promise<RowResult> {
   const deployment = { servers: 1, diskBytesPerSecond: DISK_BYTES_PER_SECOND };
   return withOurs(directory, deployment, async (target, cluster) => {
+    const times = { warmUpMs: HEAD_START_MS, forMs: JOIN_MS_MAX };
+    const ended = backfill(java, "Java", target, times);
     const [, value] = await Promise.all([
-      backfill(java, "Java", target, { warmUpMs: HEAD_START_MS, forMs: JOIN_MS_MAX }),
-      sleep(HEAD_START_MS).then(() => secondsToJoin(directory, cluster)),
+      ended,
+      sleep(HEAD_START_MS).then(() => secondsToJoin(directory, cluster, ended)),
     ]);
     const limit = HEAD_START_MS / 1_000;
     const note = "both disks write 50 MB/s; the limit is the time to write the log at the join";
@@ -59,7 +61,11 @@ function joiner(java: KafkaDriver, { directory }: RowContext): Promise<RowResult
 }
 
 /** Throws unless the server becomes a ready voter during the backfill, and the leader has reported the slowdown. */
-async function secondsToJoin(directory: string, cluster: AgentCluster): Promise<number> {
+async function secondsToJoin(
+  directory: string,
+  cluster: AgentCluster,
+  backfillEnded: Promise<unknown>,
+): Promise<number> {
   const leader = await cluster.leader();
   const startMs = performance.now();
   await using server = await AgentServer.start(
@@ -76,8 +82,8 @@ async function secondsToJoin(directory: string, cluster: AgentCluster): Promise<
     if (isVoter && (await fetch(`http://${server.address}/readyz`)).ok) {
       if (!wasReported) throw new Error("the status never said that writers are slowed");
       const seconds = (performance.now() - startMs) / 1_000;
-      // The backfill needs a majority after this server has stopped.
-      await client.removeMember("joiner");
+      // The leader now needs this server for a majority.
+      await backfillEnded;
       return seconds;
     }
     await sleep(LOOK_MS);

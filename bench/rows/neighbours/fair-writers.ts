@@ -59,7 +59,9 @@ function resultsOf(
     `${forMs / 1_000} s after ${warmUpMs / 1_000} s; the limit is Apache Kafka ${KAFKA_VERSION} with an fsync for each append and commit`;
   return FIGURES.map(([figure, name, unit, goal]) => {
     const result = rated({ row: `${load}: ${name}`, unit, note }, ours[figure], goal);
-    return kafka ? { ...result, limit: kafka[figure], ratio: ours[figure] / kafka[figure] } : result;
+    return kafka
+      ? { ...result, limit: kafka[figure], ratio: ours[figure] / kafka[figure] }
+      : result;
   });
 }
 

@@ -6,8 +6,8 @@
  *
  *     input → step → persist ∥ send → apply → respond
  *
- * The leader decides all waiting appends in one round whenever its disk is idle, so appends that
- * arrive during an fsync share the next one. Followers forward appends to the leader. Links, clock and
+ * The leader decides waiting appends in one round whenever its disk is idle, so appends that arrive during an
+ * fsync share the next one. If they are too many, clients take turns (`turns/`). Followers forward appends to the leader. Links, clock and
  * randomness are interfaces (`dependencies.ts`), so that the simulator can run this code.
  *
  * Invariants:

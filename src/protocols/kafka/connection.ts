@@ -342,7 +342,7 @@ export class KafkaConnection {
       if (this.#arriving !== undefined || length <= this.#aheadBytes) return false;
       this.#checkFits(length);
       this.#arriving = new RequestMemory(this.#options.memory, this.#account);
-      this.#arriving.expect(length, () => this.#proceed());
+      this.#arriving.expect(length, this.#clientId, () => this.#proceed());
       return false;
     }
     const { header, handler } = this.#identify(frame);

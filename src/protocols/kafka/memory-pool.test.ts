@@ -37,6 +37,25 @@ test("size classes are served round robin, and each serves its oldest allocation
   assert.deepEqual(granted([...many, other]), [many[2], other]);
 });
 
+test("principals take turns, and the client ids of one principal share its turns", async () => {
+  const pool = poolOf();
+  let holder = ask(pool, 30 * MiB);
+  askOften(pool, 1, 10 * MiB);
+  const order: string[] = [];
+  for (const name of ["a/x", "a/x", "a/x", "a/y", "b/x", "b/x"]) {
+    const allocation = new Allocation();
+    void pool.wait(allocation, 20 * MiB, ...name.split("/")).then(() => {
+      order.push(name);
+      holder = allocation;
+    });
+  }
+  for (let left = 6; left > 0; left--) {
+    pool.release(holder);
+    await Promise.resolve();
+  }
+  assert.deepEqual(order, ["a/x", "b/x", "a/y", "b/x", "a/x", "a/x"]);
+});
+
 test("an allocation beyond the limit runs when half is free, and smaller ones do not pass it", () => {
   const pool = poolOf();
   const before = askOften(pool, 3, 10 * MiB);

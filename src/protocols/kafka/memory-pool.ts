@@ -1,4 +1,4 @@
-import { assert } from "#base";
+import { assert, RoundRobinQueue } from "#base";
 import { Linked, LinkedRoundRobin } from "#server/service";
 import type { Meter } from "#server/service";
 import * as serviceLimits from "../../server/service/limits.ts";
@@ -23,8 +23,8 @@ interface Part {
  * A memory budget. Requests allocate bytes from it before they use them, and wait if too few are free. It is split into
  * a main part, and a reserve that keeps small allocations from waiting behind large ones.
  *
- * - The main part serves waiting allocations round robin across size classes, and within a class across clients
- *   (subjects). No allocation overtakes the one that is next in line, so a large allocation cannot starve.
+ * - The main part serves waiting allocations round robin across size classes, and within a class across principals
+ *   and then client ids. No allocation overtakes the one that is next in line, so a large allocation cannot starve.
  * - An allocation that would have to wait uses the reserve instead, if it needs at most a quarter of the reserve's free
  *   bytes. This keeps allocations of one size from exhausting the reserve, so smaller ones still succeed immediately.
  * - An allocation larger than half of the main part is granted once half is free, even if that overcommits the pool.
@@ -34,7 +34,7 @@ export class Pool {
   readonly #onWait: () => void;
   readonly #main: Part;
   readonly #reserve: Part;
-  readonly #queues = Array.from({ length: SIZE_CLASSES }, () => new LinkedRoundRobin<Allocation>());
+  readonly #queues = Array.from({ length: SIZE_CLASSES }, () => new SizeClass());
   #waiting = 0;
   /** The round-robin position: the index of the queue (size class) whose waiting allocation is granted next. */
   #nextClass = 0;
@@ -79,12 +79,12 @@ export class Pool {
    * Waits until `bytes` can be allocated, and then resolves with true. Call this only after `tryTake` has failed.
    * Resolves with false if `release` cancels the wait.
    */
-  wait(allocation: Allocation, bytes: number, subject = ""): Promise<boolean> {
+  wait(allocation: Allocation, bytes: number, subject = "", clientId = ""): Promise<boolean> {
     return new Promise((resolve) => {
       const sizeClass = Math.min(Math.ceil(Math.log2(bytes + 1)), SIZE_CLASSES - 1);
       if (!this.isCrowded) this.#nextClass = sizeClass;
       allocation.wanted = { bytes, resolve };
-      this.#queue(sizeClass).of(subject).push(allocation);
+      this.#queue(sizeClass).push(subject, clientId, allocation);
       this.#waiting += 1;
       this.#onWait();
     });
@@ -162,8 +162,8 @@ export class Pool {
     this.#endWait(this.#queue(sizeClass).shift() as Allocation, part);
   }
 
-  #queue(sizeClass: number): LinkedRoundRobin<Allocation> {
-    return this.#queues[sizeClass] as LinkedRoundRobin<Allocation>;
+  #queue(sizeClass: number): SizeClass {
+    return this.#queues[sizeClass] as SizeClass;
   }
 
   #partOf(allocation: Allocation): Part {
@@ -189,6 +189,30 @@ export class Pool {
     const { bytes: taken, bytesMax } = this.#reserve;
     if (bytes > FREE_FRACTION * (bytesMax - taken)) return false;
     return bytes <= Math.max(serviceLimits.responseBytesMin, FREE_FRACTION * this.#meter.free);
+  }
+}
+
+/** The waiting allocations of one size. A client that has more connections does not get more of them granted. */
+class SizeClass {
+  readonly #subjects = new RoundRobinQueue<LinkedRoundRobin<Allocation>>();
+
+  push(subject: string, clientId: string, allocation: Allocation): void {
+    let clients = this.#subjects.lastOf(subject);
+    if (clients === undefined) this.#subjects.push(subject, (clients = new LinkedRoundRobin()));
+    clients.of(clientId).push(allocation);
+  }
+
+  peek(): Allocation | undefined {
+    const subjects = this.#subjects;
+    while (subjects.length > 0 && subjects.peek()?.peek() === undefined) subjects.shift(0);
+    return subjects.peek()?.peek();
+  }
+
+  /** Call `peek` first. */
+  shift(): Allocation | undefined {
+    const first = this.#subjects.peek()?.shift();
+    this.#subjects.charge(1);
+    return first;
   }
 }
 

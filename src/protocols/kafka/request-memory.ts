@@ -206,11 +206,11 @@ export class RequestMemory {
    * Allocates memory for a request that has not fully arrived. If the pool is full, waits in the background and calls
    * `onGranted` once the memory is allocated. `onGranted` is not called if the allocation succeeds immediately.
    */
-  expect(bytes: number, onGranted: () => void): void {
+  expect(bytes: number, clientId: string, onGranted: () => void): void {
     const { requests } = this.#memory;
     if (requests.tryTake(this.#request, bytes)) return;
     void requests
-      .wait(this.#request, bytes, this.#account.subject)
+      .wait(this.#request, bytes, this.#account.subject, clientId)
       .then((isGranted) => isGranted && onGranted());
   }
 
