@@ -6,6 +6,7 @@ import { runInNewContext } from "node:vm";
 import { letHeapGrow, startAgent } from "../../src/agent/index.ts";
 import type { AgentConfig } from "../../src/agent/index.ts";
 import { LoopWatch } from "../support/loop-watch.ts";
+import { TurnWatch } from "../support/turn-watch.ts";
 import { answerParent } from "./answer-parent.ts";
 
 letHeapGrow();
@@ -37,6 +38,7 @@ const agent = await startAgent(
   { logs: { write: () => true } },
 );
 const loop = new LoopWatch();
+const turns = new TurnWatch();
 
 answerParent(
   {
@@ -48,6 +50,7 @@ answerParent(
     receivedBytes: () => [...sockets].reduce((sum, { bytesRead }) => sum + bytesRead, closedBytes),
     watchLoop: () => loop.start(),
     loopDelay: () => loop.read(),
+    takeLongestTurnMs: () => turns.takeLongestMs(),
   },
   () => agent.close(),
 );

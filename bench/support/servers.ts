@@ -110,6 +110,11 @@ export class AgentServer extends ServerProcess {
     return (await this.child.call("gossipAddress")) as string;
   }
 
+  /** See `TurnWatch`. */
+  async takeLongestTurnMs(): Promise<number> {
+    return (await this.child.call("takeLongestTurnMs")) as number;
+  }
+
   /** After a full collection. */
   async heapBytes(): Promise<number> {
     return (await this.child.call("heapBytes")) as number;
