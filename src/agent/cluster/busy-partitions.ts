@@ -1,4 +1,4 @@
-import { Firsts } from "#base";
+import { firstIndexWhere } from "#base";
 import type { Clock } from "#base";
 import type { Partition, PartitionId, TopicTable } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
@@ -53,24 +53,22 @@ export class BusyPartitions {
   #rank(topics: TopicTable, excluded: ReadonlySet<Partition>, nowMs: number): readonly Ranked[] {
     const before = this.#totals;
     const now = (this.#totals = totalsOf(topics, nowMs));
-    const busiest = new Firsts<Ranked>(
-      baseLimits.metricSeriesMax + excluded.size,
-      (a, b) => b.rate - a.rate,
-    );
-    let partition = 0;
-    let firstBefore = 0;
-    for (let at = 0; at < now.bytes.length; at++) {
+    const appended = appendedBetween(before, now);
+    const count = Math.min(appended.length, baseLimits.metricSeriesMax + excluded.size);
+    const bytesMin = Math.max(1, appended.toSorted().at(-count) ?? 0);
+    const busiest: Ranked[] = [];
+    // Many partitions can have exactly `bytesMin`.
+    let tiesLeft = count;
+    for (let at = 0; at < appended.length; at++) {
+      const bytes = appended[at] as number;
+      if (bytes < bytesMin || (bytes === bytesMin && tiesLeft-- <= 0)) continue;
       const topicId = now.topicIds[at] as number;
-      partition = now.topicIds[at - 1] === topicId ? partition + 1 : 0;
-      while ((before.topicIds[firstBefore] ?? Infinity) < topicId) firstBefore++;
-      const existed = before.topicIds[firstBefore + partition] === topicId;
-      const earlier = existed ? (before.bytes[firstBefore + partition] as number) : 0;
-      const bytes = (now.bytes[at] as number) - earlier;
-      if (bytes > 0) busiest.add({ topicId, partition, rate: bytes / (nowMs - before.atMs) });
+      const partition = at - firstIndexWhere(at, (row) => now.topicIds[row] === topicId);
+      busiest.push({ topicId, partition, rate: bytes / (nowMs - before.atMs) });
     }
     return busiest
-      .take()
       .filter((id) => !excluded.has(topics.partition(id) as Partition))
+      .sort((a, b) => b.rate - a.rate)
       .slice(0, baseLimits.metricSeriesMax);
   }
 
@@ -100,6 +98,19 @@ export class BusyPartitions {
 
 function keyOf({ topicId, partition }: PartitionId): string {
   return `${topicId}/${partition}`;
+}
+
+/** For each partition of `now`, the bytes that it has received since `before`. */
+function appendedBetween(before: Totals, now: Totals): Float64Array {
+  const appended = now.bytes.slice();
+  // Partitions are only added at the end of a topic, so the rows of a topic in both lists pair up from the start.
+  for (let at = 0, earlier = 0; at < appended.length && earlier < before.bytes.length;) {
+    const order = (before.topicIds[earlier] as number) - (now.topicIds[at] as number);
+    if (order === 0) appended[at] = (appended[at] as number) - (before.bytes[earlier] as number);
+    if (order <= 0) earlier++;
+    if (order >= 0) at++;
+  }
+  return appended;
 }
 
 function totalsOf({ all, partitionCount }: TopicTable, atMs: number): Totals {
