@@ -1,3 +1,8 @@
+import type { ByteSnapshot } from "./byte-snapshot.ts";
+
+/** Packing fewer removed bytes is not worth a new array. */
+const REMOVED_BYTES_MIN = 65_536;
+
 /** A chunk of an `Arena`'s bytes. Only the arena may modify these fields. */
 export interface ArenaChunk {
   /** The position in the arena's bytes. */
@@ -10,7 +15,7 @@ export interface ArenaChunk {
  * single range copy copies them all.
  */
 export class Arena {
-  /** `add`, `pack` and `copyTo` can replace this array. */
+  /** `add` and `pack` can replace this array. */
   bytes: Uint8Array;
   #end: number;
   #usedBytes: number;
@@ -26,9 +31,21 @@ export class Arena {
     return this.#usedBytes;
   }
 
-  /** The size of the removed chunks that `copyTo` has not reclaimed yet. */
+  /** Whether removed chunks take so much space that the owner should call `pack`. */
+  get isSparse(): boolean {
+    return this.#end - this.#usedBytes > Math.max(REMOVED_BYTES_MIN, this.#usedBytes);
+  }
+
+  /** The size of the removed chunks that `pack` has not reclaimed yet. */
   get removedBytes(): number {
     return this.#end - this.#usedBytes;
+  }
+
+  /** Copies all live chunks to position `at` of `into`, and returns the end position. See `snapshot` for `chunks`. */
+  copyTo(into: Uint8Array, at: number, chunks: Iterable<ArenaChunk>): number {
+    if (this.removedBytes > 0) this.pack(chunks);
+    into.set(this.bytes.subarray(0, this.#end), at);
+    return at + this.#end;
   }
 
   /** Appends a zero-filled chunk. */
@@ -51,15 +68,22 @@ export class Arena {
   }
 
   /**
-   * Copies all live chunks to position `at` of `into`, and returns the end position. `chunks` must list all of them.
+   * Returns the live chunks without copying them. The arena never reuses bytes, so the snapshot stays valid as long as
+   * the owner does not overwrite a chunk.
    *
-   * If any chunk was removed, the chunks are written in the order of that list. Otherwise the arena's array is copied
-   * as it is, so the list must then be in creation order.
+   * If any chunk was removed, `chunks` must list all live ones, and gives their order. Otherwise it is not called, so its
+   * order must then be that of their creation.
    */
-  copyTo(into: Uint8Array, at: number, chunks: Iterable<ArenaChunk>): number {
-    if (this.removedBytes > 0) this.pack(chunks);
-    into.set(this.bytes.subarray(0, this.#end), at);
-    return at + this.#end;
+  snapshot(chunks: () => Iterable<ArenaChunk>): ByteSnapshot {
+    const { bytes } = this;
+    const bounds = this.#end === this.#usedBytes ? [0, this.#end] : boundsOf(chunks());
+    return {
+      length: this.#usedBytes,
+      *pieces() {
+        for (let at = 0; at < bounds.length; at += 2)
+          yield bytes.subarray(bounds[at], bounds[at + 1]);
+      },
+    };
   }
 
   /** Reclaims removed chunks, and lays out the live chunks in the given order. */
@@ -83,4 +107,20 @@ export class Arena {
     this.bytes = packed;
     this.#end = end;
   }
+}
+
+/** The start and the end of each run of adjacent chunks. */
+function boundsOf(chunks: Iterable<ArenaChunk>): number[] {
+  const bounds: number[] = [];
+  let from = 0;
+  let to = 0;
+  for (const { at, length } of chunks) {
+    if (at !== to) {
+      bounds.push(from, to);
+      from = at;
+    }
+    to = at + length;
+  }
+  bounds.push(from, to);
+  return bounds;
 }

@@ -11,6 +11,7 @@
 export type * from "./records/append.ts";
 export * from "./abort.ts";
 export { Arena, type ArenaChunk } from "./arena.ts";
+export { type ByteSnapshot, bytesOfSnapshot, snapshotOf } from "./byte-snapshot.ts";
 export * from "./assert.ts";
 export { BackgroundLoop } from "./background-loop.ts";
 export * from "./http/basic-auth.ts";

@@ -44,7 +44,8 @@ export async function listTopics(
   access: ListAccess,
 ): Promise<TopicPage> {
   checkReadable(from);
-  const { found, more } = await findPage(from.listed.sorted, request, access, PARTITION_BYTES);
+  const sorted = await from.listed.sortedInTurns();
+  const { found, more } = await findPage(sorted, request, access, PARTITION_BYTES);
   const ids = new TopicIds(from.servers().clusterId);
   return { topics: found.map((topic) => describe(from, topic, ids)), more, ...from.reclaimStatus };
 }
@@ -61,7 +62,7 @@ export async function listTotals(
   checkReadable(from);
   if (isListSearch(query)) return searchTotals(from, query, access);
   const request = { prefix: query.prefix ?? "", after: query.after ?? "", limit: query.limit ?? 0 };
-  const { found, more } = await findPage(from.listed.sorted, request, access, 0);
+  const { found, more } = await findPage(await from.listed.sortedInTurns(), request, access, 0);
   const ids = new TopicIds(from.servers().clusterId);
   const topics = found.map((topic) => totalsOf(topic, sumsOf(from, topic), ids));
   const isWanted = DEFAULT_TOPIC > request.after && DEFAULT_TOPIC.startsWith(request.prefix);
@@ -97,7 +98,7 @@ async function searchTotals(
     const totals = totalsOfDefault(from, ids);
     page.add({ name: DEFAULT_TOPIC, value: valueOf(totals), totals: () => totals });
   }
-  const { sorted } = from.listed;
+  const sorted = await from.listed.sortedInTurns();
   let hidden = access?.hiddenAmong(sorted);
   let steps = 0;
   for (const [at, topic] of sorted.entries()) {

@@ -168,7 +168,7 @@ export interface TopicList {
   /** In the order of their creation. */
   readonly all: Iterable<ListedTopic>;
   /** In the order of their names. The same array until a topic is created or deleted. */
-  readonly sorted: readonly ListedTopic[];
+  sortedInTurns(): Promise<readonly ListedTopic[]>;
   readonly names: Iterable<string>;
   named(name: string): ListedTopic | undefined;
   withId(id: number): ListedTopic | undefined;

@@ -1,8 +1,8 @@
 import { assert, Deque, errorText, ProglogError } from "#base";
-import type { Entry } from "#base";
+import type { ByteSnapshot, Entry } from "#base";
 import { diskFull, durably, isDiskFull } from "./disk/disk-errors.ts";
 import type { DiskFile } from "./disk/disk.ts";
-import { controlAfter } from "./format/control-entries.ts";
+import { controlAfter, snapshotOfState } from "./format/control-entries.ts";
 import type { Control, SideState } from "./format/control-entries.ts";
 import { assertEntry, FENCE_BYTES, frameBytes, writeEntry, writeFence } from "./format/entry.ts";
 import { markerAt, type PrefixMarker } from "./format/side-file.ts";
@@ -25,7 +25,7 @@ import type { ZerosAheadDeps } from "./zeros-ahead.ts";
  * the queue, which is written to the new segment's `.side` file.
  */
 interface Roll {
-  readonly roll: PrefixMarker;
+  readonly roll: Omit<PrefixMarker, "state"> & { readonly state: ByteSnapshot };
 }
 
 interface Waiter {
@@ -323,7 +323,8 @@ export class Appender {
     if (this.#appended.index === this.#plannedFirstIndex) return;
     this.#plannedFirstIndex = this.#appended.index;
     this.#plannedBytes = 0;
-    const roll = markerAt(this.#appended, this.#control, this.#commitIndex, this.#state.encode());
+    const state = snapshotOfState(this.#state);
+    const roll = markerAt(this.#appended, this.#control, this.#commitIndex, state);
     this.#queue.push({ roll });
   }
 

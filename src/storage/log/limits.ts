@@ -43,6 +43,10 @@ export const lostBytesSearchedMax: number = 32 * MiB;
 export const lostOffsetsPerEntry: number = 2 ** 24;
 /** How many topics or partitions a retention pass or a segment rewrite examines before yielding to the event loop. */
 export const looksPerTurn = 5_000;
+/** How much of a `.side` file is copied and checksummed in one event loop turn. */
+export const sideBytesPerTurn: number = 512 * KiB;
+/** How many topics are merged into the list by name in one event loop turn. */
+export const namesSortedPerTurn = 4_096;
 /**
  * How many partitions or index rows a merge or a rewrite processes before yielding to the event loop. That many take
  * less than 1 ms, even before V8 has optimized the code.

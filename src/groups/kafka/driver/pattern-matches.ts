@@ -42,8 +42,8 @@ export class PatternMatches {
     return names;
   }
 
-  #matches(pattern: string, subject: string): Promise<readonly string[]> {
-    const topics = this.#topics.listed.sorted;
+  async #matches(pattern: string, subject: string): Promise<readonly string[]> {
+    const topics = await this.#topics.listed.sortedInTurns();
     if (this.#results?.topics !== topics || isFull(this.#results)) {
       this.#results = { topics, byKey: new Map(), nameCount: 0 };
     }

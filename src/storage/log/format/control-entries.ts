@@ -1,5 +1,5 @@
-import { AssertionError, decodeConfiguration, ENTRY_TYPE, getU32 } from "#base";
-import type { Configuration, Entry } from "#base";
+import { AssertionError, decodeConfiguration, ENTRY_TYPE, getU32, snapshotOf } from "#base";
+import type { ByteSnapshot, Configuration, Entry } from "#base";
 import { lineageIn } from "./lineage.ts";
 import type { Lineage } from "./lineage.ts";
 import { decodeLogStart } from "./log-start.ts";
@@ -84,8 +84,14 @@ export interface SideState {
   lost?(ends: readonly LostEnd[] | number): void;
   /** Encodes the state after the last applied entry. */
   encode(): Uint8Array;
+  /** The bytes of `encode`, for a state that is too large to copy in one event loop turn. */
+  snapshot?(): ByteSnapshot;
   /** Restores an encoded state; an empty array is the initial state. */
   restore(bytes: Uint8Array): void;
+}
+
+export function snapshotOfState(state: SideState): ByteSnapshot {
+  return state.snapshot?.() ?? snapshotOf([state.encode()]);
 }
 
 /** A no-op `SideState`, for a log that has no derived state. */

@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FEATURE_LEVEL_MAX, soleVoter } from "#base";
-import { decodeSide, decodeSideHead, encodeSide } from "./side-file.ts";
+import { FEATURE_LEVEL_MAX, snapshotOf, soleVoter } from "#base";
+import { TurnCounter } from "../../../../test/support/turn-counter.ts";
+import * as limits from "../limits.ts";
+import { decodeSide, decodeSideHead, encodeSide, encodeSideInTurns } from "./side-file.ts";
 import type { Side } from "./side-file.ts";
 
 const side: Side = {
@@ -51,4 +53,16 @@ test("the head can be decoded if the rest is damaged", () => {
   bytes[bytes.length - 1] = 0;
   assert.equal(decodeSide(bytes), undefined);
   assert.equal(decodeSideHead(bytes)?.nextOffset, 5000);
+});
+
+test("a large state is encoded over several turns, to the same bytes", async () => {
+  const step = limits.sideBytesPerTurn;
+  const pieces = [0, 5, 3 * step + 1, 0, step - 6, step].map((length, at) =>
+    Buffer.alloc(length, `piece ${at}`),
+  );
+  using counter = new TurnCounter();
+  const bytes = await encodeSideInTurns({ ...side, state: snapshotOf(pieces) });
+  assert.ok(counter.turns >= 3, `${counter.turns} turns`);
+  assert.ok(Buffer.from(bytes).equals(encodeSide({ ...side, state: Buffer.concat(pieces) })));
+  assert.deepEqual(await encodeSideInTurns(side), encodeSide(side));
 });

@@ -1,14 +1,18 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { crc32 } from "node:zlib";
 import {
+  assert,
   decodeConfiguration,
   encodeConfiguration,
   getU32,
   getU64,
   putU32,
   putU64,
+  snapshotOf,
   unsupportedFormat,
 } from "#base";
-import type { Configuration } from "#base";
+import type { ByteSnapshot, Configuration } from "#base";
+import * as limits from "../limits.ts";
 import { type Control, controlOf } from "./control-entries.ts";
 import type { Cursor } from "./cursor.ts";
 import { checkFeatureLevel, SALT_BYTES } from "./entry.ts";
@@ -94,12 +98,12 @@ export function markerOf(side: Side): PrefixMarker {
 }
 
 /** Builds the prefix marker (a Raft snapshot) that replaces all entries before `cursor`. */
-export function markerAt(
+export function markerAt<State extends SideToWrite["state"]>(
   cursor: Cursor,
   control: Control,
   commitIndex: number,
-  state: Uint8Array,
-): PrefixMarker {
+  state: State,
+): Omit<PrefixMarker, "state"> & { readonly state: State } {
   const { index: firstIndex, term: previousTerm, offset: nextOffset, appendedAt } = cursor;
   const position = { firstIndex, previousTerm, nextOffset, appendedAt };
   return { ...position, ...controlOf(control), commitIndex, state };
@@ -111,13 +115,47 @@ const VERSION = 1;
 const FOLLOWS_SPARSE = 1;
 
 export function encodeSide(side: Side): Uint8Array {
+  const { bytes, stateAt } = allocateSide(side, side.state.length);
+  bytes.set(side.state, stateAt);
+  return sealSide(bytes, crc32(bytes.subarray(SIDE_HEAD_BYTES)));
+}
+
+/** A `Side` whose state may still be a snapshot. */
+export type SideToWrite = Omit<Side, "state"> & { readonly state: Uint8Array | ByteSnapshot };
+
+/** Returns the same bytes as `encodeSide`, but yields to the event loop while it copies a large state. */
+export async function encodeSideInTurns(side: SideToWrite): Promise<Uint8Array> {
+  const { bytes, stateAt } = allocateSide(side, side.state.length);
+  let checksum = 0;
+  let checkedTo = SIDE_HEAD_BYTES;
+  let at = stateAt;
+  for (const piece of snapshotOf([side.state]).pieces()) {
+    for (let from = 0; from < piece.length; from += limits.sideBytesPerTurn) {
+      if (at - checkedTo >= limits.sideBytesPerTurn) {
+        checksum = crc32(bytes.subarray(checkedTo, at), checksum);
+        checkedTo = at;
+        await nextTurn();
+      }
+      const slice = piece.subarray(from, from + limits.sideBytesPerTurn);
+      bytes.set(slice, at);
+      at += slice.length;
+    }
+  }
+  assert(at === bytes.length, "a snapshot has the length that it states");
+  return sealSide(bytes, crc32(bytes.subarray(checkedTo), checksum));
+}
+
+/** Returns the file's bytes without the state and the checksums. */
+function allocateSide(
+  side: Omit<Side, "state">,
+  stateBytes: number,
+): { readonly bytes: Uint8Array; readonly stateAt: number } {
   const configuration = withLineage(encodeConfiguration(side.configuration), side.lineage);
-  const bytes = new Uint8Array(SIDE_HEAD_BYTES + configuration.length + side.state.length);
+  const stateAt = SIDE_HEAD_BYTES + configuration.length;
+  const bytes = new Uint8Array(stateAt + stateBytes);
   bytes.set(configuration, SIDE_HEAD_BYTES);
-  bytes.set(side.state, SIDE_HEAD_BYTES + configuration.length);
   putU32(bytes, 0, MAGIC);
   putU32(bytes, 4, VERSION);
-  putU32(bytes, 12, crc32(bytes.subarray(SIDE_HEAD_BYTES)));
   putU64(bytes, 16, side.firstIndex);
   putU64(bytes, 24, side.previousTerm);
   putU64(bytes, 32, side.nextOffset);
@@ -127,12 +165,17 @@ export function encodeSide(side: Side): Uint8Array {
   putU32(bytes, 88, side.featureLevel);
   putU32(bytes, 92, configuration.length);
   putU64(bytes, 96, side.configurationIndex);
-  putU32(bytes, 104, side.state.length);
+  putU32(bytes, 104, stateBytes);
   putU32(bytes, 108, encodePrevious(side));
   putU64(bytes, 112, side.previousFirstIndex);
   putU64(bytes, 120, side.previousBytes);
   putU64(bytes, 128, side.commitIndex);
   putU64(bytes, 136, side.topicBytes ?? 0);
+  return { bytes, stateAt };
+}
+
+function sealSide(bytes: Uint8Array, bodyChecksum: number): Uint8Array {
+  putU32(bytes, 12, bodyChecksum);
   putU32(bytes, 8, headChecksum(bytes));
   return bytes;
 }
@@ -180,6 +223,12 @@ export function decodeSideHead(bytes: Uint8Array): SideHead | undefined {
 
 /** Decodes the whole file. Returns undefined if any part is damaged. */
 export function decodeSide(bytes: Uint8Array): Side | undefined {
+  const side = viewOfSide(bytes);
+  return side && { ...side, state: side.state.slice() };
+}
+
+/** Like `decodeSide`, but the state, which can have tens of megabytes, is a view of `bytes`. */
+export function viewOfSide(bytes: Uint8Array): Side | undefined {
   const head = decodeSideHead(bytes);
   if (head === undefined) return undefined;
   const configurationBytes = getU32(bytes, 92);
@@ -193,7 +242,7 @@ export function decodeSide(bytes: Uint8Array): Side | undefined {
     configurationIndex: getU64(bytes, 96),
     configuration: decodeConfiguration(configuration),
     ...lineageIn(configuration),
-    state: bytes.slice(stateAt),
+    state: bytes.subarray(stateAt),
   };
 }
 

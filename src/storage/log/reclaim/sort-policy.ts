@@ -3,13 +3,14 @@
  * read. That is reason enough to sort a pack or a file that is written anyway. A separate sort writes the whole segment
  * a second time, so those batches must also be a large enough part of it.
  */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { keepsUnfinished, ProglogError, retentionOf, SORTED_LEVEL } from "#base";
 import { isDiskError } from "../disk/disk-errors.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
 import type { Segment } from "../segment/segment.ts";
-import type { TopicRow } from "../topics/table-layout.ts";
+import type { Partition, TopicTable } from "../topics/topic-table.ts";
 import { CommittedLevel } from "./committed-level.ts";
 
 /** The number of index rows sampled per partition to decide whether sorting pays off. */
@@ -151,10 +152,9 @@ export class SortPolicy {
     const chunks = Math.ceil(sizeBytes / this.#deps.options.sortedChunkBytes);
     let missingRows = sizeBytes / limits.sortedBytesPerGatheredBatchMax;
     let missingBytes = sizeBytes * limits.sortedScatteredFractionMin;
-    for (const share of await this.#sharesOf(segment)) {
-      if (share.records < limits.sortedBatchesPerChunkMin || this.#expiresSoon(share, segment)) {
-        continue;
-      }
+    for (const [at, share] of (await this.#sharesOf(segment)).entries()) {
+      // An index that is in memory returns its rows without yielding to the event loop.
+      if (at % limits.rowsPerSlice === limits.rowsPerSlice - 1) await nextTurn();
       const rows = await segment.partRows(share, share.from, ROWS_MAX);
       const first = rows[0];
       const last = rows.at(-1);
@@ -179,25 +179,29 @@ export class SortPolicy {
   }
 
   /**
-   * Returns the record count and size that each partition appended within the segment, omitting partitions that
-   * appended nothing. The result is empty if the topic table snapshot at the segment's start or end is damaged.
+   * Returns the record count and size that each partition appended within the segment. Partitions that sorting cannot
+   * help are omitted: those with few records, or with records that expire soon. The result is empty if the topic table
+   * snapshot at the segment's start or end is damaged.
    */
-  async #sharesOf(segment: Segment): Promise<Iterable<Share>> {
+  async #sharesOf(segment: Segment): Promise<Share[]> {
     const { segments, committed } = this.#deps;
     const next = segments.after(segment);
     const before = await segment.topicsBefore();
     const after = await next?.topicsBefore();
     if (before === undefined || (next !== undefined && after === undefined)) return [];
-    const rows: Iterable<PartitionId & TopicRow> =
-      after === undefined
-        ? [...committed.table.all].flatMap(({ partitions }) => partitions)
-        : Array.from({ length: after.count }, (_, at) => after.at(at));
-    return [...rows].flatMap(({ topicId, partition, nextOffset, appendedBytes }) => {
-      const start = before.find({ topicId, partition }) ?? { nextOffset: 0, appendedBytes: 0 };
+    const shares: Share[] = [];
+    let looks = 0;
+    for (const row of after ?? partitionsOf(committed.table)) {
+      if (++looks % limits.looksPerTurn === 0) await nextTurn();
+      const { topicId, partition, nextOffset, appendedBytes } = row;
+      const start = before.find(row) ?? { nextOffset: 0, appendedBytes: 0 };
       const records = nextOffset - start.nextOffset;
+      if (records < limits.sortedBatchesPerChunkMin) continue;
       const bytes = appendedBytes - start.appendedBytes;
-      return records > 0 ? [{ topicId, partition, from: start.nextOffset, records, bytes }] : [];
-    });
+      const share = { topicId, partition, from: start.nextOffset, records, bytes };
+      if (!this.#expiresSoon(share, segment)) shares.push(share);
+    }
+    return shares;
   }
 
   #expiresSoon(share: Share, segment: Segment): boolean {
@@ -220,6 +224,10 @@ export class SortPolicy {
       (retentionBytes >= 0 && retentionBytes < limits.sortedLifetimeSegmentsMin * share.bytes)
     );
   }
+}
+
+function* partitionsOf({ all }: TopicTable): Generator<Partition, void> {
+  for (const { partitions } of all) yield* partitions;
 }
 
 async function areAllSorted(segments: readonly Segment[]): Promise<boolean> {

@@ -1,6 +1,6 @@
 import { closeOnError, durably, isDiskFull } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
-import type { Side } from "../format/side-file.ts";
+import type { SideToWrite } from "../format/side-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { segmentPath, unlinkIfThere, writeSide } from "./segment-files.ts";
 import { emptySegment, newSalt, type Segment } from "./segment.ts";
@@ -12,7 +12,7 @@ import { emptySegment, newSalt, type Segment } from "./segment.ts";
  */
 export async function createSegment(
   options: ResolvedLogOptions,
-  side: Omit<Side, "salt">,
+  side: Omit<SideToWrite, "salt">,
 ): Promise<{ readonly segment: Segment; readonly file: DiskFile }> {
   const { disk, directory } = options;
   const head = { ...side, salt: newSalt(options.random) };

@@ -6,8 +6,8 @@ import type { ColdRow } from "../format/cold-list.ts";
 import { FENCE_BYTES, FENCE_SALT_AT, isIntactFence, readFence } from "../format/entry.ts";
 import type { Fence } from "../format/entry.ts";
 import { logStartInitial } from "../format/log-start.ts";
-import { decodeSideHead, encodeSide, SIDE_HEAD_BYTES } from "../format/side-file.ts";
-import type { Side, SideHead } from "../format/side-file.ts";
+import { decodeSideHead, encodeSideInTurns, SIDE_HEAD_BYTES } from "../format/side-file.ts";
+import type { SideToWrite, SideHead } from "../format/side-file.ts";
 import * as limits from "../limits.ts";
 
 export type SegmentExtension = "log" | "index" | "time" | "parts" | "side" | "kept" | "newest";
@@ -209,8 +209,8 @@ export class MissingSegment extends ProglogError {
 }
 
 /** Writes and fsyncs a `.side` file. The caller fsyncs the directory to make its name durable. */
-export function writeSide(disk: Disk, path: string, side: Side): Promise<void> {
-  return writeWhole(disk, path, encodeSide(side));
+export async function writeSide(disk: Disk, path: string, side: SideToWrite): Promise<void> {
+  await writeWhole(disk, path, await encodeSideInTurns(side));
 }
 
 /** Replaces any small file atomically. Writes of one path must not overlap, because they share a temporary name. */

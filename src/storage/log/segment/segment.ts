@@ -6,7 +6,7 @@ import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
 import type { ColdRow } from "../format/cold-list.ts";
 import { type DamagedRange, SALT_BYTES } from "../format/entry.ts";
-import { cursorOfMarker, decodeSide } from "../format/side-file.ts";
+import { cursorOfMarker, viewOfSide } from "../format/side-file.ts";
 import type { Side, SideHead } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -500,7 +500,7 @@ export class Segment {
   /** Reads the `.side` file; undefined if it is damaged. */
   async readSide(): Promise<Side | undefined> {
     const bytes = await this.#unlessRemoved(() => readReplaceable(this.#disk, this.path("side")));
-    const side = bytes === undefined ? undefined : decodeSide(bytes);
+    const side = bytes === undefined ? undefined : viewOfSide(bytes);
     // A cold segment without indexes is a placeholder for an archive pack that was already lost when this server
     // joined. Such a segment may never have had a valid `.side` file, so do not report the file as damaged.
     if (side === undefined) {

@@ -1,10 +1,16 @@
-import { firstIndexWhere, getU32 } from "#base";
+import { firstIndexWhere, getU32, getU64 } from "#base";
 import type { DiskFile } from "../disk/disk.ts";
 import { decodeSideHead, SIDE_HEAD_BYTES } from "../format/side-file.ts";
 import { comparePartitions } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import { hasTopics, STATE_HEAD_BYTES } from "../topics/log-state.ts";
-import { readTopicRow, TOPIC_ROWS, topicRowCount, transactionsIn } from "../topics/table-layout.ts";
+import {
+  readTopicRow,
+  ROW,
+  TOPIC_ROWS,
+  topicRowCount,
+  transactionsIn,
+} from "../topics/table-layout.ts";
 import type { TopicRow } from "../topics/table-layout.ts";
 import type { TransactionSummary } from "../topics/transaction-table.ts";
 
@@ -91,6 +97,8 @@ async function readAt(file: DiskFile, position: number, length: number): Promise
 export class TopicRows {
   readonly #topics: Uint8Array;
   readonly count: number;
+  /** The row after the last one found. Scans look up partitions in order, and so need no binary search. */
+  #expected = 0;
 
   constructor(topics: Uint8Array) {
     this.#topics = topics;
@@ -109,6 +117,10 @@ export class TopicRows {
     return readTopicRow(this.#topics, TOPIC_ROWS.headBytes + row * TOPIC_ROWS.rowBytes);
   }
 
+  *[Symbol.iterator](): Generator<PartitionId & TopicRow, void> {
+    for (let row = 0; row < this.count; row++) yield this.at(row);
+  }
+
   /** Returns the partition's row, or undefined if its topic is not in the table. */
   find(id: PartitionId): TopicRow | undefined {
     const found = this.#find(id);
@@ -117,8 +129,22 @@ export class TopicRows {
   }
 
   #find(id: PartitionId): TopicRow | undefined {
-    const at = firstIndexWhere(this.count, (row) => comparePartitions(this.at(row), id) >= 0);
-    const row = at < this.count ? this.at(at) : undefined;
-    return row !== undefined && comparePartitions(row, id) === 0 ? row : undefined;
+    const at = this.#isAt(this.#expected, id)
+      ? this.#expected
+      : firstIndexWhere(this.count, (row) => this.#compare(row, id) >= 0);
+    if (!this.#isAt(at, id)) return undefined;
+    this.#expected = at + 1;
+    return this.at(at);
+  }
+
+  #isAt(row: number, id: PartitionId): boolean {
+    return row < this.count && this.#compare(row, id) === 0;
+  }
+
+  /** Like `comparePartitions`, without decoding the row. */
+  #compare(row: number, { topicId, partition }: PartitionId): number {
+    const at = TOPIC_ROWS.headBytes + row * TOPIC_ROWS.rowBytes;
+    const bytes = this.#topics;
+    return getU64(bytes, at) - topicId || getU32(bytes, at + ROW.partition) - partition;
   }
 }

@@ -1,6 +1,6 @@
-import { ENTRY_TYPE, getU32, putU32 } from "#base";
-import type { Entry } from "#base";
-import type { SideState } from "../format/control-entries.ts";
+import { bytesOfSnapshot, ENTRY_TYPE, getU32, putU32, snapshotOf } from "#base";
+import type { ByteSnapshot, Entry } from "#base";
+import { type SideState, snapshotOfState } from "../format/control-entries.ts";
 import type { LostEnd } from "../format/topic-entry.ts";
 import { isAboutTopics } from "./committed-topics.ts";
 import { Erasures } from "./erasures.ts";
@@ -44,10 +44,14 @@ export class LogState implements SideState {
   }
 
   encode(): Uint8Array {
-    const topics = this.topics.encode();
+    return bytesOfSnapshot(this.snapshot());
+  }
+
+  snapshot(): ByteSnapshot {
+    const topics = this.topics.snapshot();
+    if (this.#hadTopics || this.topics.size > 0) return join(topics, snapshotOfState(this.#above));
     const above = this.#above.encode();
-    if (!this.#hadTopics && this.topics.size === 0 && !hasTopics(above)) return above;
-    return join(topics, above);
+    return hasTopics(above) ? join(topics, above) : snapshotOf([above]);
   }
 
   restore(bytes: Uint8Array): void {
@@ -84,20 +88,18 @@ export function withTopics(
   const { topics, above } = split(state);
   const table = new TopicTable();
   table.restore(topics);
-  return join(change(table), above);
+  return bytesOfSnapshot(join(change(table), above));
 }
 
 export function isPlaceholder({ state }: { readonly state: Uint8Array }): boolean {
   return flagsOfTable(topicsIn(state)).isPlaceholder;
 }
 
-function join(topics: Uint8Array, above: Uint8Array): Uint8Array {
-  const bytes = new Uint8Array(STATE_HEAD_BYTES + topics.length + above.length);
-  putU32(bytes, 0, VERSION);
-  putU32(bytes, 4, topics.length);
-  bytes.set(topics, STATE_HEAD_BYTES);
-  bytes.set(above, STATE_HEAD_BYTES + topics.length);
-  return bytes;
+function join(topics: ByteSnapshot | Uint8Array, above: ByteSnapshot | Uint8Array): ByteSnapshot {
+  const head = new Uint8Array(STATE_HEAD_BYTES);
+  putU32(head, 0, VERSION);
+  putU32(head, 4, topics.length);
+  return snapshotOf([head, topics, above]);
 }
 
 function split(bytes: Uint8Array): { readonly topics: Uint8Array; readonly above: Uint8Array } {

@@ -2,6 +2,7 @@ import {
   Arena,
   batchHasGaps,
   batchRecordCount,
+  bytesOfSnapshot,
   DEFAULT_TOPIC_ID,
   ENTRY_TYPE,
   getU32,
@@ -11,9 +12,10 @@ import {
   type ProglogError,
   putU32,
   putU64,
+  snapshotOf,
   unsupportedFormat,
 } from "#base";
-import type { CompactionRound, Entry, ArenaChunk, TopicSettings } from "#base";
+import type { ByteSnapshot, CompactionRound, Entry, ArenaChunk, TopicSettings } from "#base";
 import { decodeCompaction } from "../format/compaction-entry.ts";
 import type { CompactionBegin, CompactionSwitch } from "../format/compaction-entry.ts";
 import type { SideState } from "../format/control-entries.ts";
@@ -35,6 +37,7 @@ import * as limits from "../limits.ts";
 import { decodeCopyState, encodeCopyState, newCopyState } from "./copy-state.ts";
 import type { CopyState } from "./copy-state.ts";
 import { Erasures } from "./erasures.ts";
+import { NameOrder } from "./name-order.ts";
 import { TransactionTable } from "./transaction-table.ts";
 import {
   FLAGS,
@@ -226,12 +229,8 @@ export class TopicTable implements SideState {
   settingsVersion: number = 0;
   /** The number of records that `apply` has added to user topics. Not part of the encoded table. */
   appliedRecords: number = 0;
-  /**
-   * The cache for the `sorted` getter; undefined until its first use. `added` and `hasRemoved` track topic creations
-   * and deletions since the last sort.
-   */
-  #order:
-    { sorted: readonly StoredTopic[]; added: Set<StoredTopic>; hasRemoved: boolean } | undefined;
+  /** Undefined until its first use. */
+  #order: NameOrder<StoredTopic> | undefined;
   #isIncomplete = false;
   /** The erasures of all topics, including `default`. */
   readonly erasures: Erasures = new Erasures();
@@ -256,16 +255,13 @@ export class TopicTable implements SideState {
 
   /** All topics, sorted by name. Returns the same array until a topic is created or deleted. */
   get sorted(): readonly StoredTopic[] {
-    const order = this.#order;
-    if (order?.added.size === 0 && !order.hasRemoved) return order.sorted;
-    const kept = order?.hasRemoved
-      ? order.sorted.filter((topic) => this.#byId.get(topic.id) === topic)
-      : (order?.sorted ?? []);
-    // This sort is cheap, because it takes only linear time for the already sorted prefix.
-    const sorted = kept.concat([...(order?.added ?? this.all)]);
-    sorted.sort((a, b) => (a.name < b.name ? -1 : 1));
-    this.#order = { sorted, added: new Set(), hasRemoved: false };
-    return sorted;
+    return (this.#order ??= new NameOrder(this.all)).sorted;
+  }
+
+  /** Like `sorted`, but yields to the event loop if many topics are not sorted yet, as after a restart. */
+  async sortedInTurns(): Promise<readonly StoredTopic[]> {
+    await (this.#order ??= new NameOrder(this.all)).prepare();
+    return this.sorted;
   }
 
   get size(): number {
@@ -334,6 +330,12 @@ export class TopicTable implements SideState {
   }
 
   apply(entry: Entry): void {
+    this.#apply(entry);
+    if (this.#rows.isSparse) this.#rows.pack(this.#chunks("place"));
+    if (this.#texts.isSparse) this.#texts.pack(this.#chunks("text"));
+  }
+
+  #apply(entry: Entry): void {
     const { type, payload, index } = entry;
     if (hasParts(type)) {
       this.#applyParts(entry);
@@ -467,7 +469,8 @@ export class TopicTable implements SideState {
 
   #setState(copy: Copy, state: CopyState): void {
     copy.state = state;
-    this.#texts.bytes.set(encodeCopyState(copy.origin, state), copy.topic.text.at + TOPIC_BYTES);
+    this.#texts.remove(copy.topic.text);
+    copy.topic.text = this.#addText(copy.topicId, "", encodeCopyState(copy.origin, state));
   }
 
   #addCopy(copy: Copy): void {
@@ -562,7 +565,7 @@ export class TopicTable implements SideState {
   #add(topic: StoredTopic): void {
     this.#byId.set(topic.id, topic);
     this.#byName.set(topic.name, topic);
-    this.#order?.added.add(topic);
+    this.#order?.add(topic);
   }
 
   #grow(topic: StoredTopic, partitions: number): void {
@@ -581,7 +584,7 @@ export class TopicTable implements SideState {
     this.#byId.delete(topic.id);
     this.#byName.delete(topic.name);
     this.transactions.deleteTopic(topic.id);
-    if (this.#order?.added.delete(topic) === false) this.#order.hasRemoved = true;
+    this.#order?.remove(topic);
     this.#release(topic);
   }
 
@@ -589,7 +592,7 @@ export class TopicTable implements SideState {
     const { place } = topic;
     this.#texts.remove(topic.text);
     this.#rows.remove(place);
-    // Copy the rows, because readers may still hold the topic while other topics reuse its space in the arena.
+    // Copy the rows, because readers may still hold the topic after the arena has been packed.
     topic.rows = new Arena(this.#rows.bytes.slice(place.at, place.at + place.length));
     topic.place = { at: 0, length: place.length };
   }
@@ -632,37 +635,41 @@ export class TopicTable implements SideState {
    * - The transaction table and the erasure ranges, if there are any.
    */
   encode(): Uint8Array {
+    return bytesOfSnapshot(this.snapshot());
+  }
+
+  snapshot(): ByteSnapshot {
     const transactions = this.transactions.encode();
-    const ownBytes = Math.max(this.encodedBytes, transactions.length > 0 ? HEAD_BYTES : 0);
-    const bytes = new Uint8Array(ownBytes + transactions.length);
-    if (bytes.length === 0) return bytes;
-    putU32(bytes, 0, VERSION);
-    putU32(bytes, 4, this.size + this.#copies.size);
-    putU32(bytes, 8, this.partitionCount + this.#copies.size);
+    if (this.encodedBytes === 0 && transactions.length === 0) return snapshotOf([]);
+    const erasures = new Uint8Array(this.erasures.encodedBytes);
+    this.erasures.encodeInto(erasures, 0);
+    const head = new Uint8Array(HEAD_BYTES);
+    putU32(head, 0, VERSION);
+    putU32(head, 4, this.size + this.#copies.size);
+    putU32(head, 8, this.partitionCount + this.#copies.size);
     const flags =
       (this.#isIncomplete ? FLAGS.incomplete : 0) +
-      (this.erasures.encodedBytes > 0 ? FLAGS.erasures : 0) +
+      (erasures.length > 0 ? FLAGS.erasures : 0) +
       (transactions.length > 0 ? FLAGS.transactions : 0);
-    putU32(bytes, 12, flags);
-    const end = this.#rows.copyTo(bytes, HEAD_BYTES, this.#arenaRanges("place"));
-    bytes.set(transactions, this.#texts.copyTo(bytes, end, this.#arenaRanges("text")));
-    this.erasures.encodeInto(bytes, bytes.length - this.erasures.encodedBytes);
-    return bytes;
+    putU32(head, 12, flags);
+    // Appends overwrite the rows, so copy them now. A text is only ever replaced.
+    const rows = bytesOfSnapshot(this.#rows.snapshot(() => this.#chunks("place")));
+    const texts = this.#texts.snapshot(() => this.#chunks("text"));
+    return snapshotOf([head, rows, texts, transactions, erasures]);
   }
 
   /**
-   * Yields one byte range for each topic and compacted copy, in id order. `place` selects the range of its partition
+   * Returns one byte range for each topic and compacted copy, in id order. `place` selects the range of its partition
    * rows, and `text` the range of its name and settings.
    */
-  *#arenaRanges(kind: "place" | "text"): Generator<ArenaChunk> {
-    const copies = [...this.copies].reverse();
-    for (const topic of this.all) {
-      while ((copies.at(-1)?.topicId ?? Infinity) < topic.id) {
-        yield (copies.pop() as Copy).topic[kind];
-      }
-      yield topic[kind];
+  #chunks(kind: "place" | "text"): ArenaChunk[] {
+    const topics = [...this.all];
+    if (this.#copies.size > 0) {
+      for (const { topic } of this.copies) topics.push(topic);
+      // Both parts are sorted already, so this only merges them.
+      topics.sort((a, b) => a.id - b.id);
     }
-    for (const { topic } of copies.reverse()) yield topic[kind];
+    return topics.map((topic) => topic[kind]);
   }
 
   /** Throws `UNSUPPORTED_FORMAT` if the bytes are malformed. */
