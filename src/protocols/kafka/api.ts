@@ -53,6 +53,17 @@ export class Api<Table extends ApiTable = ApiTable> {
     return this.#requests.decode(reader, version) as Decoded<Table["request"]>;
   }
 
+  /** Like `decodeRequest`, but yields periodically, so that a request for 100,000 topics need not block the event loop. */
+  decodeRequestInSteps(
+    reader: WireReader,
+    version: number,
+  ): Generator<void, Decoded<Table["request"]>> {
+    return this.#requests.decodeInSteps(reader, version) as Generator<
+      void,
+      Decoded<Table["request"]>
+    >;
+  }
+
   encodeRequest(writer: WireWriter, value: Encodable<Table["request"]>, version: number): void {
     this.#requests.codec(version).write(writer, value);
   }
@@ -112,12 +123,25 @@ class MessageCodecs {
       if (this.#kind === "response") reader.finish();
       return message;
     } catch (error) {
-      if (!(error instanceof ProglogError)) throw error;
-      const subject = `the ${this.#table.name} ${this.#kind} (version ${version})`;
-      throw new ProglogError("INVALID_ARGUMENT", `${subject} is malformed: ${error.message}`, {
-        cause: error,
-      });
+      throw this.#malformed(error, version);
     }
+  }
+
+  *decodeInSteps(reader: WireReader, version: number): Generator<void, Record<string, unknown>> {
+    const codec = this.codec(version);
+    try {
+      return yield* codec.readInSteps(reader, { elements: 0 });
+    } catch (error) {
+      throw this.#malformed(error, version);
+    }
+  }
+
+  #malformed(error: unknown, version: number): unknown {
+    if (!(error instanceof ProglogError)) return error;
+    const subject = `the ${this.#table.name} ${this.#kind} (version ${version})`;
+    return new ProglogError("INVALID_ARGUMENT", `${subject} is malformed: ${error.message}`, {
+      cause: error,
+    });
   }
 
   codec(version: number): StructCodec {

@@ -67,6 +67,7 @@ export function structCodec(table: Fields, version: number, flexible: boolean): 
   assert(flexible || tagged.length === 0, "only flexible versions have tagged fields");
   tagged.sort((a, b) => a.tag - b.tag);
   const bytesMin = fields.reduce((sum, { codec }) => sum + (codec?.bytesMin ?? 0), 0);
+  const arrays = fields.filter(({ codec }) => codec?.isLong !== undefined);
   return {
     bytesMin: bytesMin + (flexible ? 1 : 0),
     read(reader) {
@@ -76,6 +77,19 @@ export function structCodec(table: Fields, version: number, flexible: boolean): 
       }
       if (flexible) readTagged(reader, tagged, struct);
       return struct;
+    },
+    *readInSteps(reader, step) {
+      const struct: Struct = {};
+      for (const { name, codec, absent } of fields) {
+        if (codec?.readInSteps !== undefined) struct[name] = yield* codec.readInSteps(reader, step);
+        else struct[name] = codec === undefined ? absent : codec.read(reader);
+      }
+      if (flexible) readTagged(reader, tagged, struct);
+      return struct;
+    },
+    isLong(struct) {
+      for (const { name, codec } of arrays) if (codec?.isLong?.(struct[name])) return true;
+      return false;
     },
     write(writer, struct) {
       for (const { name, codec, absent } of fields) {
@@ -167,20 +181,40 @@ function arrayCodec(
   hasNumbers: boolean,
 ): Codec<readonly unknown[] | null> {
   assert(element.bytesMin > 0, "the size of a message limits the elements of its arrays");
+  const allocate = (reader: WireReader): unknown[] | null => {
+    const length = nullable
+      ? reader.nullableArrayLength(compact, element.bytesMin)
+      : reader.arrayLength(compact, element.bytesMin);
+    if (length < 0) return null;
+    if (hasNumbers) reader.countNumbers(length);
+    else reader.countElements(length);
+    // With `push`, even an array of one element would allocate 17 slots.
+    return new Array<unknown>(length);
+  };
   return {
     bytesMin: compact ? 1 : 4,
     read(reader) {
-      const length = nullable
-        ? reader.nullableArrayLength(compact, element.bytesMin)
-        : reader.arrayLength(compact, element.bytesMin);
-      if (length < 0) return null;
-      if (hasNumbers) reader.countNumbers(length);
-      else reader.countElements(length);
-      // With `push`, even an array of one element would allocate 17 slots.
-      const elements = new Array<unknown>(length);
-      for (let i = 0; i < length; i++) elements[i] = element.read(reader);
+      const elements = allocate(reader);
+      if (elements === null) return null;
+      for (let i = 0; i < elements.length; i++) elements[i] = element.read(reader);
       return elements;
     },
+    *readInSteps(reader, step) {
+      const elements = allocate(reader);
+      if (elements === null) return null;
+      for (let i = 0; i < elements.length; i++) {
+        if (++step.elements > limits.kafkaDecodedPerTurn) {
+          step.elements = 1;
+          yield;
+        }
+        elements[i] =
+          element.readInSteps === undefined
+            ? element.read(reader)
+            : yield* element.readInSteps(reader, step);
+      }
+      return elements;
+    },
+    isLong: (value) => (value?.length ?? 0) > limits.kafkaElementsPerTurn,
     write(writer, value) {
       const elements = nullable ? value : (value ?? NO_ELEMENTS);
       writer.arrayLength(elements?.length ?? -1, compact);
@@ -200,7 +234,13 @@ function arrayCodec(
         }
         // Count nested array elements towards the per-turn limit too, because one topic can have a thousand partitions.
         const before = writer.elements;
-        element.write(writer, one);
+        if (one instanceof Reusable) {
+          writer.append(one.encodedBy(element));
+        } else if (element.writeInSteps && element.isLong?.(one)) {
+          yield* element.writeInSteps(writer, one);
+        } else {
+          element.write(writer, one);
+        }
         written += 1 + writer.elements - before;
       }
     },

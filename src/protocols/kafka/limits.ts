@@ -171,6 +171,10 @@ export const kafkaLoginBytesMax: number = 64 * KiB;
 export const kafkaProducersMax = 10_000;
 /** The maximum number of a request's or response's array elements that are processed in one event loop turn. */
 export const kafkaElementsPerTurn = 1_000;
+/** The same for decoding a request, which is cheaper than handling its elements. */
+export const kafkaDecodedPerTurn = 4_000;
+/** The same for topics that a request creates, changes or deletes. Each is a call to the leader, and a log entry. */
+export const kafkaTopicChangesPerTurn = 32;
 /** The limit for both the partitions and the topics in one DescribeTopicPartitions response; Kafka's default. */
 export const kafkaPagePartitionsMax = 2_000;
 /** A KIP-848 group that uses more memory than this is described in its own event loop turn. */

@@ -2,11 +2,20 @@
 import type { Scalar } from "./fields.ts";
 import type { Records, WireReader, WireWriter } from "./wire.ts";
 
+/** The array elements that have been decoded since the last yield. */
+export interface DecodeStep {
+  elements: number;
+}
+
 export interface Codec<Value = unknown> {
   /** The size of the smallest value in bytes. */
   readonly bytesMin: number;
   read(reader: WireReader): Value;
   write(writer: WireWriter, value: Value): void;
+  /** Like `read`, for a value that may be large: yields whenever `step` is used up. */
+  readInSteps?(reader: WireReader, step: DecodeStep): Generator<void, Value>;
+  /** Whether the value has a long array, so that `write` would take too long. */
+  isLong?(value: Value): boolean;
   /** Like `write`, for a value that may be large: yields between steps, so that other work can run. */
   writeInSteps?(writer: WireWriter, value: Value): Generator<void, void>;
 }

@@ -84,7 +84,7 @@ export async function mapPartitions<Topic extends Partitioned, Result>(
     resultOf(partition, topic),
   );
   let at = 0;
-  return topics.map((topic) => {
+  return mapElements(call, topics, (topic) => {
     const from = at;
     at += topic.partitions.length;
     return Object.assign({}, topic, { partitions: results.slice(from, at) });

@@ -76,17 +76,17 @@ async function askedFor(
   call: KafkaCall,
 ): Promise<Asked> {
   const access = call.access();
-  const found = await mapElements(call, topics, ({ topicId, name }): string | Topic => {
-    if (topicId === NO_TOPIC_ID && name !== null) return name;
-    const known = call.topicWithId(topicId);
-    if (known === undefined) return unnamed(topicId, KAFKA_ERROR.unknownTopicId);
+  const names = new Set<string>();
+  const rejected: Topic[] = [];
+  await mapElements(call, topics, ({ topicId, name }) => {
+    const isByName = topicId === NO_TOPIC_ID && name !== null;
+    const known = isByName ? name : call.topicWithId(topicId);
+    if (known === undefined) rejected.push(unnamed(topicId, KAFKA_ERROR.unknownTopicId));
+    else if (isByName || isAllowed(access, known)) names.add(known);
     // A denied client must not learn the topic's name.
-    return isAllowed(access, known) ? known : unnamed(topicId, KAFKA_ERROR.topicDenied);
+    else rejected.push(unnamed(topicId, KAFKA_ERROR.topicDenied));
   });
-  return {
-    names: new Set(found.filter((each) => typeof each === "string")),
-    rejected: found.filter((each) => typeof each !== "string"),
-  };
+  return { names, rejected };
 }
 
 function unnamed(topicId: string, errorCode: number): Topic {

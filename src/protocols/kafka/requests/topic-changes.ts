@@ -12,6 +12,8 @@ import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import type { GivenSettings } from "../default-retention.ts";
 import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
+import * as limits from "../limits.ts";
+import { ownTurn } from "../long-steps.ts";
 import { configProblem } from "../topic-configs.ts";
 import { mapElements } from "./elements.ts";
 
@@ -54,7 +56,12 @@ export function attemptEach<Item extends { readonly name: string }, Result exten
 ): Promise<(Outcome & Partial<Result>)[]> {
   const byName = new Map<string, Item | "repeated">();
   for (const item of items) byName.set(item.name, byName.has(item.name) ? "repeated" : item);
+  let count = 0;
+  let turn: Promise<void> | undefined;
   return mapElements(call, byName, async ([name, item]): Promise<Outcome & Partial<Result>> => {
+    // Start a few topics per turn, without waiting for the commit of the earlier ones.
+    if (++count % limits.kafkaTopicChangesPerTurn === 0) turn = ownTurn(call.subject);
+    if (turn !== undefined) await turn;
     try {
       if (item === "repeated") {
         throw rejection(KAFKA_ERROR.invalidRequest, "the request lists this name more than once");
