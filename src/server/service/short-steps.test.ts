@@ -1,0 +1,51 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { TurnCounter } from "../../../test/support/turn-counter.ts";
+import * as limits from "./limits.ts";
+import { ShortSteps } from "./short-steps.ts";
+
+function run(steps: ShortSteps, subject: string, step: () => void): void {
+  if (steps.tryTake()) step();
+  else steps.defer(subject, step);
+}
+
+test("a burst of steps is spread over turns in its order, and another client does not wait for it", async (t) => {
+  t.mock.method(performance, "now", () => 0);
+  using counter = new TurnCounter();
+  const steps = new ShortSteps();
+  const burst = Array.from({ length: 5 * limits.shortStepsPerTurn }, (_, at) => at);
+  const done: number[] = [];
+  const step = (id: number) => (): void => {
+    counter.count();
+    done.push(id);
+  };
+  for (const id of burst) run(steps, "greedy", step(id));
+  run(steps, "other", step(-1));
+  assert.equal(done.length, limits.shortStepsPerTurn);
+  await nextTurn();
+  run(steps, "greedy", step(burst.length));
+  for (let turn = 0; turn < 10; turn++) await nextTurn();
+  assert.equal(counter.busiest, limits.shortStepsPerTurn);
+  assert.equal(done.indexOf(-1), limits.shortStepsPerTurn + 1);
+  assert.deepEqual(
+    done.filter((id) => id >= 0),
+    [...burst, burst.length],
+  );
+  assert.ok(steps.tryTake(), "the quota is free again");
+});
+
+test("slow steps end a turn early, but each turn runs one", async (t) => {
+  let nowMs = 0;
+  t.mock.method(performance, "now", () => nowMs);
+  using counter = new TurnCounter();
+  const steps = new ShortSteps();
+  for (let step = 0; step < 4; step++) {
+    run(steps, "", () => {
+      counter.count();
+      nowMs += limits.shortStepsMsPerTurn + 1;
+    });
+  }
+  for (let turn = 0; turn < 5; turn++) await nextTurn();
+  assert.deepEqual([counter.total, counter.busiest], [4, 1]);
+});
