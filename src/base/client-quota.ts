@@ -23,6 +23,25 @@ export function isQuotaRate(rate: number): boolean {
   return Number.isInteger(rate) && rate > 0 && rate <= RATE_MAX;
 }
 
+/** Copies only the fields of the entity that are set, so that equal entities have equal JSON. */
+export function quotaEntityOf({
+  user,
+  defaultUser,
+  clientId,
+  defaultClientId,
+}: { readonly [Field in keyof QuotaEntity]?: QuotaEntity[Field] | undefined }): QuotaEntity {
+  return {
+    ...(user && { user }),
+    ...(defaultUser && { defaultUser }),
+    ...(clientId && { clientId }),
+    ...(defaultClientId && { defaultClientId }),
+  };
+}
+
+export function isSameQuotaEntity(a: QuotaEntity, b: QuotaEntity): boolean {
+  return JSON.stringify(quotaEntityOf(a)) === JSON.stringify(quotaEntityOf(b));
+}
+
 /** Describes an entity in a message. The names are quoted, so a name cannot be mistaken for a default. */
 export function quotaEntityText(entity: QuotaEntity): string {
   const part = (

@@ -20,6 +20,7 @@ export { crc32Concat, withFolding } from "./checksums/crc32.ts";
 export { freeBuffer, freeChunk, handedOverIn, handOver } from "./free-buffer.ts";
 export { cached } from "./cached.ts";
 export * from "./client-id.ts";
+export * from "./client-list.ts";
 export * from "./client-quota.ts";
 export * from "./clock.ts";
 export { closable, type ClosableStream } from "./closable-stream.ts";

@@ -84,6 +84,14 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandEntry>>>>
       description: "list gossip members, or send them an event",
       load: () => import("./commands/members.ts"),
     },
+    clients: {
+      description: "list the busiest clients of all servers",
+      load: () => import("./commands/clients.ts"),
+    },
+    quota: {
+      description: "list, set and delete the byte rate quotas of clients",
+      load: () => import("./commands/quota.ts"),
+    },
     smoke: {
       description: "test a cluster: append a few records and read them back from each server",
       load: () => import("./commands/smoke.ts"),

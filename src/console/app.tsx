@@ -3,6 +3,7 @@ import "./app.css";
 import type { ComponentChildren, VNode } from "preact";
 import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import { printable } from "#base";
+import { ClientsPage } from "./clients/clients-page.tsx";
 import { GroupPage } from "./groups/group-page.tsx";
 import { GroupsPage } from "./groups/groups-page.tsx";
 import { Button, Empty, Icon, PageHeader, Toasts } from "./kit/index.ts";
@@ -21,6 +22,7 @@ const SECTIONS = [
   { name: "topics", title: "Topics", path: "/topics" },
   { name: "groups", title: "Groups", path: "/groups" },
   { name: "schemas", title: "Schemas", path: "/subjects" },
+  { name: "clients", title: "Clients", path: "/clients" },
 ] as const;
 
 interface Screen {
@@ -47,6 +49,7 @@ function screenOf({ path, query }: Route): Screen {
     const name = query.get("subject") ?? "";
     return { section: "schemas", key: `subject ${name}`, page: <SubjectPage name={name} /> };
   }
+  if (path === "/clients") return { section: "clients", key: path, page: <ClientsPage /> };
   return { key: path, page: <NotFound /> };
 }
 

@@ -1,8 +1,8 @@
 /**
  * # console: the log in a browser
  *
- * The pages that a server shows under `/console`: an overview, topics with their records, and
- * groups. `kit/` has the components, `state/` the routing and the requests, and each other folder
+ * The pages that a server shows under `/console`: an overview, topics with their records, groups
+ * and clients. `kit/` has the components, `state/` the routing and the requests, and each other folder
  * one feature.
  *
  * Invariants:

@@ -1,5 +1,5 @@
-import { isQuotaRate, QUOTA_RATES, QUOTAS_TOPIC, unsupportedFormat } from "#base";
-import type { ClientQuota, QuotaEntity } from "#base";
+import { isQuotaRate, QUOTA_RATES, quotaEntityOf, QUOTAS_TOPIC, unsupportedFormat } from "#base";
+import type { ClientQuota } from "#base";
 import type { AppliedQuota, QuotaKey } from "#server/service";
 
 /** One half of an entity as a map key. A name has a prefix, so that no name equals `NONE` or `DEFAULT`. */
@@ -75,7 +75,7 @@ export class QuotaTable {
       return;
     }
     byClient.set(clientPart, {
-      ...entityOf(change),
+      ...quotaEntityOf(change),
       ...(producerByteRate && { producerByteRate }),
       ...(consumerByteRate && { consumerByteRate }),
     });
@@ -84,16 +84,6 @@ export class QuotaTable {
 
 function partOf(name: string | undefined, isDefault: boolean | undefined): Part {
   return isDefault ? DEFAULT : name ? named(name) : NONE;
-}
-
-/** Omits the unset fields, so that equal tables have equal encodings. */
-function entityOf({ user, defaultUser, clientId, defaultClientId }: QuotaEntity): QuotaEntity {
-  return {
-    ...(user && { user }),
-    ...(defaultUser && { defaultUser }),
-    ...(clientId && { clientId }),
-    ...(defaultClientId && { defaultClientId }),
-  };
 }
 
 function inKeyOrder<Value>(map: ReadonlyMap<Part, Value>): Value[] {

@@ -113,7 +113,6 @@ export class LeaderMethods implements ClusterControl {
    */
   assertComplete(): void {
     for (const name of METHOD_NAMES.filter(isLeaderMethod)) {
-      if (["ListClients", "ListQuotas", "SetQuotas"].includes(name)) continue;
       assert(this.#handlers[name] !== undefined, `a part has registered a handler for ${name}`);
     }
   }

@@ -12,6 +12,7 @@ import {
   isInternalName,
   isUnlimited,
   retentionOf,
+  QUOTAS_TOPIC,
   SCHEMAS_TOPIC,
   sourceIdOfDelayed,
   storedSettings,
@@ -131,6 +132,11 @@ export function define(command: Command, run: Run): void {
         if (sourceIdOfDelayed(name) !== undefined) {
           throw invalid(
             `${name} stores another topic's delayed records: use --force to delete it anyway`,
+          );
+        }
+        if (name === QUOTAS_TOPIC) {
+          throw invalid(
+            `${name} stores all client quotas: use proglog quota delete to delete one, or --force to delete them all`,
           );
         }
         const message =

@@ -3,6 +3,7 @@ import {
   DEFAULT_TOPIC,
   isInternalTopic,
   misconfigured,
+  QUOTAS_TOPIC,
   SCHEMAS_TOPIC,
   sourceIdOfDelayed,
 } from "#base";
@@ -193,6 +194,7 @@ async function* writePartitions<Of extends TopicPartition>(
 
 function whyLeftOut(name: string): string {
   if (name === SCHEMAS_TOPIC) return "copy the schemas with proglog schema export";
+  if (name === QUOTAS_TOPIC) return "set the quotas again with proglog quota set";
   return sourceIdOfDelayed(name) === undefined
     ? "consumer group offsets are valid only in the source cluster"
     : "only backups and archives include delayed records, schedules and dedupeIds";

@@ -33,6 +33,11 @@ export function sizeInWords(bytes: number): string {
   return step < 1 ? `${bytes} bytes` : `${(bytes / 1024 ** step).toFixed(1)} ${UNITS[step - 1]}`;
 }
 
+/** `512 bytes/s`, `1.5 MiB/s`. */
+export function rateInWords(bytesPerSecond: number): string {
+  return `${sizeInWords(Math.round(bytesPerSecond))}/s`;
+}
+
 /** `partition 0`, `partitions 0 to 3`. */
 export function partitionsInWords(count: number): string {
   return count === 1 ? "partition 0" : `partitions 0 to ${count - 1}`;

@@ -1,7 +1,9 @@
 import {
   type ChangeGroupResponse,
   checkScalar,
+  type ClientList,
   type ClientPermissions,
+  type ClientQuota,
   DEFAULT_TOPIC,
   type DelayedRecord,
   type DelayedRecords,
@@ -46,6 +48,7 @@ import {
   checkGroupChange,
   checkName,
   checkOptions,
+  type ClientsOptions,
   type CreateGroupOptions,
   type CreateTopicOptions,
   type DeleteTopicOptions,
@@ -55,7 +58,10 @@ import {
   type JobPageOptions,
   type PendingPageOptions,
   type PermissionsOptions,
+  quotaChangeOf,
+  type QuotaOptions,
   type ResetGroupOptions,
+  type SetQuotaOptions,
   type SignalOptions,
   type SkipRecordOptions,
   topicChangeOf,
@@ -104,8 +110,15 @@ const TOPIC_CHANGE_OPTIONS = {
   ...CALL_OPTIONS,
 } as const;
 const GROUP_OPTIONS = { topic: true, ...CALL_OPTIONS } as const;
+const QUOTA_OPTIONS = {
+  user: true,
+  defaultUser: true,
+  clientId: true,
+  defaultClientId: true,
+  ...CALL_OPTIONS,
+} as const;
 
-/** Administration methods for topics, groups and cluster status. The Node and browser clients both expose them. */
+/** Administration methods for topics, groups, quotas and cluster status. The Node and browser clients both expose them. */
 export class Admin {
   readonly #ports: AdminPorts;
 
@@ -520,6 +533,42 @@ export class Admin {
     this.#ports.warnings.ofOptions("openTransactions()", options, known);
     const { topic, limit, signal } = options;
     return this.#ports.call("ListTransactions", { inTopic: topic, limit }, signal);
+  }
+
+  /**
+   * Lists the busiest clients of all servers. The result's `servers` shows whether each server has reported. Requires
+   * the `monitor` permission.
+   */
+  async clients(options: ClientsOptions = {}): Promise<ClientList> {
+    checkOptions("clients()", options, { limit: true, ...CALL_OPTIONS });
+    return this.#ports.call("ListClients", { limit: options.limit }, options.signal);
+  }
+
+  /** Lists the client quotas. Without the `monitor` permission, it lists only this user's quotas and the defaults. */
+  async quotas(options: SignalOptions = {}): Promise<readonly ClientQuota[]> {
+    checkOptions("quotas()", options, CALL_OPTIONS);
+    return (await this.#ports.call("ListQuotas", {}, options.signal)).quotas;
+  }
+
+  /**
+   * Sets one or both rates of a quota. Requires the `administer` permission for the cluster. After the first call, the
+   * cluster cannot be downgraded to 0.7.0.
+   *
+   * @example
+   * ```ts
+   * await client.setQuota({ clientId: "backfill", producerByteRate: 10_000_000 });
+   * ```
+   */
+  async setQuota(options: SetQuotaOptions): Promise<void> {
+    const rates = { producerByteRate: true, consumerByteRate: true } as const;
+    checkOptions("setQuota()", options, { ...rates, ...QUOTA_OPTIONS });
+    await this.#ports.call("SetQuotas", { quotas: [quotaChangeOf(options)] }, options.signal);
+  }
+
+  /** Deletes both rates of a quota, if it exists. Requires the `administer` permission for the cluster. */
+  async deleteQuota(options: QuotaOptions): Promise<void> {
+    checkOptions("deleteQuota()", options, QUOTA_OPTIONS);
+    await this.setQuota({ ...options, producerByteRate: null, consumerByteRate: null });
   }
 
   /** Returns what the ACL allows this client to do. */

@@ -4,6 +4,7 @@ import {
   type ChangeGroupRequest,
   checkPartitionCount,
   checkTopicName,
+  type ClientQuota,
   COMPACTION_ENABLED,
   type ConsumerOrder,
   type ConsumerStart,
@@ -11,7 +12,10 @@ import {
   describeValue,
   type GroupPosition,
   hasCompactPolicy,
+  isQuotaRate,
   isUnlimited,
+  QUOTA_RATES,
+  quotaEntityOf,
   rejected,
   RETENTION_UNFINISHED,
   type RetentionLimit,
@@ -31,7 +35,7 @@ export interface SignalOptions {
 export interface DeleteTopicOptions extends SignalOptions {
   /**
    * Allows deleting an internal topic even if it is not damaged. This destroys what it stores: a topic's delayed
-   * records, all groups, or all schemas.
+   * records, or all groups, schemas or quotas.
    * @defaultValue `false`
    */
   readonly force?: boolean | undefined;
@@ -196,6 +200,55 @@ export interface TransactionsOptions extends SignalOptions {
    * @defaultValue the server's maximum
    */
   readonly limit?: number | undefined;
+}
+
+export interface ClientsOptions extends SignalOptions {
+  /**
+   * The maximum number of clients, up to 1,000.
+   * @defaultValue 100
+   */
+  readonly limit?: number | undefined;
+}
+
+/** Selects a quota by a user, a client id, or both. */
+export interface QuotaOptions extends SignalOptions {
+  /** The authenticated client's name, or `anonymous`. */
+  readonly user?: string | undefined;
+  /** Instead of `user`: the quota applies to each user separately. */
+  readonly defaultUser?: boolean | undefined;
+  /** The name that the client gives itself. */
+  readonly clientId?: string | undefined;
+  /** Instead of `clientId`: the quota applies to each client id separately. */
+  readonly defaultClientId?: boolean | undefined;
+}
+
+export interface SetQuotaOptions extends QuotaOptions {
+  /** The bytes per second that each server accepts in appends. `null` deletes this rate. */
+  readonly producerByteRate?: number | null | undefined;
+  /** The bytes per second that each server sends in reads. `null` deletes this rate. */
+  readonly consumerByteRate?: number | null | undefined;
+}
+
+/** Converts the options to a change for `SetQuotas`, in which 0 deletes a rate. */
+export function quotaChangeOf(options: SetQuotaOptions): ClientQuota {
+  for (const field of ["user", "clientId"] as const) {
+    const name: unknown = options[field];
+    // An empty name would silently select a broader quota.
+    if (name === undefined || (typeof name === "string" && name !== "")) continue;
+    throw rejected(`${field} must be a non-empty string, not ${describeValue(name)}`);
+  }
+  const rates: { producerByteRate?: number; consumerByteRate?: number } = {};
+  for (const [field] of QUOTA_RATES) {
+    const rate = options[field];
+    if (rate === undefined) continue;
+    if (rate !== null && !isQuotaRate(rate)) {
+      throw rejected(
+        `${field} must be a positive whole number, or null to delete the rate, not ${describeValue(rate)}`,
+      );
+    }
+    rates[field] = rate ?? 0;
+  }
+  return { ...quotaEntityOf(options), ...rates };
 }
 
 const RETENTION_OPTIONS: Readonly<Record<keyof TopicRetention, true>> = {

@@ -1,0 +1,230 @@
+/** The busiest clients of all servers, and the quotas that limit them. */
+import "./clients.css";
+import type { ComponentChildren, VNode } from "preact";
+import { useState } from "preact/hooks";
+import { clientListGaps, DEFAULT_TOPIC, printable } from "#base";
+import type { ClientQuota, ListedClient, QuotaEntity } from "#base";
+import {
+  Button,
+  Card,
+  type Column,
+  Empty,
+  formatBytes,
+  formatShort,
+  None,
+  Notice,
+  PageHeader,
+  plural,
+  Printable,
+  Problem,
+  sentence,
+  Table,
+} from "../kit/index.ts";
+import * as limits from "../limits.ts";
+import { usePoll } from "../state/poll.ts";
+import { log } from "../state/server.ts";
+import { usePermissions, useSession } from "../state/session.ts";
+import { DeleteQuotaDialog, QuotaDialog } from "./quota-dialogs.tsx";
+
+type Dialog = { readonly kind: "set" | "delete"; readonly entity: QuotaEntity };
+type Open = ((dialog: Dialog) => void) | undefined;
+
+const rate = (bytes: number): string => `${formatBytes(Math.round(bytes))}/s`;
+const share = (ms: number): string => `${formatShort(Math.round(ms))} ms/s`;
+
+function twoLines(first: ComponentChildren, second: ComponentChildren): VNode {
+  return (
+    <span class="two-lines">
+      <span>{first}</span>
+      <span>{second}</span>
+    </span>
+  );
+}
+
+function names(texts: readonly string[], style = ""): VNode {
+  const text = texts.join(", ");
+  return text === "" ? <None /> : <Printable class={style} text={text} />;
+}
+
+function traffic(bytes: number, total: number, quota: number | undefined): VNode {
+  return twoLines(rate(bytes), quota ? `quota ${rate(quota)}` : `${formatBytes(total)} total`);
+}
+
+const NUMBER = { isNumber: true, width: "m" } as const;
+
+const CLIENT_COLUMNS: readonly Column<ListedClient>[] = [
+  {
+    title: "Client id, principal",
+    cell: ({ clientId, principal }) => twoLines(names([clientId], "name"), names([principal])),
+  },
+  {
+    title: "Host, software",
+    hiddenOn: "tablet",
+    cell: ({ hosts, software }) => twoLines(names(hosts), names(software)),
+  },
+  {
+    title: "Topics",
+    hiddenOn: "tablet",
+    cell: ({ topics }) => names(topics.map(({ topic }) => topic)),
+  },
+  {
+    ...NUMBER,
+    title: "Requests",
+    hiddenOn: "tablet",
+    cell: ({ perSecond, connections }) =>
+      twoLines(`${formatShort(perSecond.requests)}/s`, plural(connections, "connection")),
+  },
+  {
+    ...NUMBER,
+    title: "In",
+    cell: (row) => traffic(row.perSecond.bytesIn, row.total.bytesIn, row.producerByteRate),
+  },
+  {
+    ...NUMBER,
+    title: "Out",
+    cell: (row) => traffic(row.perSecond.bytesOut, row.total.bytesOut, row.consumerByteRate),
+  },
+  {
+    ...NUMBER,
+    title: "Waiting",
+    hiddenOn: "phone",
+    cell: ({ perSecond: { waitedMs, throttledMs } }) =>
+      twoLines(
+        share(waitedMs),
+        throttledMs < 0.5 ? "not throttled" : <b>throttled {share(throttledMs)}</b>,
+      ),
+  },
+];
+
+function entityName(name: string | undefined, isDefault: boolean | undefined): VNode {
+  return isDefault ? <em class="muted">default</em> : names([name ?? ""], "name");
+}
+
+const QUOTA_COLUMNS: readonly Column<ClientQuota>[] = [
+  { title: "User", cell: (row) => entityName(row.user, row.defaultUser) },
+  { title: "Client id", cell: (row) => entityName(row.clientId, row.defaultClientId) },
+  ...(["producerByteRate", "consumerByteRate"] as const).map((field) => ({
+    title: field === "producerByteRate" ? "Produce" : "Consume",
+    isNumber: true,
+    width: "s" as const,
+    cell: (row: ClientQuota) => (row[field] ? rate(row[field]) : <None />),
+  })),
+];
+
+export function ClientsPage(): VNode {
+  const { permissions } = useSession();
+  const mayChange = usePermissions([DEFAULT_TOPIC]).data?.get(DEFAULT_TOPIC)?.administer === true;
+  const polled = usePoll("quotas", (signal) => log.quotas({ signal }));
+  const quotas = polled.data;
+  const [dialog, setDialog] = useState<Dialog>();
+  // The dialog shows the current rates of the chosen entity, so it needs the list.
+  const open = mayChange && quotas !== undefined ? setDialog : undefined;
+  const onClose = (): void => setDialog(undefined);
+  const mayMonitor = permissions.data?.monitor;
+  return (
+    <>
+      <PageHeader title="Clients">
+        {open && (
+          <Button kind="primary" icon="plus" onClick={() => open({ kind: "set", entity: {} })}>
+            Set a quota
+          </Button>
+        )}
+      </PageHeader>
+      {mayMonitor === false ? (
+        <Notice tone="accent">
+          You need the permission “monitor” to see the clients, and the quotas of other users.
+        </Notice>
+      ) : (
+        <Clients isAllowed={mayMonitor === true} open={open} />
+      )}
+      <Problem error={polled.error} />
+      {(quotas !== undefined || polled.error === undefined) && (
+        <Quotas quotas={quotas} open={open} />
+      )}
+      {dialog?.kind === "set" && (
+        <QuotaDialog entity={dialog.entity} quotas={quotas ?? []} onClose={onClose} />
+      )}
+      {dialog?.kind === "delete" && <DeleteQuotaDialog entity={dialog.entity} onClose={onClose} />}
+    </>
+  );
+}
+
+function Clients({ isAllowed, open }: { readonly isAllowed: boolean; readonly open: Open }): VNode {
+  const { data, error } = usePoll(isAllowed ? "clients" : undefined, (signal) =>
+    log.clients({ limit: limits.pageRows, signal }),
+  );
+  const limit: Column<ListedClient> = {
+    title: "Quota",
+    width: "xs",
+    isNumber: true,
+    hiddenOn: "phone",
+    cell: ({ principal: user, clientId }) => (
+      <Button
+        small
+        label={`Set a quota for ${printable(clientId || user)}`}
+        onClick={() => open?.({ kind: "set", entity: { user, clientId } })}
+      >
+        Set
+      </Button>
+    ),
+  };
+  const gaps = data === undefined ? [] : clientListGaps(data);
+  return (
+    <>
+      <Problem error={error} />
+      {gaps.length > 0 && (
+        <Notice tone="warning" title="This list is incomplete">
+          {gaps.map(sentence).join(" ")}
+        </Notice>
+      )}
+      {(data !== undefined || error === undefined) && (
+        <Card title="Busiest clients" note="Recent averages, summed over the servers.">
+          <Table
+            label="Clients"
+            columns={open ? [...CLIENT_COLUMNS, limit] : CLIENT_COLUMNS}
+            rows={data?.clients}
+            keyOf={({ principal, clientId }) => JSON.stringify([principal, clientId])}
+          />
+        </Card>
+      )}
+    </>
+  );
+}
+
+function Quotas(props: {
+  readonly quotas: readonly ClientQuota[] | undefined;
+  readonly open: Open;
+}): VNode {
+  const { quotas, open } = props;
+  const actions: Column<ClientQuota> = {
+    title: "Actions",
+    width: "m",
+    isNumber: true,
+    cell: (entity) => (
+      <span class="row quota-actions">
+        <Button small onClick={() => open?.({ kind: "set", entity })}>
+          Edit
+        </Button>
+        <Button
+          small
+          icon="trash"
+          label="Delete the quota"
+          onClick={() => open?.({ kind: "delete", entity })}
+        />
+      </span>
+    ),
+  };
+  return (
+    <Card title="Quotas" note="Each server applies the most specific quota that matches a client.">
+      {quotas?.length === 0 ? (
+        <Empty icon="clients" title="No quotas" text="A quota slows a client without failing it." />
+      ) : (
+        <Table
+          label="Quotas"
+          columns={open ? [...QUOTA_COLUMNS, actions] : QUOTA_COLUMNS}
+          rows={quotas}
+        />
+      )}
+    </Card>
+  );
+}
