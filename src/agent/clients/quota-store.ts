@@ -69,13 +69,12 @@ export class QuotaStore implements ClientQuotas {
   }
 
   get version(): number {
-    // The log has no event for the creation of a topic, and a failed read has no timer. Both are noticed here, at the
-    // first request of any client. Otherwise, `onCommit` keeps the table current.
-    if (this.#watched === undefined || this.#retryAtMs !== undefined) this.#follow();
+    this.#followIfUnwatched();
     return this.#version;
   }
 
   quotaOf(key: QuotaKey, principal: string, clientId: string): AppliedQuota | undefined {
+    this.#followIfUnwatched();
     return this.#loaded.table.quotaOf(key, principal, clientId);
   }
 
@@ -103,7 +102,7 @@ export class QuotaStore implements ClientQuotas {
       if (validateOnly) return;
       if (before.log === undefined) await this.#createTopic();
       await this.#append(value, before.nextOffset);
-      await this.#catchUp();
+      await this.#tryCatchUp();
     });
   }
 
@@ -167,14 +166,28 @@ export class QuotaStore implements ClientQuotas {
     return this.#loaded;
   }
 
+  /**
+   * The log has no event for the creation of a topic, and a failed read has no timer. Both are noticed here, at the next
+   * request of any client. Otherwise, `onCommit` keeps the table current.
+   */
+  #followIfUnwatched(): void {
+    if (this.#watched === undefined || this.#retryAtMs !== undefined) this.#follow();
+  }
+
   /** Starts to load the quotas if they have changed. */
   #follow(): void {
     if (this.#closed.signal.aborted || this.#loading !== undefined || this.#isCurrent()) return;
     if (this.#retryAtMs !== undefined && this.#clock.monotonic() < this.#retryAtMs) return;
-    // `#load` logs a failure to read. Any other error is a bug, and must not be hidden.
-    this.#catchUp().catch((error: unknown) => {
+    void this.#tryCatchUp();
+  }
+
+  /** Ignores a failure to read, which `#load` has logged. */
+  async #tryCatchUp(): Promise<void> {
+    try {
+      await this.#catchUp();
+    } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-    });
+    }
   }
 
   async #catchUp(): Promise<void> {

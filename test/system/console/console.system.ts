@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { root } from "../../support/root.ts";
 import { accessTests } from "./access.ts";
+import { clientTests } from "./clients.ts";
 import { groupTests } from "./groups.ts";
 import { jobTests } from "./jobs.ts";
 import { overviewTests, tabTests } from "./overview.ts";
@@ -33,6 +34,7 @@ describe("the console", needsBrowser, () => {
     jobTests();
     accessTests();
     schemaTests();
+    clientTests();
     signInTests();
   });
   tabTests();

@@ -6,6 +6,7 @@ import {
   isDerivedName,
   isInternalName,
   ProglogError,
+  QUOTAS_TOPIC,
   sourceIdOfDelayed,
   withFields,
   withoutHint,
@@ -360,7 +361,14 @@ export class CallAccess {
    */
   #rejectionOfAllGroups(topic: string): ProglogError | undefined {
     const { actions, operators } = OPERATIONS.describeGroup;
-    if (this.#has(operators) || this.caller.isAllowedByName(actions, topic)) return undefined;
+    if (this.#has(operators)) return undefined;
+    // A wildcard can pass `isAllowedByName`, but only operators may see the quotas of other users.
+    if (topic === QUOTAS_TOPIC) {
+      return denied(
+        `${this.caller.subject} is not permitted to consume ${topic}, which stores all client quotas: this requires the additional "monitor" permission`,
+      );
+    }
+    if (this.caller.isAllowedByName(actions, topic)) return undefined;
     return denied(
       `${this.caller.subject} is not permitted to consume ${topic}, which stores all ${internalContentOf(topic).what}: this requires an ACL line that names this topic, or the additional "monitor" permission`,
     );
