@@ -105,6 +105,36 @@ describe("Kafka's command line tools", needs(TOOLS), () => {
     assert.match(await refusal(TOPICS, "--describe", ...orders), /does not exist/);
   });
 
+  test("quotas are set, described and deleted", async () => {
+    const entity = [
+      "--entity-type",
+      "users",
+      "--entity-name",
+      "ann",
+      "--entity-type",
+      "clients",
+      "--entity-default",
+    ];
+    const alter = ["--alter", ...entity];
+    await succeed(
+      CONFIGS,
+      ...alter,
+      "--add-config",
+      "producer_byte_rate=1024,consumer_byte_rate=2048",
+    );
+    await succeed(CONFIGS, ...alter, "--delete-config", "consumer_byte_rate");
+    assert.match(
+      await succeed(CONFIGS, "--describe", "--entity-type", "users", "--entity-type", "clients"),
+      /'ann', the default client-id are producer_byte_rate=1024\.0\n$/,
+    );
+    assert.match(
+      await refusal(CONFIGS, ...alter, "--add-config", "request_percentage=10"),
+      /does not support the quota "request_percentage"/,
+    );
+    await succeed(CONFIGS, ...alter, "--delete-config", "producer_byte_rate");
+    assert.equal((await succeed(CONFIGS, "--describe", ...entity)).trim(), "");
+  });
+
   test("settings of a topic are shown, changed and removed", async () => {
     await succeed(TOPICS, "--create", "--topic", "settings");
     const topic = ["--entity-type", "topics", "--entity-name", "settings"];

@@ -65,7 +65,12 @@ export async function alterClientQuotas(
     }
   });
   const outcome = quotas.length === 0 ? DONE : await store(quotas, validateOnly, call);
-  return { entries: entries.map(({ entity }, at) => ({ entity, ...(failures[at] ?? outcome) })) };
+  return {
+    entries: entries.map(({ entity }, at) => ({
+      entity: inKafkaOrder(entity),
+      ...(failures[at] ?? outcome),
+    })),
+  };
 }
 
 function rejectionOf(entries: readonly Alteration[], call: KafkaCall): Outcome | undefined {
@@ -139,16 +144,22 @@ function entityOf(entity: Entity): QuotaEntity {
 }
 
 function kafkaEntityOf({ user, defaultUser, clientId, defaultClientId }: QuotaEntity): Entity {
-  return [
+  return inKafkaOrder([
     ...(user || defaultUser ? [{ entityType: USER, entityName: user ?? null }] : []),
     ...(clientId || defaultClientId
       ? [{ entityType: CLIENT_ID, entityName: clientId ?? null }]
       : []),
-  ];
+  ]);
 }
 
+/** Kafka lists the client id before the user, and some programs compare the whole list. */
+function inKafkaOrder(entity: Entity): Entity {
+  return entity.length === 2 && entity[0]?.entityType === USER ? entity.toReversed() : entity;
+}
+
+/** Kafka lists the consumer's rate first. */
 function valuesOf(quota: ClientQuota): { key: string; value: number }[] {
-  return QUOTA_RATES.flatMap(([field, key]) => {
+  return QUOTA_RATES.toReversed().flatMap(([field, key]) => {
     const value = quota[field];
     return value === undefined ? [] : { key, value };
   });
