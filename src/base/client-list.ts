@@ -13,7 +13,8 @@ export function clientListGaps({ clients, total, servers }: ClientList): string[
     ];
     return `server ${name} lists only its busiest clients: it ${counts.join(", and ")}`;
   });
-  if (total > clients.length)
+  if (total > clients.length) {
     gaps.push(`showing the busiest ${clients.length} of ${total} clients`);
+  }
   return gaps;
 }

@@ -16,6 +16,7 @@ import { realDisk } from "../../src/storage/log/index.ts";
 import type { Disk } from "../../src/storage/log/index.ts";
 import { usageOf } from "../support/client-usage.ts";
 import { startCluster, TestCluster, until } from "../support/cluster.ts";
+import { hurryRetention } from "../support/hurry-retention.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { runCli } from "../support/server.ts";
 
@@ -77,18 +78,25 @@ test("every server enforces the quotas, also after it was down or replaced", asy
   for (const agent of cluster.agents) await enforces(agent, 2);
 });
 
-test("quotas outlive the log's total retention, and are restored from a backup", async (t) => {
+test("quotas outlive compaction and total retention, and are restored from a backup", async (t) => {
   const enforces = watchApp(t);
+  hurryRetention(t);
   const small = { segmentBytes: 64 * 1_024, retentionTotalBytes: 256 * 1_024 };
   const cluster = await startCluster(t, 1, { settings: { ...settings, ...small } });
   const first = await cluster.untilLed();
-  for (const rate of [1, 2, 3])
+  for (const rate of [1, 2, 3]) {
     await at(first).setQuota({ clientId: "app", producerByteRate: rate });
+  }
+  const stored = first.replica.topicTable.named(QUOTAS_TOPIC)?.partitions[0] ?? assert.fail();
+  await until(async () => {
+    first.replica.compaction.relocate(stored);
+    await first.replica.compaction.look();
+    return stored.lastRound !== undefined;
+  }, "the quotas are not compacted");
   await until(async () => {
     await first.commitLog.append({ value: Buffer.alloc(32 * 1_024) }, {});
-    const stored = first.replica.topicTable.named(QUOTAS_TOPIC)?.partitions[0];
-    return first.commitLog.lowestOffset > 0 && stored?.lastRound !== undefined;
-  }, "retention has not made compaction move the quotas");
+    return first.commitLog.lowestOffset > 0;
+  }, "retention does not reach the records after the quotas");
   const backup = join(cluster.folder, "backup");
   assert.equal((await runCli(["backup", backup, "--address", first.rpcAddress])).code, 0);
   await first.close();

@@ -3,13 +3,13 @@ import assert from "node:assert/strict";
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import type { TestContext } from "node:test";
 import kafkajs from "kafkajs";
 import type { Agent } from "../../src/agent/index.ts";
 import { replicaBehind } from "../../src/agent/released/replica.ts";
-import { BackgroundLoop, SPARSE_LEVEL, systemClock } from "../../src/base/index.ts";
+import { SPARSE_LEVEL, systemClock } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
+import { hurryRetention } from "../support/hurry-retention.ts";
 import { runCli } from "../support/server.ts";
 
 const SEGMENT_BYTES = 16 * 1024;
@@ -44,17 +44,6 @@ async function consumeFirstRecord({ kafkaAddress = "" }: Agent): Promise<void> {
   await consumer.run({ eachMessage: () => Promise.resolve() });
   await committed;
   await consumer.disconnect();
-}
-
-function hurryRetention(t: TestContext): void {
-  const original = Reflect.get(BackgroundLoop.prototype, "start");
-  t.mock.method(
-    BackgroundLoop.prototype,
-    "start",
-    function hurried(this: BackgroundLoop, afterMs: number) {
-      original.call(this, this.name === "replica.retention" ? Math.min(afterMs, 20) : afterMs);
-    },
-  );
 }
 
 test("the oldest records of all topics leave the disks; groups, topics and producers stay", async (t) => {

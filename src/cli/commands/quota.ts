@@ -88,8 +88,9 @@ function rowOf(quota: ClientQuota): string[] {
 async function set(context: OperatorContext, options: QuotaOptions): Promise<void> {
   const entity = entityOf(options);
   const rates = QUOTA_RATES.filter(([field]) => options[field] !== undefined);
-  if (rates.length === 0)
+  if (rates.length === 0) {
     throw invalid("specify --producer-byte-rate, --consumer-byte-rate or both");
+  }
   const quota = {
     ...entity,
     ...Object.fromEntries(rates.map(([field]) => [field, options[field]])),
