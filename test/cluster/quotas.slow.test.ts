@@ -101,7 +101,7 @@ test("quotas outlive compaction and total retention, and are restored from a bac
   assert.equal((await runCli(["backup", backup, "--address", first.rpcAddress])).code, 0);
   await first.close();
   const restarted = await cluster.start(0);
-  assert.equal((await at(restarted).clients()).clients[0]?.producerByteRate, 3);
+  await enforces(restarted, 3);
 
   await restarted.close();
   rmSync(first.dataDir, { recursive: true });

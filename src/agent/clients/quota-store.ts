@@ -78,6 +78,15 @@ export class QuotaStore implements ClientQuotas {
     return this.#loaded.table.quotaOf(key, principal, clientId);
   }
 
+  /** Waits briefly for the quotas on this server's disk, so that they apply to the first request after a restart. */
+  whenLoaded(): Promise<void> {
+    if (this.#loading === undefined) return Promise.resolve();
+    return new Promise((resolve) => {
+      const cancel = this.#clock.after(limits.quotasStartWaitMs, resolve);
+      void this.#tryCatchUp().then(cancel).then(resolve);
+    });
+  }
+
   /** The quotas with every change that any server has acknowledged. */
   async list(signal?: AbortSignal): Promise<readonly ClientQuota[]> {
     return (await this.#current(signal)).table.quotas;
