@@ -36,18 +36,6 @@ export class Arena {
     return this.#end - this.#usedBytes > Math.max(REMOVED_BYTES_MIN, this.#usedBytes);
   }
 
-  /** The size of the removed chunks that `pack` has not reclaimed yet. */
-  get removedBytes(): number {
-    return this.#end - this.#usedBytes;
-  }
-
-  /** Copies all live chunks to position `at` of `into`, and returns the end position. See `snapshot` for `chunks`. */
-  copyTo(into: Uint8Array, at: number, chunks: Iterable<ArenaChunk>): number {
-    if (this.removedBytes > 0) this.pack(chunks);
-    into.set(this.bytes.subarray(0, this.#end), at);
-    return at + this.#end;
-  }
-
   /** Appends a zero-filled chunk. */
   add(length: number): ArenaChunk {
     const at = this.#end;

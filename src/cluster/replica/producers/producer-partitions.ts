@@ -1,5 +1,5 @@
 import { Arena, getU32, getU64, isTransientProducer, ProglogError, putU32, putU64 } from "#base";
-import type { ArenaChunk, ProducerIdentity, ProducerStamp } from "#base";
+import type { ArenaChunk, ByteSnapshot, ProducerIdentity, ProducerStamp } from "#base";
 import type { PartitionId } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -23,8 +23,6 @@ import { TransientQuota } from "./transient-quota.ts";
  */
 const ROW_BYTES = 24;
 const COUNTS_AT = 20;
-/** The arena is compacted once removed rows take more than this size, and more than half of its bytes. */
-const REMOVED_BYTES_MIN = 65_536;
 const ROW_BYTES_MAX = ROW_BYTES + baseLimits.producerBatchesMax * BATCH_BYTES;
 /** The most bytes that the leader can add to the recent rows (see `RecentBatches`) with one group of appends. */
 const ROUND_BYTES_MAX = limits.roundProposalsMax * ROW_BYTES_MAX;
@@ -112,7 +110,7 @@ export class ProducerPartitions {
     return this.#rows.size === 0;
   }
 
-  /** The size of `encode()`. */
+  /** The size of `snapshot()`. */
   get bytes(): number {
     return this.#arena.usedBytes;
   }
@@ -309,15 +307,12 @@ export class ProducerPartitions {
   }
 
   #packIfSparse(): void {
-    const { removedBytes, usedBytes } = this.#arena;
-    if (removedBytes > Math.max(REMOVED_BYTES_MIN, usedBytes)) this.#arena.pack(this.#inOrder());
+    if (this.#arena.isSparse) this.#arena.pack(this.#inOrder());
   }
 
-  /** The rows in the order of their last use. */
-  encode(): Uint8Array {
-    const bytes = new Uint8Array(this.bytes);
-    this.#arena.copyTo(bytes, 0, this.#inOrder());
-    return bytes;
+  /** The rows in the order of their last use. A row is never overwritten, so this copies nothing. */
+  snapshot(): ByteSnapshot {
+    return this.#arena.snapshot(() => this.#inOrder());
   }
 
   /** Throws `UNSUPPORTED_FORMAT` if the bytes are malformed. */

@@ -1,7 +1,8 @@
 import {
   assert,
   BATCH_ATTRIBUTES,
-  concatBytes,
+  bytesOfSnapshot,
+  snapshotOf,
   DEFAULT_TOPIC_ID,
   getU32,
   getU64,
@@ -15,6 +16,7 @@ import {
   withFields,
 } from "#base";
 import type {
+  ByteSnapshot,
   BatchHeader,
   ErrorCode,
   Observer,
@@ -534,14 +536,18 @@ export class ProducerTable implements SideState {
    * - Version 3, if `#evictionBound` is set: like version 2, with that bound as u64 after the length.
    */
   encode(): Uint8Array {
+    return bytesOfSnapshot(this.snapshot());
+  }
+
+  snapshot(): ByteSnapshot {
     const producers = encodeProducers(this.#byId);
     const hasBound = this.#evictionBound > 0;
-    if (this.#partitions.isEmpty && !hasBound) return producers;
+    if (this.#partitions.isEmpty && !hasBound) return snapshotOf([producers]);
     const head = new Uint8Array(hasBound ? BOUND_HEAD_BYTES : TOPICS_HEAD_BYTES);
     putU32(head, 0, hasBound ? BOUND_VERSION : TOPICS_VERSION);
     putU32(head, 4, producers.length);
     if (hasBound) putU64(head, TOPICS_HEAD_BYTES, this.#evictionBound);
-    return concatBytes([head, producers, this.#partitions.encode()]);
+    return snapshotOf([head, producers, this.#partitions.snapshot()]);
   }
 
   /** Replaces the table by an encoded one. An empty array is the empty table. */

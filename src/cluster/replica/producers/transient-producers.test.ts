@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type ProducerIdentity, TRANSIENT_PRODUCER_ID_MIN } from "#base";
+import { bytesOfSnapshot, type ProducerIdentity, TRANSIENT_PRODUCER_ID_MIN } from "#base";
 import * as limits from "../limits.ts";
 import { decision, Feed, FIRST_BATCH } from "../testing/producer-feed.ts";
 import { ProducerPartitions } from "./producer-partitions.ts";
@@ -84,7 +84,7 @@ test("transient rows that are no longer recent do not evict a quiet producer's r
   append(7);
   for (let count = 0; count < 200; count++) {
     append(TRANSIENT_PRODUCER_ID_MIN + count);
-    if (count % 30 === 0) rows.restore(rows.encode(), () => "");
+    if (count % 30 === 0) rows.restore(bytesOfSnapshot(rows.snapshot()), () => "");
   }
   assert.ok(rows.has({ id: 7, epoch: 0 }, partition), "the quiet row remains");
   assert.ok(append(TRANSIENT_PRODUCER_ID_MIN, 1), "a reused id needs no room");
