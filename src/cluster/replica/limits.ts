@@ -466,8 +466,8 @@ export const backlogLooksPerMs = 64;
 export const backlogMeasurePauseMs = 1_000;
 
 /**
- * Creating a topic counts as this many appends toward `roundProposalsMax`. This keeps a burst of topic creations from
- * blocking the event loop for too long.
+ * Creating, changing or deleting a topic counts as this many appends toward `roundProposalsMax`. This keeps a burst of
+ * such requests from blocking the event loop for too long.
  */
 export const proposalsPerTopic = 32;
 /**

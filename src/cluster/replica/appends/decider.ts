@@ -282,7 +282,7 @@ export class Decider {
       } else if (head.isPackable && !(round.admission ?? backlogRejection(head, round))) {
         count += this.#appendPacked(round, partition);
       } else {
-        count += 1;
+        count += head.content.kind === "topic" ? limits.proposalsPerTopic : 1;
         // Pass this round's earlier entries to the log, so that the proposal is checked against up-to-date topic and
         // producer tables. That is unnecessary for a single record or batch whose producer check does not depend on
         // those entries.
