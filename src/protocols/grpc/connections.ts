@@ -14,7 +14,7 @@ import { assert, reportLimit, silentObserver, systemClock, withFields } from "#b
 import type { Clock, Observer } from "#base";
 import { clientIdIn, isGrpc } from "#protocols/http";
 import type { StreamEvent, StreamReceiver } from "#protocols/http";
-import { processMeter } from "#server/service";
+import { processMeter, shortSteps } from "#server/service";
 import type { Caller, ConnectionLimit, Gate, Meter } from "#server/service";
 import { GrpcConnection } from "./connection.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -177,12 +177,14 @@ export class GrpcConnections {
       if (!this.#begin(stream, headers, rawHeaders)) return;
       const call = this.#beginning;
       const logins = this.#gate?.logins;
-      if (call === undefined || logins === undefined) {
-        dispatch(stream, headers, flags, rawHeaders);
+      const start = (): void => dispatch(stream, headers, flags, rawHeaders);
+      if (call === undefined) {
+        start();
+      } else if (logins === undefined) {
+        this.#startInTurn(call, start);
       } else {
         const { socket, account } = call.connection;
-        const login = logins.callerOf(socket, headers.authorization, account);
-        this.#afterLogin(call, login, dispatch.bind(undefined, stream, headers, flags, rawHeaders));
+        this.#afterLogin(call, logins.callerOf(socket, headers.authorization, account), start);
       }
     };
     http2.on("stream", guard);
@@ -209,8 +211,23 @@ export class GrpcConnections {
       void login.then((caller) => this.#afterLogin(call, caller, dispatch));
       return;
     }
-    if (stream.destroyed || stream.closed) return;
     call.caller = login;
+    this.#startInTurn(call, dispatch);
+  }
+
+  /** Starts the call, in a later turn if many calls arrive in this one. One read of a socket can contain 1,000 calls. */
+  #startInTurn(call: OpenCall, dispatch: () => void): void {
+    if (shortSteps.tryTake()) {
+      this.#start(call, dispatch);
+      return;
+    }
+    call.stream.pause();
+    shortSteps.defer(call.connection.account.subject, () => this.#start(call, dispatch));
+  }
+
+  #start(call: OpenCall, dispatch: () => void): void {
+    const { stream } = call;
+    if (stream.destroyed || stream.closed) return;
     this.#beginning = call;
     dispatch();
     // If the request has no body, the stream can emit `end` while paused, before grpc-js listens. Emit it again.

@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 import { assert, Deque, freeChunk, invalid, ProglogError, reportLimit } from "#base";
 import type { CallKind, CallObserver, ObservedCall } from "#base";
-import { ClientTable, inFlightAppendsOf, WORKAROUNDS } from "#server/service";
+import { ClientTable, inFlightAppendsOf, shortSteps, WORKAROUNDS } from "#server/service";
 import type { Account, ClientConnection, ClientSession } from "#server/service";
 import { AppendQueue } from "./append-queue.ts";
 import { KafkaCall } from "./call.ts";
@@ -26,9 +26,10 @@ import type { RequestHeader } from "./messages/index.ts";
 import { ResponseOutbox } from "./outbox.ts";
 import { ProducerOrder } from "./producer-order.ts";
 import { HANDLERS, supportedVersions } from "./requests/index.ts";
-import type { Handler, WriteResponse } from "./requests/index.ts";
+import type { DecodedRequest, Handler, WriteResponse } from "./requests/index.ts";
 import { RequestMemory } from "./request-memory.ts";
 import type { KafkaMemory } from "./request-memory.ts";
+import { decodeInTurns } from "./decode-in-turns.ts";
 import { areStepsWaiting, ownTurn } from "./long-steps.ts";
 import { ProducePace } from "./throttling.ts";
 import { Timeouts } from "./timeouts.ts";
@@ -121,6 +122,7 @@ export class KafkaConnection {
   #willProceed = false;
   /** When the latest request arrived or finished. */
   #usedAtMs = performance.now();
+  #awaitsTurn = false;
   /** True until the connection completes its first request, not counting ApiVersions and SASL requests. */
   #isNew = true;
   readonly #state: ConnectionState;
@@ -237,7 +239,7 @@ export class KafkaConnection {
     const isCopied = this.#frames.copies(chunk);
     this.#frames.add(chunk);
     if (isCopied) freeChunk(chunk);
-    this.#proceed();
+    this.#proceedInTurn();
   }
 
   /** Sends finished responses, starts the next requests, and decides whether to read more. */
@@ -260,13 +262,28 @@ export class KafkaConnection {
     else socket.end();
   }
 
+  /** Like `#proceed`, but in a later turn if many connections have work in this one. */
+  #proceedInTurn(): void {
+    if (!this.#awaitsTurn && shortSteps.tryTake()) {
+      this.#proceed();
+      return;
+    }
+    if (!this.#mayRead) this.#socket.pause();
+    if (this.#awaitsTurn) return;
+    this.#awaitsTurn = true;
+    shortSteps.defer(this.#account.subject, () => {
+      this.#awaitsTurn = false;
+      if (!this.#socket.destroyed) this.#proceed();
+    });
+  }
+
   /** Defers `#proceed` to the next tick, so that the responses of one fsync share a socket write. */
   #proceedSoon(): void {
     if (this.#willProceed) return;
     this.#willProceed = true;
     process.nextTick(() => {
       this.#willProceed = false;
-      if (!this.#socket.destroyed) this.#proceed();
+      if (!this.#socket.destroyed) this.#proceedInTurn();
     });
   }
 
@@ -544,7 +561,7 @@ export class KafkaConnection {
       return;
     }
     if (this.#exchanges.length > 1) this.#proceedSoon();
-    else this.#proceed();
+    else this.#proceedInTurn();
     this.#countForSubject();
     // Give the client time to read the authentication error.
     if (this.#login.hasFailed) {
@@ -573,11 +590,15 @@ export class KafkaConnection {
       await ownTurn(subject);
     }
     let begun = this.#tryToBegin(exchange, header);
+    if (begun instanceof Promise) {
+      hasWaited = true;
+      begun = await begun;
+    }
     if (!begun.hasCapacity) {
       hasWaited = true;
       await memory.waitToWork(begun.workBytes);
       if (isLarge) await ownTurn(subject);
-      begun = this.#tryToBegin(exchange, header);
+      begun = await this.#tryToBegin(exchange, header);
       assert(begun.hasCapacity, "a request keeps the capacity that it has waited for");
     }
     // While this request waited, later requests were held back to keep appends and offset commits in order. Now that it
@@ -599,15 +620,24 @@ export class KafkaConnection {
    * memory is unavailable, returns the amount to wait for. The request is then decoded again after the wait, because
    * its decoded form is much larger than its raw bytes.
    */
-  #tryToBegin(exchange: KafkaExchange, header: RequestHeader): Attempt {
-    if (this.#isOver) throw new ProglogError("CANCELLED", "the connection is being closed");
+  #tryToBegin(exchange: KafkaExchange, header: RequestHeader): Attempt | Promise<Attempt> {
+    const { handler, frame } = exchange;
+    const checkOpen = (): void => {
+      if (this.#isOver) throw new ProglogError("CANCELLED", "the connection is being closed");
+    };
+    checkOpen();
+    const request = decodeInTurns(
+      { handler, frame, version: header.apiVersion },
+      this.#account.subject,
+      checkOpen,
+    );
+    return request instanceof Promise
+      ? request.then((decoded) => this.#begin(exchange, header, decoded))
+      : this.#begin(exchange, header, request);
+  }
+
+  #begin(exchange: KafkaExchange, header: RequestHeader, request: DecodedRequest): Attempt {
     const { handler, memory } = exchange;
-    const reader = new WireReader(exchange.frame);
-    decodeRequestHeader(reader);
-    const request = handler.decode(reader, header.apiVersion);
-    // If the request had many elements, decoding it has used much of this event loop turn. Call `ownTurn` only to
-    // occupy the queue in `long-steps.ts`, which makes other large requests wait for a later turn.
-    if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn(this.#account.subject);
     const { workBytes } = request;
     if (!memory.tryToWork(workBytes)) return { hasCapacity: false, workBytes };
     exchange.state = "running";

@@ -54,6 +54,8 @@ export interface Handler {
   readonly isHandedOver: boolean;
   /** Reads the request after its header. Throws `INVALID_ARGUMENT` if it is malformed. */
   decode(reader: WireReader, version: number): DecodedRequest;
+  /** Like `decode`, for a request that may be large. */
+  decodeInSteps(reader: WireReader, version: number): Generator<void, DecodedRequest>;
 }
 
 export interface DecodedRequest {
@@ -108,6 +110,18 @@ function handler<Table extends ApiTable>(
     if (response === undefined) return undefined;
     return (writer) => api.encodeResponseInSteps(writer, response as never, version);
   };
+  const decoded = (
+    request: RequestOf<Api<Table>>,
+    { elements, convertedBytes }: WireReader,
+    version: number,
+  ): DecodedRequest => ({
+    workBytes:
+      limits.kafkaRequestCostBytes + elements * elementBytes + convertedBytes * CONVERTED_BYTES,
+    respond: (call) => {
+      const intercepted = call.services.intercept?.(request, call, respondWithinMemory);
+      return encoded(intercepted ?? respondWithinMemory(request, call), version);
+    },
+  });
   return {
     api,
     name: api.name as KafkaApiName,
@@ -116,17 +130,9 @@ function handler<Table extends ApiTable>(
     needsLogin: true,
     isHandedOver: false,
     ...flags,
-    decode(reader, version) {
-      const request = api.decodeRequest(reader, version);
-      const { elements, convertedBytes } = reader;
-      return {
-        workBytes:
-          limits.kafkaRequestCostBytes + elements * elementBytes + convertedBytes * CONVERTED_BYTES,
-        respond: (call) => {
-          const intercepted = call.services.intercept?.(request, call, respondWithinMemory);
-          return encoded(intercepted ?? respondWithinMemory(request, call), version);
-        },
-      };
+    decode: (reader, version) => decoded(api.decodeRequest(reader, version), reader, version),
+    *decodeInSteps(reader, version) {
+      return decoded(yield* api.decodeRequestInSteps(reader, version), reader, version);
     },
   };
 }
