@@ -66,6 +66,7 @@ export type RowName =
   | "topics-wide"
   | "topics-open"
   | "topics-many"
+  | "topics-turns"
   | "topics-reclaim"
   | "topics-expiry"
   | "cluster-produce"
@@ -335,6 +336,12 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "100,000 single-record topics, against one topic",
     load: () => import("./topics/topics-many.ts"),
     minutesMax: 5,
+  },
+  "topics-turns": {
+    subject: "Topics and storage",
+    title: "the longest turn of the event loop during ordinary work, with 99,000 topics",
+    load: () => import("./topics/topics-turns.ts"),
+    minutesMax: 10,
   },
   "topics-reclaim": {
     subject: "Retention and compaction",
