@@ -282,8 +282,8 @@ export const poolThreadBytes: number = 16 * 1024 * 1024;
 
 /** After the stored quotas could not be read, the server tries again at this interval. */
 export const quotasRetryMs = 5_000;
-/** A starting server waits at most this long for its stored quotas, whose read may need the archive. */
-export const quotasStartWaitMs = 2_000;
+/** How long a starting server, or a list of clients, waits for the stored quotas. The read may need the archive. */
+export const quotasLoadWaitMs = 2_000;
 /** The maximum number of quota changes that wait on the leader for an earlier one. */
 export const quotaChangesWaitingMax = 1_000;
 /** How long a list of clients waits for the report of another server. */

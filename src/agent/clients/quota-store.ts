@@ -78,11 +78,12 @@ export class QuotaStore implements ClientQuotas {
     return this.#loaded.table.quotaOf(key, principal, clientId);
   }
 
-  /** Waits briefly for the quotas on this server's disk, so that they apply to the first request after a restart. */
+  /** Waits briefly for the quotas that this server knows to be committed. Unlike `list`, it needs no leader. */
   whenLoaded(): Promise<void> {
+    this.#follow();
     if (this.#loading === undefined) return Promise.resolve();
     return new Promise((resolve) => {
-      const cancel = this.#clock.after(limits.quotasStartWaitMs, resolve);
+      const cancel = this.#clock.after(limits.quotasLoadWaitMs, resolve);
       void this.#tryCatchUp().then(cancel).then(resolve);
     });
   }

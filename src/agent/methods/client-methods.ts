@@ -13,12 +13,14 @@ import type { SomeHandlers } from "./leader-methods.ts";
 export function clientMethods(quotas: QuotaStore, deps: ClientReportsDeps): SomeHandlers {
   const reports = new ClientReports(deps);
   return {
-    ListClients: async ({ limit }, access) =>
-      clientListOf(await reports.collect(), {
+    ListClients: async ({ limit }, access) => {
+      const [collected] = await Promise.all([reports.collect(), quotas.whenLoaded()]);
+      return clientListOf(collected, {
         limit: limit || limits.listedClientsDefault,
         quotas,
         isVisible: (topic) => access?.allowsToMonitor(topic) ?? true,
-      }),
+      });
+    },
     ListQuotas: async (_request, access, signal) => ({
       quotas: visibleTo(access, await quotas.list(signal)),
     }),

@@ -30,7 +30,6 @@ type Dialog = { readonly kind: "set" | "delete"; readonly entity: QuotaEntity };
 type Open = ((dialog: Dialog) => void) | undefined;
 
 const rate = (bytes: number): string => `${formatBytes(Math.round(bytes))}/s`;
-const share = (ms: number): string => `${formatShort(Math.round(ms))} ms/s`;
 
 function twoLines(first: ComponentChildren, second: ComponentChildren): VNode {
   return (
@@ -64,6 +63,7 @@ const CLIENT_COLUMNS: readonly Column<ListedClient>[] = [
   },
   {
     title: "Topics",
+    width: "s",
     hiddenOn: "tablet",
     cell: ({ topics }) => names(topics.map(({ topic }) => topic)),
   },
@@ -90,8 +90,8 @@ const CLIENT_COLUMNS: readonly Column<ListedClient>[] = [
     hiddenOn: "phone",
     cell: ({ perSecond: { waitedMs, throttledMs } }) =>
       twoLines(
-        share(waitedMs),
-        throttledMs < 0.5 ? "not throttled" : <b>throttled {share(throttledMs)}</b>,
+        `${formatShort(Math.round(waitedMs))} ms/s`,
+        throttledMs < 5 ? "not throttled" : <b>{Math.round(throttledMs / 10)}% throttled</b>,
       ),
   },
 ];
@@ -103,12 +103,16 @@ function entityName(name: string | undefined, isDefault: boolean | undefined): V
 const QUOTA_COLUMNS: readonly Column<ClientQuota>[] = [
   { title: "User", cell: (row) => entityName(row.user, row.defaultUser) },
   { title: "Client id", cell: (row) => entityName(row.clientId, row.defaultClientId) },
-  ...(["producerByteRate", "consumerByteRate"] as const).map((field) => ({
-    title: field === "producerByteRate" ? "Produce" : "Consume",
-    isNumber: true,
-    width: "s" as const,
-    cell: (row: ClientQuota) => (row[field] ? rate(row[field]) : <None />),
-  })),
+  {
+    ...NUMBER,
+    title: "Rates",
+    cell: ({ producerByteRate: produce, consumerByteRate: consume }) => (
+      <>
+        {produce && <div>{rate(produce)} in</div>}
+        {consume && <div>{rate(consume)} out</div>}
+      </>
+    ),
+  },
 ];
 
 export function ClientsPage(): VNode {
@@ -157,7 +161,7 @@ function Clients({ isAllowed, open }: { readonly isAllowed: boolean; readonly op
     title: "Quota",
     width: "xs",
     isNumber: true,
-    hiddenOn: "phone",
+    hiddenOn: "tablet",
     cell: ({ principal: user, clientId }) => (
       <Button
         small
@@ -198,7 +202,7 @@ function Quotas(props: {
   const { quotas, open } = props;
   const actions: Column<ClientQuota> = {
     title: "Actions",
-    width: "m",
+    width: "s",
     isNumber: true,
     cell: (entity) => (
       <span class="row quota-actions">

@@ -75,7 +75,7 @@ export function QuotaDialog(
     [user, client].every(({ kind, name }) => kind !== "named" || name !== "") &&
     [user, client].some(({ kind }) => kind !== "any") &&
     (producer + consumer).trim() !== "";
-  const rate = { placeholder: "10 MiB", hint: "Per server. Leave it empty to set no rate." };
+  const rate = { placeholder: "Not set", hint: "Per server, such as 10 MiB." };
   return (
     <FormDialog
       title="Set a quota"
