@@ -41,7 +41,8 @@ async function withProglog() {
     };
     await Promise.all(Array.from({ length: 64 }, loop));
   } else if (role === "consume") {
-    await whole.consumer(clientId, { onError: fail }).run(count);
+    // The default is ten records for each commit, which is less than the quota on a slow machine.
+    await whole.consumer(clientId, { onError: fail }).run(count, { concurrency: 200 });
   } else {
     for await (const record of whole.records({ follow: true })) count(record);
   }
