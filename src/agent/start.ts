@@ -116,6 +116,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   services.methods.assertComplete();
   const listeners = createListeners(startup, storage, cluster, services, groups, reports);
   collectGauges(startup, storage, cluster, services, listeners);
+  await services.quotas.whenLoaded();
   const addresses = await openPorts(startup, cluster, listeners);
   const gossip = await joinOthers(startup, storage, cluster, listeners, addresses);
   const { whenReady, whenClosing } = beginServing(startup, listeners);
@@ -331,6 +332,7 @@ interface Services {
   readonly registry: SchemaRegistry;
   readonly tails: Tails;
   readonly clients: ClientTable;
+  readonly quotas: QuotaStore;
   /** Routes admin commands to the leader. Components that start later register their command handlers here. */
   readonly methods: LeaderMethods;
 }
@@ -389,7 +391,7 @@ function startServices(
   const clients = new ClientTable({ quotas });
   const ownName = data.directory.meta.name;
   methods.register(clientMethods(quotas, { ownName, replica, calls: links.calls, usage: clients }));
-  return { topics, gate, registry, tails, clients, methods };
+  return { topics, gate, registry, tails, clients, quotas, methods };
 }
 
 function startBothKindsOfGroups(

@@ -4,7 +4,9 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
+import { QuotaStore } from "../../src/agent/clients/quota-store.ts";
 import type { Agent } from "../../src/agent/index.ts";
+import { replicaBehind } from "../../src/agent/released/replica.ts";
 import { limits, ProglogError, QUOTAS_TOPIC } from "../../src/base/index.ts";
 import type { ClientQuota } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/browser/index.ts";
@@ -28,21 +30,34 @@ async function setAll({ rpcAddress }: Agent, quotas: ClientQuota[], validateOnly
   await operator.ask("SetQuotas", { quotas, validateOnly });
 }
 
-/**
- * Returns a function that waits until a server enforces this rate for the client id `app`. It asks for the list of
- * clients, because a list of quotas would make the server catch up.
- */
+/** Observes the rate that a server would enforce for the client id `app`. Asking the server would make it catch up. */
 function watchApp(t: TestContext) {
-  t.mock.method(ClientTable.prototype, "list", () => [usageOf("app", 1)]);
-  return (agent: Agent, rate: number | undefined) =>
+  // Each server calls this method once while it starts.
+  const loaded = t.mock.method(QuotaStore.prototype, "whenLoaded");
+  const stores = new Map<Agent, QuotaStore>();
+  const start = Reflect.get(TestCluster.prototype, "start");
+  t.mock.method(
+    TestCluster.prototype,
+    "start",
+    async function started(this: TestCluster, position: number) {
+      const agent = await start.call(this, position);
+      stores.set(agent, loaded.mock.calls.at(-1)?.this as QuotaStore);
+      return agent;
+    },
+  );
+  const rateAt = (agent: Agent): number | undefined =>
+    stores.get(agent)?.quotaOf("producer_byte_rate", "", "app")?.bytesPerSecond;
+  const enforces = (agent: Agent, rate: number | undefined): Promise<void> =>
     until(
-      async () => (await at(agent).clients()).clients[0]?.producerByteRate === rate,
+      () => rateAt(agent) === rate,
       `${agent.membership.name} does not enforce the rate ${rate}`,
     );
+  return { rateAt, enforces };
 }
 
 test("every server enforces the quotas, also after it was down or replaced", async (t) => {
-  const enforces = watchApp(t);
+  t.mock.method(ClientTable.prototype, "list", () => [usageOf("app", 1)]);
+  const { enforces } = watchApp(t);
   const cluster = await startCluster(t, 3, { settings });
   const leader = await cluster.untilLed();
   const [follower = assert.fail(), other = assert.fail()] = cluster.agents.filter(
@@ -52,8 +67,10 @@ test("every server enforces the quotas, also after it was down or replaced", asy
     at(follower).setQuota({ clientId: "app", producerByteRate: 1 }),
     at(other).setQuota({ defaultClientId: true, producerByteRate: 1e9 }),
   ]);
-  for (const agent of cluster.agents) await enforces(agent, 1);
+  await replicaBehind(follower.replica).readBarrier();
   const { clients, servers } = await at(follower).clients();
+  assert.equal(clients[0]?.producerByteRate, 1);
+  for (const agent of cluster.agents) await enforces(agent, 1);
   assert.deepEqual([clients[0]?.servers, clients[0]?.perSecond.bytesIn], [["a", "b", "c"], 3]);
   assert.ok(servers.every(({ state }) => state === "reported"));
 
@@ -79,7 +96,7 @@ test("every server enforces the quotas, also after it was down or replaced", asy
 });
 
 test("quotas outlive compaction and total retention, and are restored from a backup", async (t) => {
-  const enforces = watchApp(t);
+  const { rateAt } = watchApp(t);
   hurryRetention(t);
   const small = { segmentBytes: 64 * 1_024, retentionTotalBytes: 256 * 1_024 };
   const cluster = await startCluster(t, 1, { settings: { ...settings, ...small } });
@@ -101,20 +118,13 @@ test("quotas outlive compaction and total retention, and are restored from a bac
   assert.equal((await runCli(["backup", backup, "--address", first.rpcAddress])).code, 0);
   await first.close();
   const restarted = await cluster.start(0);
-  await enforces(restarted, 3);
+  assert.equal(rateAt(restarted), 3);
 
   await restarted.close();
   rmSync(first.dataDir, { recursive: true });
-  const restore = await runCli([
-    "restore",
-    backup,
-    "--data-dir",
-    first.dataDir,
-    "--node-name",
-    TestCluster.nameOf(0),
-  ]);
+  const restore = await runCli(["restore", backup, "--data-dir", first.dataDir]);
   assert.equal(restore.code, 0, restore.stderr);
-  await enforces(await cluster.start(0), 3);
+  assert.equal(rateAt(await cluster.start(0)), 3);
 });
 
 test("only a stored quota raises the feature level, and feature-level-max prevents it", async (t) => {
@@ -178,7 +188,7 @@ test("the number and the total size of the quotas are limited", async (t) => {
 });
 
 test("a server keeps its quotas while it cannot read the stored ones", async (t) => {
-  const enforces = watchApp(t);
+  const { enforces } = watchApp(t);
   const agent = await (await startCluster(t, 1, { settings })).untilLed();
   await at(agent).setQuota({ clientId: "app", producerByteRate: 1 });
   const read = t.mock.method(ReplicaPartition.prototype, "read", () =>

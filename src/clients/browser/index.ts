@@ -28,7 +28,9 @@
  */
 export {
   type ArchiveStatus,
+  type ClientList,
   type ClientPermissions,
+  type ClientQuota,
   type ClosableStream,
   type ConsumerOrder,
   type ConsumerStart,
@@ -55,6 +57,7 @@ export {
   type IncompleteRead,
   type ListedTransaction,
   type MemberStatus,
+  type ListedClient,
   type OpenTransactions,
   ProglogError,
   type RedriveGroupResponse as GroupRedrive,
@@ -90,6 +93,7 @@ export {
 export type {
   ChangeGroupOptions,
   ChangeTopicOptions,
+  ClientsOptions,
   Consumer,
   ConsumerCloseOptions,
   ConsumerErrorListener,
@@ -122,9 +126,11 @@ export type {
   SortedPageOptions,
   PermissionsOptions,
   Position,
+  QuotaOptions,
   ResetGroupOptions,
   RunBatchOptions,
   RunOptions,
+  SetQuotaOptions,
   SkipRecordOptions,
   Table,
   TableListener,

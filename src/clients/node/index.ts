@@ -41,7 +41,9 @@ export type { Offsets, ServerListing, ServerListings } from "#api/codecs";
 export type { ControlMethodName } from "#api/methods";
 export { type ErrorCode, type ErrorDetails, ProglogError } from "#base";
 export type {
+  ClientList,
   ClientPermissions,
+  ClientQuota,
   ClosableStream,
   ClusterMember,
   ClusterStatus,
@@ -67,6 +69,7 @@ export type {
   GroupWait,
   HeldRange,
   IncompleteRead,
+  ListedClient,
   OpenTransactions,
   PartitionCompaction,
   PartitionInfo,
@@ -104,6 +107,7 @@ export type {
 export type {
   ChangeGroupOptions,
   ChangeTopicOptions,
+  ClientsOptions,
   Consumer,
   ConsumerCloseOptions,
   ConsumerErrorListener,
@@ -137,9 +141,11 @@ export type {
   SortedPageOptions,
   PermissionsOptions,
   Position,
+  QuotaOptions,
   ResetGroupOptions,
   RunBatchOptions,
   RunOptions,
+  SetQuotaOptions,
   SkipRecordOptions,
   Table,
   TableListener,
