@@ -63,9 +63,9 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
     "use",
   ],
   [/^(GET|HEAD) \/v1\/(groups(\/describe)?|topics\/readers)$/, "see groups"],
-  [/^(GET|HEAD) \/(metrics|v1\/status|v1\/transactions)$/, "monitor"],
-  [/^POST \/v1\/transactions\/abort$/, "administer"],
-  [/^(GET|HEAD) \/(healthz|readyz|v1\/permissions)$/, "nothing"],
+  [/^(GET|HEAD) \/(metrics|v1\/status|v1\/clients|v1\/transactions)$/, "monitor"],
+  [/^POST \/v1\/(quotas|transactions\/abort)$/, "administer"],
+  [/^(GET|HEAD) \/(healthz|readyz|v1\/permissions|v1\/quotas)$/, "nothing"],
 ];
 
 const POLICY = `${BOOK_POLICY}p, writer, *, produce
