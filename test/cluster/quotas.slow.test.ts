@@ -55,7 +55,7 @@ function watchApp(t: TestContext) {
   return { rateAt, enforces };
 }
 
-test("every server enforces the quotas, also after it was down or replaced", async (t) => {
+test("every server enforces the quotas, also after it was down, or joins with an empty disk", async (t) => {
   t.mock.method(ClientTable.prototype, "list", () => [usageOf("app", 1)]);
   const { enforces } = watchApp(t);
   const cluster = await startCluster(t, 3, { settings });
