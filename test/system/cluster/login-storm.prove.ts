@@ -37,9 +37,9 @@ const cpuMs = () => parseInt(readFileSync("/proc/thread-self/schedstat", "latin1
 let last = cpuMs();
 if (require("node:worker_threads").isMainThread) setInterval(() => {
   const now = cpuMs();
-  if (now - last > 5) process.stderr.write("turn " + Math.round(now - last) + " ms\\n");
+  if (now - last > 10) process.stderr.write("turn " + Math.round(now - last) + " ms\\n");
   last = now;
-}, 1).unref();
+}, 4).unref();
 `;
 
 export const proof: Proof = {
