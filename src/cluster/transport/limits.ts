@@ -14,10 +14,12 @@ export const handshakeStepsPerTurn = 32;
 /** How much a client may send before the server begins its TLS handshake: a record of 16 KiB, and some more. */
 export const clientHelloBytesMax: number = 20 * KiB;
 /**
- * How long a client has to complete its TLS handshake after the server has begun it. A process that opens thousands of
- * connections needs several seconds for its side. Kafka's clients give up after the same time.
+ * A process that opens thousands of connections needs many seconds for its side of the handshakes. So beyond
+ * `calmHandshakesMax` simultaneous handshakes, each adds this much to their timeout, up to `handshakeGraceMsMax`.
  */
-export const tlsHandshakeTimeoutMs = 10_000;
+export const handshakeGraceMs = 10;
+export const calmHandshakesMax = 128;
+export const handshakeGraceMsMax = 55_000;
 /**
  * The number of file descriptors reserved for uses other than client connections: 64 segments, links to other servers,
  * gossip, health checks, and Node itself. At most half of the process's descriptor limit is reserved.

@@ -1,7 +1,6 @@
 import type { Socket } from "node:net";
-import type { Clock } from "#base";
-import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import type { AwaitClient } from "./connection-slots.ts";
 import { sniffTls } from "./sniff.ts";
 
 /** A TLS record begins with its type, its version and two bytes for its length (RFC 8446, section 5.1). */
@@ -26,10 +25,10 @@ export class ClientHello {
   #bytes: Buffer = Buffer.alloc(0);
   #hasArrived = false;
 
-  constructor(socket: Socket, clock: Clock, events: HelloEvents) {
+  constructor(socket: Socket, awaitClient: AwaitClient, events: HelloEvents) {
     this.#socket = socket;
     this.#events = events;
-    this.#cancelTimeout = clock.after(baseLimits.handshakeTimeoutMs, () =>
+    this.#cancelTimeout = awaitClient(() =>
       this.#reject("timed out while waiting for the client's TLS handshake"),
     );
     socket.on("readable", this.#onReadable).on("close", this.#onClose);

@@ -2,6 +2,8 @@ import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
 import type { Socket } from "node:net";
 import { test } from "node:test";
+import { systemClock } from "#base";
+import type { Clock } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { ConnectionSlots } from "./connection-slots.ts";
@@ -50,4 +52,23 @@ test("a connection is not displaced after its handshake, and frees its slot when
   sockets[0]?.emit("close");
   assert.ok(take("b"));
   assert.deepEqual(displaced, []);
+});
+
+test("a client gets more time while many handshakes are in progress", () => {
+  const timeoutMsWith = (count: number): number => {
+    const slots = new ConnectionSlots(undefined);
+    let elapsedMs = 0;
+    const timers: (() => void)[] = [];
+    const after: Clock["after"] = (ms, callback) => {
+      elapsedMs += ms;
+      timers.push(callback);
+      return () => undefined;
+    };
+    let timeoutMs = Infinity;
+    slots.awaitClient({ ...systemClock, after }, () => (timeoutMs = elapsedMs));
+    for (let at = 0; at < count; at++) slots.take(new EventEmitter() as Socket, assert.fail);
+    for (const expire of timers) expire();
+    return timeoutMs;
+  };
+  assert.deepEqual([100, 1_128, 10_000].map(timeoutMsWith), [5_000, 15_000, 60_000]);
 });

@@ -1,12 +1,15 @@
 import { readFileSync } from "node:fs";
 import type { Socket } from "node:net";
 import { largestUser, systemClock } from "#base";
-import type { Fields, Observer } from "#base";
+import type { Clock, Fields, Observer } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 /** Closes a connection whose protocol is not known yet, because another one needs its slot. */
 type Displace = () => void;
+
+/** Calls `onTimeout` if a client takes too long for its next message. Returns a function that cancels the timeout. */
+export type AwaitClient = (onTimeout: () => void) => () => void;
 
 /** Takes the place of the host for handshakes that claim to come from another server. */
 const PEER_HOST = "peer";
@@ -88,6 +91,21 @@ export class ConnectionSlots {
     this.#hostOf.delete(socket);
     ofHost?.delete(socket);
     if (ofHost?.size === 0) this.#handshakes.delete(host);
+  }
+
+  /**
+   * See `AwaitClient`. The timeout is longer while many clients connect: closing their connections would only make
+   * them start over. Silent connections cannot exploit that, because new ones displace them.
+   */
+  awaitClient(clock: Clock, onTimeout: () => void): () => void {
+    const countAtStart = this.#hostOf.size;
+    let cancel = clock.after(baseLimits.handshakeTimeoutMs, () => {
+      const excess = Math.max(countAtStart, this.#hostOf.size) - limits.calmHandshakesMax;
+      const graceMs = Math.min(excess * limits.handshakeGraceMs, limits.handshakeGraceMsMax);
+      if (graceMs > 0) cancel = clock.after(graceMs, onTimeout);
+      else onTimeout();
+    });
+    return () => cancel();
   }
 
   /** Logs that the limit was reached, at most once per `shortageLogIntervalMs`. */

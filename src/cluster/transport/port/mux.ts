@@ -3,10 +3,9 @@ import type { AddressInfo, Socket } from "node:net";
 import type { SecureContextOptions, TLSSocket } from "node:tls";
 import { assert, reportLimit, silentObserver, systemClock } from "#base";
 import type { Clock, Observer } from "#base";
-import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { processSlots } from "./connection-slots.ts";
-import type { ConnectionSlots } from "./connection-slots.ts";
+import type { AwaitClient, ConnectionSlots } from "./connection-slots.ts";
 import { processPacer } from "./handshake-pacer.ts";
 import type { HandshakePacer } from "./handshake-pacer.ts";
 import { openPort } from "./listen.ts";
@@ -78,8 +77,7 @@ export interface MuxOptions {
 
 /**
  * Serves several protocols on one TCP port. Detects each connection's protocol from its first bytes or its TLS
- * handshake. Closes the connection if the protocol is unsupported, or the client stays silent for
- * `baseLimits.handshakeTimeoutMs`.
+ * handshake. Closes the connection if the protocol is unsupported, or the client stays silent for too long.
  */
 export class Mux implements AsyncDisposable {
   #port: OpenPort | undefined;
@@ -94,6 +92,8 @@ export class Mux implements AsyncDisposable {
   readonly #connectionsMax: number;
   readonly #slots: ConnectionSlots;
   readonly #pacer: HandshakePacer;
+  readonly #awaitClient: AwaitClient = (onTimeout) =>
+    this.#slots.awaitClient(this.#clock, onTimeout);
   readonly #undecided = new Map<string, Socket>();
 
   private constructor(options: MuxOptions) {
@@ -118,11 +118,12 @@ export class Mux implements AsyncDisposable {
           names: options.protocols.map(({ name }) => name),
           servesPeers: options.protocols.some(({ isEssential }) => isEssential === true),
           onPeerClaimed: (socket) => this.#slots.prefer(socket),
+          tcpOf: (socket) => this.#undecided.get(endOf(socket)),
           onSecure: (socket) => this.#route(socket),
           onRejected: (rejection) => this.#rejections.rejected(rejection),
         },
         this.#pacer,
-        this.#clock,
+        this.#awaitClient,
       );
   }
 
@@ -233,7 +234,7 @@ export class Mux implements AsyncDisposable {
   }
 
   #sniff(socket: Socket): void {
-    new Sniffing(socket, this.#protocols, this.#clock, {
+    new Sniffing(socket, this.#protocols, this.#awaitClient, {
       onDecided: (protocol) => this.#give(socket, protocol),
       onRejected: (reason, peer) => this.#rejections.rejected({ reason, peer }),
     }).begin();
@@ -266,6 +267,7 @@ export class Mux implements AsyncDisposable {
   }
 
   #reject(tcp: Socket): void {
+    this.#tls?.abandon(tcp);
     if (this.#protocols.some(({ rejectsWithReset }) => rejectsWithReset === true)) reset(tcp);
     else tcp.destroy();
   }
@@ -304,11 +306,16 @@ class Sniffing {
   readonly #cancelTimeout: () => void;
   #bytes: Buffer = Buffer.alloc(0);
 
-  constructor(socket: Socket, protocols: readonly Protocol[], clock: Clock, outcome: Outcome) {
+  constructor(
+    socket: Socket,
+    protocols: readonly Protocol[],
+    awaitClient: AwaitClient,
+    outcome: Outcome,
+  ) {
     this.#socket = socket;
     this.#protocols = protocols;
     this.#outcome = outcome;
-    this.#cancelTimeout = clock.after(baseLimits.handshakeTimeoutMs, () => {
+    this.#cancelTimeout = awaitClient(() => {
       this.#rejectConnection("timed out while detecting the client's protocol");
     });
   }

@@ -105,7 +105,7 @@ describe("a port with TLS", () => {
     await assert.rejects(once(socket, "end"), { code: "ECONNRESET" });
   });
 
-  test("a handshake is queued only when its hello is complete, and then has no deadline", async () => {
+  test("a handshake is queued only when its hello is complete, and times out only while it waits for its client", async () => {
     const pacer = new ClosedPacer();
     const timeouts = new Set<() => void>();
     const after: Clock["after"] = (_ms, callback) => {
@@ -126,6 +126,18 @@ describe("a port with TLS", () => {
     pacer.open();
     await once(client, "data");
     client.destroy();
+
+    // This client sends its hello, and never reads the response.
+    const tcp = plain();
+    const write = (bytes: Buffer, _encoding: string, done: () => void) => tcp.write(bytes, done);
+    connectTls({ socket: new Duplex({ read: () => undefined, write }) });
+    await until(() => pacer.held.length > 0);
+    pacer.open();
+    await once(tcp, "data");
+    for (const expire of timeouts) expire();
+    await once(tcp, "close");
+    await until(() => port.mux.connections === 0);
+    assert.equal(port.refused.at(-1), "timed out during the TLS handshake");
   });
 
   test("a peer does not wait behind clients, and a queued client cannot send without limit", async () => {

@@ -2,9 +2,10 @@ import { constants } from "node:crypto";
 import type { Socket } from "node:net";
 import { createSecureContext, createServer } from "node:tls";
 import type { SecureContext, SecureContextOptions, Server, TLSSocket } from "node:tls";
-import type { Clock } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { ClientHello } from "./client-hello.ts";
+import type { AwaitClient } from "./connection-slots.ts";
 import type { HandshakePacer } from "./handshake-pacer.ts";
 import { clientOf, tlsRejection } from "./tls-rejection.ts";
 import type { Rejection } from "./tls-rejection.ts";
@@ -29,6 +30,8 @@ export interface TlsEvents {
   readonly servesPeers: boolean;
   /** Called if a connection claims to come from another server. Its handshake has not proved that yet. */
   readonly onPeerClaimed: (socket: Socket) => void;
+  /** Finds the TCP socket that an open TLS socket wraps. */
+  readonly tcpOf: (socket: TLSSocket) => Socket | undefined;
   readonly onSecure: (socket: TLSSocket) => void;
   readonly onRejected: (rejection: Rejection) => void;
 }
@@ -57,7 +60,9 @@ export class TlsListener {
   readonly #server: Server;
   readonly #events: TlsEvents;
   readonly #pacer: HandshakePacer;
-  readonly #clock: Clock;
+  readonly #awaitClient: AwaitClient;
+  /** The TCP sockets whose handshakes have begun, each with the function that cancels its timeout. */
+  readonly #begun = new Map<Socket, () => void>();
   /** The TCP sockets that are being read for their client's last message, and whether each claims to be a peer. */
   readonly #finishing = new Map<Socket, boolean>();
   #finishedInTurn = 0;
@@ -65,17 +70,23 @@ export class TlsListener {
   /** The cached TLS context for connections from other servers. `of` holds the options that it was built from. */
   #peer: { readonly of: SecureContextOptions; readonly context: SecureContext } | undefined;
 
-  constructor(options: TlsListenerOptions, events: TlsEvents, pacer: HandshakePacer, clock: Clock) {
+  constructor(
+    options: TlsListenerOptions,
+    events: TlsEvents,
+    pacer: HandshakePacer,
+    awaitClient: AwaitClient,
+  ) {
     this.#events = events;
     this.#pacer = pacer;
-    this.#clock = clock;
+    this.#awaitClient = awaitClient;
     this.#peerContext = options.peerContext;
     this.#server = createServer({
       ...FIXED,
       ...options.context,
       requestCert: options.asksForCertificate,
       rejectUnauthorized: options.asksForCertificate && options.isCertificateOptional !== true,
-      handshakeTimeout: limits.tlsHandshakeTimeoutMs,
+      // `#awaitClient` times out first.
+      handshakeTimeout: baseLimits.timerMsMax,
       ALPNCallback: ({ protocols }) => events.names.find((name) => protocols.includes(name)),
       SNICallback: (name, callback) => callback(null, this.#contextFor(name)),
     });
@@ -92,13 +103,13 @@ export class TlsListener {
       else events.onSecure(socket);
     });
     this.#server.on("tlsClientError", (error, socket) => {
-      this.#finished(socket);
-      reject(error, socket);
+      if (this.#finished(socket)) reject(error, socket);
+      else socket.destroy();
     });
   }
 
   take(socket: Socket): void {
-    const hello: ClientHello = new ClientHello(socket, this.#clock, {
+    const hello: ClientHello = new ClientHello(socket, this.#awaitClient, {
       onRejected: (reason) => this.#events.onRejected({ reason }),
       onArrived: (bytes) => {
         // The server name is in the hello as plain text.
@@ -116,26 +127,42 @@ export class TlsListener {
     });
   }
 
+  /**
+   * Forgets a handshake, and returns whether it was in progress. Call it before closing the socket, so that the log
+   * does not blame the client.
+   */
+  abandon(socket: Socket): boolean {
+    this.#begun.get(socket)?.();
+    this.#finishing.delete(socket);
+    return this.#begun.delete(socket);
+  }
+
   #begin(socket: Socket, isPeer: boolean): void {
     this.#finishing.set(socket, isPeer);
-    socket.once("close", () => this.#finishing.delete(socket));
+    const cancelTimeout = this.#awaitClient(() => {
+      this.abandon(socket);
+      socket.destroy();
+      this.#events.onRejected({ reason: "timed out during the TLS handshake" });
+    });
+    this.#begun.set(socket, cancelTimeout);
     this.#server.emit("connection", socket);
   }
 
   /**
    * Counts a finished handshake. Node computes its end as soon as the client's bytes are read, and thousands of clients
    * can respond at the same moment. So when a turn has had its share, this stops reading the other handshakes, and
-   * lets the pacer resume them a few at a time.
+   * lets the pacer resume them a few at a time. Returns false if the handshake was abandoned.
    */
-  #finished(secure: TLSSocket): void {
-    this.#finishing.delete(clientOf(secure) ?? secure);
+  #finished(secure: TLSSocket): boolean {
+    const tcp = this.#events.tcpOf(secure) ?? clientOf(secure);
+    if (tcp !== undefined && !this.abandon(tcp)) return false;
     if (this.#finishedInTurn === 0) setImmediate(() => (this.#finishedInTurn = 0));
     this.#finishedInTurn += 1;
-    if (this.#finishedInTurn <= limits.handshakeStepsPerTurn) return;
+    if (this.#finishedInTurn <= limits.handshakeStepsPerTurn) return true;
     for (const [socket, isPeer] of this.#finishing) {
       handleOf(socket)?.readStop?.();
       const resume = (): void => {
-        if (socket.destroyed) return;
+        if (!this.#begun.has(socket)) return;
         this.#finishing.set(socket, isPeer);
         handleOf(socket)?.readStart?.();
       };
@@ -143,6 +170,7 @@ export class TlsListener {
       else this.#pacer.continue(resume);
     }
     this.#finishing.clear();
+    return true;
   }
 
   /** Sets the certificates for new handshakes. */
