@@ -101,6 +101,9 @@ describe("a port with TLS", () => {
   test("a protocol can reset an encrypted connection", async () => {
     await using port = await listening([{ ...echo("one!"), accept: (_, reset) => reset() }]);
     const socket = port.dial([]).resume();
+    // Node 20 reports a reset as the end of the stream if it arrives together with data, such as the session tickets.
+    await once(socket, "session");
+    await nextTurn();
     socket.write("one!");
     await assert.rejects(once(socket, "end"), { code: "ECONNRESET" });
   });
