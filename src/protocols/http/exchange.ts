@@ -159,9 +159,12 @@ export class HttpExchange {
         response.off("close", onClose);
         this.#host.streams.delete(wait);
         const failure = error ?? this.#revoked;
-        if (failure !== undefined) return reject(failure);
-        admitted(client);
-        return resolve();
+        if (failure === undefined) {
+          admitted(client);
+          resolve();
+        } else {
+          reject(failure);
+        }
       };
       const onClose = (): void => end(new ProglogError("CANCELLED", "the client has disconnected"));
       const wait = { stop: end };

@@ -351,8 +351,9 @@ export class KafkaConnection {
   #takeNext(): boolean {
     if (!this.#frames.isPartial || !this.#mayTake) return false;
     const { requestBytesMax } = this.#login;
-    if (this.#state.pace.mayHold && this.#arriving === undefined && this.#awaitsQuota())
+    if (this.#state.pace.mayHold && this.#arriving === undefined && this.#awaitsQuota()) {
       return false;
+    }
     const frame = this.#frames.next(requestBytesMax);
     if (frame === undefined) {
       const length = this.#frames.nextLength(requestBytesMax) ?? 0;

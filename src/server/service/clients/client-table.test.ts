@@ -111,6 +111,8 @@ test("100,000 short-lived ids displace neither an earlier nor a later busy clien
     ["early", "late", "quiet"].map((id) => ids.includes(id)),
     [true, true, false],
   );
+  const lateBytes = table.list().find(({ clientId }) => clientId === "late")?.total.bytesIn ?? 0;
+  assert.ok(lateBytes > 500_000, "the later client was evicted");
   const connections = table.list().filter(({ clientId }) => clientId.startsWith("short"));
   const open = connections.reduce((sum, each) => sum + each.connections, 0);
   assert.equal(open, limits.connectionClientsMax);

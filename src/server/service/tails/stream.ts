@@ -276,8 +276,9 @@ export class TailStream extends TailEntry implements TailReader {
   #awaitsQuota(): boolean {
     const { client } = this.#sink;
     if (client === undefined || this.#hasTurn || this.#read !== undefined) return false;
-    if (this.#turn === undefined && client.throttle("consumer_byte_rate") === undefined)
+    if (this.#turn === undefined && client.throttle("consumer_byte_rate") === undefined) {
       return false;
+    }
     this.#turn ??= new QuotaTurn(client, "consumer_byte_rate", () => this.resume());
     this.#hasTurn = this.#turn.take();
     this.#setThrottled(!this.#hasTurn);
