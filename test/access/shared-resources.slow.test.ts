@@ -287,7 +287,8 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
           consensus: { term: 1 },
           levels: {},
         } as LocalReplica,
-        ask: (_leader, payload) => {
+        ask: (_leader, payload, { onWritten }) => {
+          onWritten?.();
           order.served.push(...decodeForwardRequest(payload).appends.map(({ subject }) => subject));
           return never();
         },

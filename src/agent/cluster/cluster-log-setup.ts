@@ -35,8 +35,7 @@ export function openClusterLog(
     resumeTrace,
     readRejection,
     gate: appendDrain,
-    ask: (leader, payload, timeoutMs) =>
-      calls.call(leader, "forwardAppends", payload, { timeoutMs }),
+    ask: (leader, payload, options) => calls.call(leader, "forwardAppends", payload, options),
     observer,
   });
   calls.handle("forwardAppends", (payload, { replicaId }) =>

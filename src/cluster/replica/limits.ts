@@ -150,6 +150,8 @@ export const silentVoterWaitMs = 300_000;
 export const forwardCallsMax = 48;
 export const forwardBulkCallsMax = 32;
 export const forwardBulkBytesMax: number = 16 * MiB;
+/** The size of their requests, unless one append is larger. On a slow link, a small append waits for two of them. */
+export const forwardBulkCallBytesMax: number = 2 * quantumAppendBytesMax;
 /** A client id is cut to this length before it is forwarded. The leader uses it only to give clients turns. */
 export const forwardedNameCharsMax = 128;
 /** The time that an append waits for a new leader: about the length of an election. */

@@ -73,21 +73,28 @@ class Local implements LocalReplica {
 interface Asked {
   readonly request: ForwardRequest;
   readonly to: string;
+  readonly onWritten: (() => void) | undefined;
   readonly answer: (results: readonly ForwardResult[]) => void;
   readonly fail: (error: ProglogError) => void;
 }
 
-function forwarder(local: Local): { readonly forwarder: Forwarder; readonly asked: Asked[] } {
+/** On a congested link, the test must call `onWritten`. */
+function forwarder(
+  local: Local,
+  isCongested = false,
+): { readonly forwarder: Forwarder; readonly asked: Asked[] } {
   const asked: Asked[] = [];
   return {
     asked,
     forwarder: new Forwarder({
       local,
-      ask: (leader, payload) =>
+      ask: (leader, payload, { onWritten }) =>
         new Promise((resolve, reject) => {
+          if (!isCongested) onWritten?.();
           asked.push({
             request: decodeForwardRequest(payload),
             to: leader.name,
+            onWritten,
             answer: (results) => resolve(encodeForwardResults(results)),
             fail: reject,
           });
@@ -262,6 +269,26 @@ describe("appends on a follower", () => {
     append("c", 10);
     await tick();
     assert.deepEqual(senders(), ["c"]);
+  });
+
+  test("on a congested link, one request of a backfill waits for the connection, and small appends pass the rest", async () => {
+    const { forwarder: at, asked } = forwarder(new Local(), true);
+    const append = (connection: string, size: number): void => {
+      const origin = { subject: connection, connection, deadlineMs: undefined };
+      void outcome(at.append({ value: new Uint8Array(size) }, { origin }));
+    };
+    const senders = async (): Promise<string[]> => {
+      await tick();
+      return asked.map(({ request }) => request.appends.map((each) => each.subject).join(""));
+    };
+    for (let count = 0; count < 20; count++) append("B", 100_000);
+    assert.deepEqual(await senders(), ["BB"]);
+    append("s", 10);
+    assert.deepEqual(await senders(), ["BB", "s"]);
+    asked[0]?.onWritten?.();
+    assert.deepEqual(await senders(), ["BB", "s", "BB"]);
+    asked[2]?.fail(new ProglogError("UNAVAILABLE", "dropped", { notAppended: true }));
+    assert.deepEqual(await senders(), ["BB", "s", "BB", "BB"]);
   });
 
   test("the client id and the connection reach a leader that can decode them", async () => {

@@ -65,12 +65,12 @@ export interface LocalReplica {
 
 /**
  * Sends a request to another server, without retries. Rejects with `notAppended` if the request was not sent or was
- * rejected as a whole.
+ * rejected as a whole. Calls `onWritten` when the request no longer waits for the connection.
  */
 export type AskLeader = (
   leader: ConfigurationMember,
   payload: Uint8Array,
-  timeoutMs: number,
+  options: { readonly timeoutMs: number; readonly onWritten: (() => void) | undefined },
 ) => Promise<Uint8Array>;
 
 export interface ForwarderDeps {
@@ -125,6 +125,8 @@ interface Waiting {
  * - The size of queued and pending appends is limited, and clients take turns, as on the leader.
  * - The leader responds to a request when all of its appends have had their turn. So a *bulk* connection, which has
  *   more than a quantum pending, gets requests of its own, and cannot use all requests.
+ * - Only one bulk request waits for the connection to the leader. On a slow link, the backlog thus stays in the fair
+ *   queue. In the connection's queue, it would delay small appends and Raft's acknowledgements, and overflow.
  */
 export class Forwarder {
   readonly #deps: ForwarderDeps;
@@ -134,7 +136,7 @@ export class Forwarder {
   #hasSessions = false;
   readonly #pending = new PendingAppends();
   #calls = 0;
-  readonly #bulk = { calls: 0, bytes: 0 };
+  readonly #bulk = { calls: 0, bytes: 0, unwritten: 0 };
   #nextStream: number;
   #isScheduled = false;
 
@@ -308,15 +310,16 @@ export class Forwarder {
     }
   }
 
-  /** Returns false if the next append must wait for a response. */
+  /** Returns false if the next append must wait for a response or for the connection. */
   #sendNext(leader: ConfigurationMember, term: number): boolean {
     const bulk = this.#bulk;
     const { sender } = this.#queue.peek() as Waiting;
     const isBulk = this.#isBulk(sender);
     const isFull =
       bulk.calls >= limits.forwardBulkCallsMax || bulk.bytes >= limits.forwardBulkBytesMax;
-    if (isBulk && isFull) return false;
-    const carried = this.#take(leader.replicaId, term, (other) =>
+    if (isBulk && (isFull || bulk.unwritten > 0)) return false;
+    const bytesMax = isBulk ? limits.forwardBulkCallBytesMax : baseLimits.forwardCallBytesMax;
+    const carried = this.#take(leader.replicaId, term, bytesMax, (other) =>
       isBulk ? isSameConnection(other, sender) : !this.#isBulk(other),
     );
     if (carried.length > 0) this.#send(leader, term, carried, isBulk);
@@ -351,12 +354,17 @@ export class Forwarder {
   }
 
   /** Takes the next appends for this leader, as many as fit into one request. */
-  #take(leader: number, term: number, mayJoin: (sender: Sender) => boolean): Waiting[] {
+  #take(
+    leader: number,
+    term: number,
+    bytesMax: number,
+    mayJoin: (sender: Sender) => boolean,
+  ): Waiting[] {
     const carried: Waiting[] = [];
     let bytes = 0;
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
       if (carried.length >= baseLimits.forwardAppendsMax || !mayJoin(next.sender)) break;
-      if (carried.length > 0 && bytes + next.bytes > baseLimits.forwardCallBytesMax) break;
+      if (carried.length > 0 && bytes + next.bytes > bytesMax) break;
       this.#queue.shift();
       const rejection = this.#rejectionOf(next, leader, term);
       if (rejection !== undefined) {
@@ -415,13 +423,15 @@ export class Forwarder {
     observer.count("appends_forwarded_total", carried.length);
     const bulkBytes = isBulk ? carried.reduce((sum, { bytes }) => sum + bytes, 0) : 0;
     this.#countCall(1, bulkBytes);
-    void ask(leader, encodeForwardRequest({ term, timeoutMs, appends }), timeoutMs)
+    const onWritten = isBulk ? this.#countUnwritten() : undefined;
+    void ask(leader, encodeForwardRequest({ term, timeoutMs, appends }), { timeoutMs, onWritten })
       .then((payload) => decodeForwardResults(payload, carried.length))
       .catch((caught: unknown) => {
         const error = this.#failureOf(caught, leader);
         return carried.map((): ForwardResult => ({ kind: "failed", error }));
       })
       .then((results) => {
+        onWritten?.();
         this.#countCall(-1, bulkBytes);
         for (const [at, waiting] of carried.entries()) {
           const result = results[at] as ForwardResult;
@@ -430,6 +440,18 @@ export class Forwarder {
         }
         this.#pump();
       });
+  }
+
+  /** Counts a bulk request as waiting for the connection, until the returned function is first called. */
+  #countUnwritten(): () => void {
+    let isCounted = true;
+    this.#bulk.unwritten += 1;
+    return () => {
+      if (!isCounted) return;
+      isCounted = false;
+      this.#bulk.unwritten -= 1;
+      if (this.#queue.length > 0) this.#pumpSoon();
+    };
   }
 
   #countCall(sign: 1 | -1, bulkBytes: number): void {

@@ -76,7 +76,7 @@ export type PeerHandler = (
 
 /** The links for calls and replies; implemented by `PeerLinks`. */
 export interface CallLinks {
-  send(message: Call | Reply, onLost: () => void): void;
+  send(message: Call | Reply, onLost: () => void, onWritten?: () => void): void;
   learn(member: ConfigurationMember): void;
   /** Connects immediately to a replica that has just sent a message. Messages sent meanwhile are queued. */
   heard(replicaId: ReplicaId): void;
@@ -100,6 +100,8 @@ export interface PeerCallOptions {
   readonly timeoutMs: number;
   /** Aborting this signal ends the wait for the reply. The other server may still complete the request. */
   readonly signal?: AbortSignal | undefined;
+  /** Called when the request has left the connection's send queue, which drops messages if it overflows. */
+  readonly onWritten?: (() => void) | undefined;
 }
 
 interface Pending {
@@ -219,7 +221,7 @@ export class PeerCalls {
           reject(error);
         },
       });
-      this.#send(to, { call, method: PEER_METHODS[method], payload });
+      this.#send(to, { call, method: PEER_METHODS[method], payload }, options.onWritten);
     });
   }
 
@@ -278,12 +280,15 @@ export class PeerCalls {
   #send(
     to: ConfigurationMember,
     { call, method, payload }: Readonly<{ call: number; method: number; payload: Uint8Array }>,
+    onWritten: (() => void) | undefined,
   ): void {
     const { links, log, identity } = this.#options;
     links.learn(to);
     const from = identity().replicaId;
-    links.send({ kind: "call", log, from, to: to.replicaId, call, method, payload }, () =>
-      this.#fail(call, "UNAVAILABLE", `${to.name} cannot be reached`, true),
+    links.send(
+      { kind: "call", log, from, to: to.replicaId, call, method, payload },
+      () => this.#fail(call, "UNAVAILABLE", `${to.name} cannot be reached`, true),
+      onWritten,
     );
   }
 

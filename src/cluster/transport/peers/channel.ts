@@ -161,7 +161,7 @@ export class PeerChannel {
       this.#queueBytes -= frame.bytes;
       sent += 1;
     }
-    if (sent > 0) this.#queue.splice(0, sent);
+    if (sent > 0) for (const { onWritten } of this.#queue.splice(0, sent)) onWritten?.();
   }
 
   async #run(): Promise<void> {

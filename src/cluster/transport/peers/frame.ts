@@ -20,6 +20,8 @@ export interface Frame {
   readonly bytes: number;
   /** Called if the frame was dropped before any of its bytes were sent. */
   readonly onLost?: (() => void) | undefined;
+  /** Called when the frame has left the send queue for the socket. */
+  readonly onWritten?: (() => void) | undefined;
   /** True if the frame is an RPC reply. When the send queue overflows, other frames are dropped before replies. */
   readonly isReply?: boolean;
 }

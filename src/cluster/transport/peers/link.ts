@@ -134,14 +134,14 @@ export class PeerLink implements AsyncDisposable {
 
   /**
    * Sends a message without blocking, on a best-effort basis. Calls `onLost` if the message is dropped before any of
-   * its bytes were sent. `onLost` may run before `send` returns.
+   * its bytes were sent. Calls `onWritten` when it is passed to the socket. Both may run before `send` returns.
    */
-  send(message: PeerMessage, onLost?: () => void): void {
+  send(message: PeerMessage, onLost?: () => void, onWritten?: () => void): void {
     const frame = this.#codec.encode(message);
     assert(frame.bytes <= baseLimits.peerFrameBytesMax, "a message fits into a frame");
     const { parts, bytes } = frame;
     const isReply = message.kind === "reply";
-    this.#channels[channelOf(message)].send({ parts, bytes, onLost, isReply });
+    this.#channels[channelOf(message)].send({ parts, bytes, onLost, onWritten, isReply });
   }
 
   /** Connects immediately instead of waiting for the next attempt, because the peer has sent a message. */

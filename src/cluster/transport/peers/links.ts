@@ -96,10 +96,10 @@ export class PeerLinks implements AsyncDisposable {
    * Sends a message without waiting. A message to a replica without a link is dropped. `onLost` is
    * called if the message certainly did not leave this server.
    */
-  send(message: PeerMessage, onLost?: () => void): void {
+  send(message: PeerMessage, onLost?: () => void, onWritten?: () => void): void {
     const link = this.#members.get(message.to) ?? this.#learned.get(message.to);
     if (link !== undefined) {
-      link.send(message, onLost);
+      link.send(message, onLost, onWritten);
       return;
     }
     this.#options.observer?.count("peer_messages_dropped_total");
