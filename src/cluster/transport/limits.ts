@@ -83,9 +83,13 @@ export const ipcLogLinesMax = 512;
 
 /** The maximum frame size on a control connection. Heartbeats, votes and reads need less than a hundred bytes. */
 export const peerControlFrameBytesMax: number = 1 * KiB;
-/** The limits of each connection's send queue, in messages and bytes. Beyond them, the oldest messages are dropped. */
-export const peerQueueMessagesMax = 64;
-export const peerQueueBytesMax: number = 8 * MiB;
+/**
+ * The limits of each connection's send queue, in messages and bytes. Beyond them, the oldest messages are dropped. Both
+ * exceed what Raft has in flight (`raftInflightBytesMax`, plus one message) together with calls and replies. Otherwise a
+ * slow link would drop entries, and then carry the following ones in vain.
+ */
+export const peerQueueMessagesMax = 512;
+export const peerQueueBytesMax: number = 12 * MiB;
 /**
  * Both queue limits are multiplied by this factor from when a large entry or append is queued until the queue has
  * drained. Otherwise that one frame could exceed the limits and cause the other messages to be dropped.

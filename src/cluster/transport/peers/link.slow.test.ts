@@ -169,20 +169,22 @@ describe("links between replicas", () => {
     const [a, b] = await servers(t);
     await a.connected(b);
     a.append(b, [recordsEntry(1, 9 * MiB)]);
-    for (let index = 2; index <= 100; index++) a.append(b, [recordsEntry(index, 1)]);
+    const count = 2 * limits.peerQueueMessagesMax;
+    for (let index = 2; index <= count; index++) a.append(b, [recordsEntry(index, 1)]);
     assert.equal(a.unreachable, 0);
-    await until(() => b.received.length === 100);
+    await until(() => b.received.length === count);
     await Promise.all([a.close(), b.close()]);
   });
 
   test("the number of queued messages is limited, even if they are small", async (t) => {
     const { a, b, dial } = await dialing(t);
-    for (let round = 1; round <= 100; round++) a.heartbeat(b, round);
-    assert.equal(a.unreachable, 100 - limits.peerQueueMessagesMax);
+    const rounds = limits.peerQueueMessagesMax + 36;
+    for (let round = 1; round <= rounds; round++) a.heartbeat(b, round);
+    assert.equal(a.unreachable, 36);
     dial.resolve();
     await until(() => roundsOf(b).length === limits.peerQueueMessagesMax);
     assert.deepEqual(roundsOf(b).at(0), 37);
-    assert.deepEqual(roundsOf(b).at(-1), 100);
+    assert.deepEqual(roundsOf(b).at(-1), rounds);
     await Promise.all([a.close(), b.close()]);
   });
 
