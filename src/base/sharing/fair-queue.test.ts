@@ -68,6 +68,27 @@ test("a newcomer passes with only one quantum", () => {
   assert.deepEqual(order, ["new", "new", "new", "new", "b"]);
 });
 
+test("a tiny item passes larger newcomers, even after they have used up their credit", () => {
+  const queue = new Queue();
+  for (const busy of ["a", "b"]) queue.send(busy, 5, 8);
+  for (const burst of ["c", "d", "e"]) queue.send(burst, 1, 1);
+  for (let turn = 0; turn < 4; turn++) {
+    const [tiny] = queue.send("tiny", 1, 1 / 128);
+    assert.equal(queue.shift(), tiny);
+    queue.shift();
+  }
+});
+
+test("an endless series of tiny newcomers does not starve a larger one", () => {
+  const queue = new Queue();
+  queue.send("large", 1, 1);
+  const served = Array.from({ length: 20 }, (_, at) => {
+    queue.send(`tiny${at}`, 1, 1 / 8);
+    return queue.shift()?.from;
+  });
+  assert.ok(served.includes("large"));
+});
+
 test("an endless series of newcomers does not starve the rotation", () => {
   const queue = new Queue();
   queue.send("busy", 1_000, 2);

@@ -2,7 +2,9 @@ import { Deque } from "../deque.ts";
 import { RoundRobinQueue } from "./round-robin-queue.ts";
 import { nameAt, type Sender, SENDER_LEVELS } from "./sender.ts";
 
-/** Each quantum that the rotation serves lets newcomers pass it with this many quanta, up to `CREDIT_MAX`. */
+/** The cost with which a newcomer may pass through each express lane, from the first lane to the last. */
+const LANE_COSTS_MAX = [1 / 8, 1] as const;
+/** Each quantum that is served behind an express lane lets that lane pass with this many quanta, up to `CREDIT_MAX`. */
 const CREDIT_PER_QUANTUM = 1 / 4;
 const CREDIT_MAX = 2;
 
@@ -13,8 +15,9 @@ const CREDIT_MAX = 2;
  *
  * Each level is a `RoundRobinQueue`, so a turn is one quantum of cost. A small item would still wait for one turn of
  * each busy sibling, and a single item can be many quanta. A *newcomer*, which had nothing queued, may therefore pass
- * its siblings with its first quantum, like a sparse flow in RFC 8290. Newcomers need credit for that, which only
- * the rotation earns, so they cannot starve it.
+ * its siblings with its first quantum, like a sparse flow in RFC 8290. Large writers that send in bursts are newcomers
+ * too, so there are two *express lanes*: the first one is only for a small fraction of a quantum. A lane needs credit,
+ * which is earned only behind it, so it cannot starve the others.
  *
  * `push` and `unshift` can change which item is next.
  */
@@ -66,15 +69,24 @@ interface Line<T> {
   spent: number;
 }
 
-/** The lines of one level that have the same parent. Each line is in `#newcomers` or in `#rotation`. */
+interface Lane<T> {
+  readonly costMax: number;
+  readonly lines: Deque<Line<T>>;
+  credit: number;
+}
+
+/** The lines of one level that have the same parent. Each line moves through `#lanes`, and then stays in `#rotation`. */
 class Branch<T> {
   length = 0;
   readonly #level: number;
   readonly #costOf: (item: T) => number;
   readonly #lines = new Map<string, Line<T>>();
-  readonly #newcomers = new Deque<Line<T>>();
+  readonly #lanes = LANE_COSTS_MAX.map((costMax): Lane<T> => ({
+    costMax,
+    lines: new Deque(),
+    credit: CREDIT_MAX,
+  }));
   readonly #rotation = new RoundRobinQueue<Line<T>>();
-  #credit = CREDIT_MAX;
   /** An empty line, kept for reuse, because a lone client's line drains many times per second. */
   #spare: Line<T> | undefined;
 
@@ -102,20 +114,20 @@ class Branch<T> {
     const cost = this.#costOf(item);
     const isDrained = line.items.length === 0;
     this.length -= 1;
-    if (line === this.#newcomers.peek()) {
+    const lane = this.#settleCredit(cost);
+    if (lane !== undefined) {
       line.spent += cost;
-      if (this.#rotation.length > 0) this.#credit -= cost;
-      if (isDrained) this.#newcomers.shift();
+      if (isDrained) lane.lines.shift();
+    } else if (isDrained) {
+      this.#rotation.shift(cost);
     } else {
-      this.#credit = Math.min(CREDIT_MAX, this.#credit + CREDIT_PER_QUANTUM * cost);
-      if (isDrained) this.#rotation.shift(cost);
-      else this.#rotation.charge(cost);
+      this.#rotation.charge(cost);
     }
     if (isDrained) {
       this.#lines.delete(line.name);
       this.#spare = line;
     }
-    if (this.length === 0) this.#credit = CREDIT_MAX;
+    if (this.length === 0) for (const each of this.#lanes) each.credit = CREDIT_MAX;
     return item;
   }
 
@@ -123,15 +135,35 @@ class Branch<T> {
     for (const { items } of this.#lines.values()) yield* items;
   }
 
+  /** Moves lines out of the lanes that they may no longer use. The result is the first line of the first nonempty lane. */
   #next(): Line<T> {
-    for (let line = this.#newcomers.peek(); line !== undefined; line = this.#newcomers.peek()) {
-      if (this.#lines.size === 1) return line;
-      const hasCredit = this.#credit > 0 || this.#rotation.length === 0;
-      if (hasCredit && line.spent + this.#costOf(frontOf(line).peek() as T) <= 1) return line;
-      this.#newcomers.shift();
-      this.#rotation.push(line.name, line);
+    for (let at = 0; at < this.#lanes.length; at++) {
+      const { lines, costMax, credit } = this.#lanes[at] as Lane<T>;
+      for (let line = lines.peek(); line !== undefined; line = lines.peek()) {
+        if (this.#lines.size === 1) return line;
+        const hasCredit = credit > 0 || lines.length === this.#lines.size;
+        if (hasCredit && line.spent + this.#costOf(frontOf(line).peek() as T) <= costMax)
+          return line;
+        lines.shift();
+        const behind = this.#lanes[at + 1];
+        if (behind === undefined) this.#rotation.push(line.name, line);
+        else behind.lines.push(line);
+      }
     }
     return this.#rotation.peek() as Line<T>;
+  }
+
+  /** Charges the lane of the next line if it passes others, and credits the lanes before it. Returns that lane. */
+  #settleCredit(cost: number): Lane<T> | undefined {
+    for (const lane of this.#lanes) {
+      if (lane.lines.length === 0) {
+        lane.credit = Math.min(CREDIT_MAX, lane.credit + CREDIT_PER_QUANTUM * cost);
+        continue;
+      }
+      if (lane.lines.length < this.#lines.size) lane.credit -= cost;
+      return lane;
+    }
+    return undefined;
   }
 
   #open(name: string): Line<T> {
@@ -145,7 +177,7 @@ class Branch<T> {
     line.name = name;
     line.spent = 0;
     this.#lines.set(name, line);
-    this.#newcomers.push(line);
+    this.#lanes[0]?.lines.push(line);
     return line;
   }
 }
