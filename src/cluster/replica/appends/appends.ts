@@ -454,7 +454,6 @@ export class Appends {
   decide(): void {
     if (!this.#wasEstablished) this.#flow.window.clear();
     this.#wasEstablished = true;
-    this.#flow.stored();
     if (this.#queue.length > 0) {
       this.#decideRound();
       this.#traces.decided();
@@ -514,9 +513,9 @@ export class Appends {
 
   // --- responding ----------------------------------------------------------------------------------
 
-  /** Called when a majority has stored the log up to `index`, before this replica applies it. */
+  /** Called when a majority and this replica have stored the log up to `index`, before this replica applies it. */
   agreed(index: number): void {
-    this.#flow.agreed(index);
+    this.#flow.window.committed(index, this.#clock.monotonic());
     this.#traces.agreed(index);
   }
 

@@ -13,8 +13,6 @@ export interface FlowControlDeps {
 export class FlowControl {
   readonly window: CommitWindow = new CommitWindow();
   readonly #deps: FlowControlDeps;
-  #agreedIndex = 0;
-  #storedIndex = 0;
 
   constructor(deps: FlowControlDeps) {
     this.#deps = deps;
@@ -30,18 +28,6 @@ export class FlowControl {
     };
   }
 
-  /** Call this when a majority has stored the log up to `index`. */
-  agreed(index: number): void {
-    this.#agreedIndex = index;
-    this.#release();
-  }
-
-  /** Call this when the leader has stored its whole log. */
-  stored(): void {
-    this.#storedIndex = this.#deps.consensus.lastIndex;
-    this.#release();
-  }
-
   /** Call this after each decision round, with the time at which it began. */
   decided({ bytes, dataBytes, isHeldBack }: RoundResult, beganAtMs: number): void {
     const { consensus, clock } = this.#deps;
@@ -53,14 +39,5 @@ export class FlowControl {
     if (window.isProbeDue && consensus.appendNoop()) {
       window.sent(consensus.lastIndex, 0, 0, clock.monotonic());
     }
-  }
-
-  /**
-   * The followers can form a majority without the leader. If the window followed only their rate, each round would be
-   * a long write for a slower leader, and every append would wait for it.
-   */
-  #release(): void {
-    const index = Math.min(this.#agreedIndex, this.#storedIndex);
-    this.window.committed(index, this.#deps.clock.monotonic());
   }
 }
