@@ -2,14 +2,15 @@ import type { Violation } from "./checkers/index.ts";
 
 /**
  * What is simulated: the Raft core on simulated disks, a replica with its log, whole servers, also
- * on slow disks and links, the coordinator of Kafka's groups, consumers with their leases, replicas with their
- * archive, with Kafka's transactions, with compacted topics, with cold segments, or with merges.
+ * on slow disks and links or with a greedy writer, the coordinator of Kafka's groups, consumers with their leases,
+ * replicas with their archive, with Kafka's transactions, with compacted topics, with cold segments, or with merges.
  */
 export type Subject =
   | "core"
   | "replica"
   | "cluster"
   | "slow"
+  | "greedy"
   | "groups"
   | "modern-groups"
   | "consumers"

@@ -10,6 +10,7 @@ const REQUIRED: Readonly<Record<Subject, readonly string[]>> = {
   replica: STORAGE_EVENTS,
   cluster: STORAGE_EVENTS,
   slow: [...DISK_EVENTS, "spells"],
+  greedy: ["finalRestarts", "backfills", "joins", "interruptedBackfills"],
   groups: ["assignments"],
   "modern-groups": ["assignments"],
   consumers: ["deliveries"],

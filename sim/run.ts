@@ -12,6 +12,7 @@ export const SUBJECTS: readonly Subject[] = [
   "replica",
   "cluster",
   "slow",
+  "greedy",
   "groups",
   "modern-groups",
   "consumers",
@@ -31,6 +32,7 @@ export const SUBJECTS_WITH_LOG: readonly Subject[] = [
   "replica",
   "cluster",
   "slow",
+  "greedy",
   "archive",
   "transactions",
   "compaction",
@@ -59,6 +61,10 @@ async function runOnce(options: RunOptions): Promise<RunResult> {
     case "slow": {
       const { runSlow } = await import("./slow/run.ts");
       return runSlow(options);
+    }
+    case "greedy": {
+      const { runGreedy } = await import("./greedy/run.ts");
+      return runGreedy(options);
     }
     case "groups":
       return runGroups(options);

@@ -13,6 +13,7 @@ const SEEDS = {
   replica: 2,
   cluster: 6,
   slow: 1,
+  greedy: 1,
   groups: 3,
   "modern-groups": 3,
   consumers: 3,

@@ -7,6 +7,7 @@ export const MINUTES: Readonly<Record<Subject, number>> = {
   replica: 0.2,
   cluster: 0.3,
   slow: 0.1,
+  greedy: 0.1,
   groups: 0.5,
   "modern-groups": 0.5,
   consumers: 0.2,

@@ -17,6 +17,7 @@ import { CORE_BUGS } from "./core-bugs.ts";
 import { DELAY_BUGS } from "./delay-bugs.ts";
 import { DISK_BUGS } from "./disk-bugs.ts";
 import { FOUND_BY } from "./found-by.ts";
+import { GREEDY_BUGS } from "./greedy-bugs.ts";
 import { GROUP_BUGS } from "./group-bugs.ts";
 import { JOB_BUGS } from "./job-bugs.ts";
 import { QUEUE_BUGS } from "./queue-bugs.ts";
@@ -41,6 +42,7 @@ export const MISTAKES: readonly Mistake[] = [
   ...TOPIC_BUGS,
   ...SERVER_BUGS,
   ...SLOW_BUGS,
+  ...GREEDY_BUGS,
   ...GROUP_BUGS,
   ...CONSUMER_BUGS,
   ...DELAY_BUGS,

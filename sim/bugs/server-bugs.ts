@@ -40,9 +40,9 @@ export const SERVER_BUGS: readonly Mistake[] = [
   {
     name: "forwarded-twice",
     file: "src/cluster/replica/forward/sender.ts",
-    find: "    void ask(leader, encodeForwardRequest({ term, timeoutMs, appends }), timeoutMs)\n",
+    find: "    void ask(leader, encodeForwardRequest({ term, timeoutMs, appends }), { timeoutMs, onWritten })\n",
     replace:
-      "    const request = encodeForwardRequest({ term, timeoutMs, appends });\n    void ask(leader, request, timeoutMs)\n      .catch(() => ask(leader, request, timeoutMs))\n",
+      "    const request = encodeForwardRequest({ term, timeoutMs, appends });\n    void ask(leader, request, { timeoutMs, onWritten })\n      .catch(() => ask(leader, request, { timeoutMs, onWritten }))\n",
     why: "appends whose answer was lost are forwarded a second time",
   },
   {

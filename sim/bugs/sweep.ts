@@ -6,6 +6,7 @@ import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { BATCH_BUGS, CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { DELAY_BUGS } from "./delay-bugs.ts";
 import { DISK_BUGS } from "./disk-bugs.ts";
+import { GREEDY_BUGS } from "./greedy-bugs.ts";
 import { JOB_BUGS } from "./job-bugs.ts";
 import { QUEUE_BUGS } from "./queue-bugs.ts";
 import { brokenRule } from "./rule.ts";
@@ -43,6 +44,7 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
   if (SERVER_BUGS.includes(bug)) return { subject: "cluster", minutes: 0.4 };
   if (DISK_BUGS.includes(bug)) return { subject: "replica", minutes: 0.3 };
   if (SLOW_BUGS.includes(bug)) return { subject: "slow", minutes: 0.1 };
+  if (GREEDY_BUGS.includes(bug)) return { subject: "greedy", minutes: 0.1 };
   if (BATCH_BUGS.includes(bug)) return { subject: "batches", minutes: 0.2 };
   if (CONSUMER_BUGS.includes(bug)) return { subject: "consumers", minutes: 0.5 };
   if (DELAY_BUGS.includes(bug)) return { subject: "delays", minutes: 0.2 };

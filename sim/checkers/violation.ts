@@ -56,6 +56,8 @@
  * - T7: removed and erased records leave the disk, also after a repair has brought them back.
  * - T8: no reader gets the content of an erased record; all other records have theirs.
  *
+ * Fairness among writers: F1 to F7, see `sim/greedy/run.ts`.
+ *
  * Consumer groups: C1 to C10, see `sim/groups/checker.ts`.
  *
  * Consumers: W1 to W9, see `sim/consumers/checker.ts`.

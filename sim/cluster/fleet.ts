@@ -120,7 +120,7 @@ export class Fleet extends Cluster<Host> implements HostSite {
     const victim = this.machines[below(random, this.machines.length)] as Host;
     if (draw === 0 && this.#sparesLeft > 0 && this.oneCluster.isMade) {
       this.#sparesLeft -= 1;
-      this.restart(this.#add(0));
+      this.addServer();
     } else if (draw === 1 && this.machines.length > 3 && !this.machines.some((m) => m.wasDamaged)) {
       const { name } = victim;
       this.world.note("remove", victim.number);
@@ -131,6 +131,13 @@ export class Fleet extends Cluster<Host> implements HostSite {
       this.#isDiskLostEarly ||= !this.oneCluster.isMade;
       this.#replaceDisk(victim, "power", 1_000);
     }
+  }
+
+  /** Starts a new server, which joins the cluster. */
+  addServer(): Host {
+    const host = this.#add(0);
+    this.restart(host);
+    return host;
   }
 
   override damage(host: Host, random: Random): boolean {

@@ -1,5 +1,5 @@
 import { EventEmitter } from "node:events";
-import type { Process, World } from "../world/index.ts";
+import { Bandwidth, type Process, type World } from "../world/index.ts";
 
 /** The items that travel on a connection, in order. */
 type Segment = Uint8Array | "end" | "reset";
@@ -10,6 +10,8 @@ export interface Route {
   readonly to: number;
   /** The delay of a segment that is sent now. */
   delayMs(): number;
+  /** The current bandwidth. Each connection has its own, as if routers queued flows fairly. */
+  bytesPerSecond(): number;
   /** Whether a segment of this size can arrive now. */
   carries(bytes: number): boolean;
 }
@@ -17,6 +19,8 @@ export interface Route {
 /** The size of a connection's kernel buffer; further bytes wait in the process. */
 const KERNEL_BYTES = 64 * 1024;
 const HIGH_WATER_BYTES = 16 * 1024;
+/** With a limited bandwidth, a write arrives in parts, so that its first messages do not wait for its last. */
+const SLOW_SEGMENT_BYTES_MAX = 32 * 1024;
 /** A segment that cannot arrive is sent again after this time; the pause then doubles. */
 const RETRY_MS = 200;
 const RETRY_MS_MAX = 3_000;
@@ -37,6 +41,7 @@ export class SimulatedSocket extends EventEmitter {
   readonly #world: World;
   readonly #process: Process;
   readonly #life: number;
+  readonly #bandwidth: Bandwidth;
   #written: Uint8Array[] = [];
   #writtenBytes = 0;
   /**
@@ -57,6 +62,7 @@ export class SimulatedSocket extends EventEmitter {
     this.#world = world;
     this.#process = process;
     this.#life = process.life;
+    this.#bandwidth = new Bandwidth(world);
     this.route = route;
   }
 
@@ -141,12 +147,17 @@ export class SimulatedSocket extends EventEmitter {
     const parts = this.#written;
     this.#written = [];
     this.#writtenBytes = 0;
-    if (parts.length > 0 && !this.destroyed && !this.#isGone) this.#send(Buffer.concat(parts));
+    if (parts.length === 0 || this.destroyed || this.#isGone) return;
+    const bytes = Buffer.concat(parts);
+    const step = this.route.bytesPerSecond() === Infinity ? bytes.length : SLOW_SEGMENT_BYTES_MAX;
+    for (let at = 0; at < bytes.length; at += step) this.#send(bytes.subarray(at, at + step));
   }
 
   #send(segment: Segment): void {
     const { nowMs } = this.#world;
-    this.#lastArrivalMs = Math.max(nowMs + this.route.delayMs(), this.#lastArrivalMs);
+    this.#bandwidth.bytesPerSecond = this.route.bytesPerSecond();
+    const delayMs = this.#bandwidth.use(segment.length) + this.route.delayMs();
+    this.#lastArrivalMs = Math.max(nowMs + delayMs, this.#lastArrivalMs);
     this.#sent.push(segment);
     this.#sentBytes += segment.length;
     this.#world.after(this.#lastArrivalMs - nowMs, () => {

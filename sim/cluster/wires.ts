@@ -17,6 +17,8 @@ const PACKET_BYTES_MAX = 1_400;
 export class Wires extends Links {
   /** The links with a wrong MTU. A connection on one hangs at its first large write, and a new one works until then. */
   dropsLarge: (from: number, to: number) => boolean = () => false;
+  /** The bandwidth of each connection, in each direction. */
+  bytesPerSecond: number = Infinity;
   readonly #hosts: readonly Host[];
   readonly #sockets: Map<number, Set<SimulatedSocket>> = new Map();
 
@@ -80,6 +82,7 @@ export class Wires extends Links {
     const socket = new SimulatedSocket(this.world, process, {
       to,
       delayMs: () => this.#arrivesInMs(number, to),
+      bytesPerSecond: () => this.bytesPerSecond,
       carries: (bytes) =>
         this.#reaches(number, to) && (bytes <= PACKET_BYTES_MAX || !this.dropsLarge(number, to)),
     });

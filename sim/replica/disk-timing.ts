@@ -1,6 +1,7 @@
 import { below, chance, type Random } from "../../src/base/index.ts";
 import { type DiskCall, type DiskCallKind, isSync } from "../disk/faults.ts";
 import type { Site } from "../harness/index.ts";
+import { Bandwidth } from "../world/index.ts";
 import { exponential } from "../world/world.ts";
 
 const WRITE_MS = 0.05;
@@ -23,11 +24,14 @@ const STALL_MS = [5, 20, 50, 100, 500] as const;
  * another task runs from start to end meanwhile.
  */
 export class DiskTiming {
+  /** A write only fills the page cache. An fsync or a durable write waits until all earlier writes are stored. */
+  readonly bandwidth: Bandwidth;
   readonly #site: Site;
   readonly #random: Random;
   readonly #stallChance: number;
 
   constructor(site: Site, machineNumber: number) {
+    this.bandwidth = new Bandwidth(site.world);
     this.#site = site;
     this.#random = site.world.random(`disk timing ${machineNumber}`);
     this.#stallChance = STALL_CHANCES[below(this.#random, STALL_CHANCES.length)] as number;
@@ -36,9 +40,11 @@ export class DiskTiming {
   delayMs(call: DiskCall): number {
     const site = this.#site;
     const { kind } = call;
-    if (isSync(call)) return site.syncMs() + site.addedSyncMs() + this.#stallMs(kind);
-    const meanMs = kind === "write" || kind === "durableWrite" ? WRITE_MS : site.swarm.readMs;
-    const addedMs = kind === "durableWrite" ? site.addedSyncMs() : 0;
+    const isWrite = kind === "write" || kind === "durableWrite";
+    const storedMs = this.bandwidth.use(isWrite ? call.bytes : 0);
+    if (isSync(call)) return site.syncMs() + site.addedSyncMs() + this.#stallMs(kind) + storedMs;
+    const meanMs = isWrite ? WRITE_MS : site.swarm.readMs;
+    const addedMs = kind === "durableWrite" ? site.addedSyncMs() + storedMs : 0;
     return this.#around(meanMs) + addedMs + this.#stallMs(kind);
   }
 

@@ -151,6 +151,11 @@ export abstract class DiskMachine extends Machine {
     this.disk.capacityBytes = this.disk.usedBytes + freeBytes;
   }
 
+  /** The disk stores this many bytes per second from now on. */
+  throttleDisk(bytesPerSecond: number): void {
+    this.#timing.bandwidth.bytesPerSecond = bytesPerSecond;
+  }
+
   override writeBack(): void {
     this.disk.medium.writeBack();
   }
@@ -218,7 +223,8 @@ export abstract class DiskMachine extends Machine {
   }
 
   protected get segmentBytesMax(): number {
-    return this.site.swarm.tiny ? 2_048 : 64 * 1024;
+    const { segmentBytesMax, tiny } = this.site.swarm;
+    return segmentBytesMax ?? (tiny ? 2_048 : 64 * 1024);
   }
 
   /** Segments this small are sorted only if the chunks are small too. */

@@ -9,6 +9,7 @@
  * run in the order in which they were scheduled; the hash of the transcript covers every noted
  * event.
  */
+export { Bandwidth } from "./bandwidth.ts";
 export { Links, Network, type NetworkOptions } from "./network.ts";
 export { Process } from "./process.ts";
 export { drawSwarm, QUIET, type Swarm } from "./swarm.ts";

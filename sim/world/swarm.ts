@@ -41,6 +41,8 @@ export interface Swarm {
   readonly topics: boolean;
   /** The newest records that a log keeps in memory, in runs with topics. Default: a few. */
   readonly tailCacheBytesMax?: number;
+  /** The size at which a segment is closed. Default: a few KiB, or less with `tiny`. */
+  readonly segmentBytesMax?: number;
   /** The replicas stay below the level of merges, and only rewrite their segments. Default: in some seeds. */
   readonly holdsLevel?: boolean;
   /** The replicas sort their segments by partition. Default: `World.sorts`. */
