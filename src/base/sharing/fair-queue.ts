@@ -142,8 +142,8 @@ class Branch<T> {
       for (let line = lines.peek(); line !== undefined; line = lines.peek()) {
         if (this.#lines.size === 1) return line;
         const hasCredit = credit > 0 || lines.length === this.#lines.size;
-        if (hasCredit && line.spent + this.#costOf(frontOf(line).peek() as T) <= costMax)
-          return line;
+        const cost = line.spent + this.#costOf(frontOf(line).peek() as T);
+        if (hasCredit && cost <= costMax) return line;
         lines.shift();
         const behind = this.#lanes[at + 1];
         if (behind === undefined) this.#rotation.push(line.name, line);
