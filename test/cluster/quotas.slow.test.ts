@@ -71,7 +71,7 @@ test("every server enforces the quotas, also after it was down, or joins with an
   const { clients, servers } = await at(follower).clients();
   assert.equal(clients[0]?.producerByteRate, 1);
   for (const agent of cluster.agents) await enforces(agent, 1);
-  assert.deepEqual([clients[0]?.servers, clients[0]?.perSecond.bytesIn], [["a", "b", "c"], 3]);
+  assert.deepEqual([clients[0].servers, clients[0].perSecond.bytesIn], [["a", "b", "c"], 3]);
   assert.ok(servers.every(({ state }) => state === "reported"));
 
   const position = cluster.agents.indexOf(other);

@@ -318,6 +318,8 @@ test("the procedures of the manual work on five servers", async (t) => {
     assert.deepEqual(await empty("orders", 3), [range, range, range]);
   });
 
+  await section("Find and limit a busy client", ({ next }) => next());
+
   await section("Retention", async ({ next }) => {
     await next();
     await using client = connect(`ipv4:${machines.address("a")}`, { tls: tls() });
