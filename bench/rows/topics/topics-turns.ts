@@ -6,26 +6,18 @@ import { rated } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 import { OPERATIONS, TOPICS } from "./turn-operations.ts";
-import type { Operation } from "./turn-operations.ts";
 
 const TURN_MS_MAX = 50;
 /** Lets the follower apply what the operation has committed. */
 const SETTLE_MS = 300;
 
 /** The longest turn of the event loop during ordinary work, on a leader and a follower whose topic table is nearly full. */
-function run(context: RowContext): Promise<RowResult[]> {
-  return measure(context, OPERATIONS);
-}
-
-export async function measure(
-  { directory }: RowContext,
-  operations: readonly Operation[],
-): Promise<RowResult[]> {
+async function run({ directory }: RowContext): Promise<RowResult[]> {
   const settings = { kafkaPort: "auto", kafkaGroupDelay: 500 } as const;
   await using cluster = await AgentCluster.start(directory, 2, settings);
   await using client = connect(cluster.address, { timeoutMs: 120_000 });
   const results: RowResult[] = [];
-  for (const operation of operations) {
+  for (const operation of OPERATIONS) {
     const leader = await cluster.leader();
     const servers = [leader, ...(await cluster.followers())];
     const longestTurns = async (): Promise<number[]> => {

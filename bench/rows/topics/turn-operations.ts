@@ -13,6 +13,7 @@ import { createTopics, topicName } from "../../support/topics.ts";
 export const TOPICS = 99_000;
 /** The number of new topics, and of group members. */
 const BURST = 1_000;
+const TOPIC_RESOURCE = 2;
 const FILLER = Buffer.alloc(512 * 1024);
 
 interface Lab {
@@ -100,12 +101,20 @@ export const OPERATIONS: readonly Operation[] = [
   },
   {
     name: "Kafka's tools",
-    note: "DescribeLogDirs, DescribeTopicPartitions and ListConfigResources for all topics",
+    note: `DescribeLogDirs, DescribeTopicPartitions, ListConfigResources and OffsetFetch for all topics, and DescribeConfigs for ${BURST}`,
     run: ({ kafka, timed }) =>
       timed(async () => {
         await kafka.ask(apis.DESCRIBE_LOG_DIRS, 4, { topics: null });
         await kafka.ask(apis.DESCRIBE_TOPIC_PARTITIONS, 0, { topics: [] });
         await kafka.ask(apis.LIST_CONFIG_RESOURCES, 1, { resourceTypes: [] });
+        const topics = ALL.map((name) => ({ name, partitionIndexes: [0] }));
+        await kafka.ask(apis.OFFSET_FETCH, 8, { groups: [{ groupId: "absent", topics }] });
+        const resources = ALL.slice(0, BURST).map((resourceName) => ({
+          resourceType: TOPIC_RESOURCE,
+          resourceName,
+          configurationKeys: null,
+        }));
+        checkAll(BURST, (await kafka.ask(apis.DESCRIBE_CONFIGS, 4, { resources })).results);
       }),
   },
   {
