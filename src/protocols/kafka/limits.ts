@@ -173,6 +173,8 @@ export const kafkaProducersMax = 10_000;
 export const kafkaElementsPerTurn = 1_000;
 /** The same for decoding a request, which is cheaper than handling its elements. */
 export const kafkaDecodedPerTurn = 4_000;
+/** The same for resources whose settings are described. Each has dozens. */
+export const kafkaDescribedPerTurn = 100;
 /** The same for topics that a request creates, changes or deletes. Each is a call to the leader, and a log entry. */
 export const kafkaTopicChangesPerTurn = 32;
 /** The limit for both the partitions and the topics in one DescribeTopicPartitions response; Kafka's default. */

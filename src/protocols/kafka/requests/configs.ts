@@ -10,6 +10,7 @@ import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
+import * as limits from "../limits.ts";
 import { isInherited, retentionChange } from "../default-retention.ts";
 import type { GivenSettings } from "../default-retention.ts";
 import { KAFKA_ERROR } from "../errors.ts";
@@ -55,7 +56,7 @@ export async function describeConfigs(
   const own = String(brokerId(call.services.name));
   const shown = new ShownSettings();
   const asked = withoutRepeats(resources, nameOf);
-  const results = await mapElements(call, asked, (each): Result => {
+  const resultOf = (each: (typeof asked)[number]): Result => {
     const { resourceType, resourceName, configurationKeys } = each;
     const reject = (errorCode: number, errorMessage: string): Result => ({
       resourceType,
@@ -110,7 +111,8 @@ export async function describeConfigs(
     return respond(
       includeSynonyms ? configs : configs.map((one) => Object.assign({}, one, { synonyms: [] })),
     );
-  });
+  };
+  const results = await mapElements(call, asked, resultOf, limits.kafkaDescribedPerTurn);
   return { results };
 }
 

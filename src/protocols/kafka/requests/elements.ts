@@ -29,17 +29,18 @@ export function checkElementCount<List>(
 
 /**
  * Maps the elements to their results, in order. A request can have 400,000 elements, so they are processed in chunks of
- * `limits.kafkaElementsPerTurn`. Each chunk starts in a new event loop turn, after the previous chunk has finished.
+ * `perTurn`. Each chunk starts in a new event loop turn, after the previous chunk has finished.
  */
 export async function mapElements<Element, Result>(
   call: Pick<KafkaCall, "subject">,
   elements: Iterable<Element>,
   resultOf: (element: Element) => Result | Promise<Result>,
+  perTurn: number = limits.kafkaElementsPerTurn,
 ): Promise<Result[]> {
   const results: Result[] = [];
   let begun: (Result | Promise<Result>)[] = [];
   for (const element of elements) {
-    if (begun.length === limits.kafkaElementsPerTurn) {
+    if (begun.length === perTurn) {
       results.push(...(await settled(begun)));
       begun = [];
       await ownTurn(call.subject);

@@ -1,3 +1,4 @@
+import { withFields } from "#base";
 import { randomUUID } from "node:crypto";
 import type { GroupOffsets } from "#groups/kafka/driver";
 import { GROUP_ERROR } from "#groups/kafka/core";
@@ -5,6 +6,7 @@ import type { GroupPartition, ListedGroup } from "#groups/kafka/core";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { Broker } from "../brokers.ts";
 import type { KafkaCall } from "../call.ts";
+import { Pacer } from "../long-steps.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
 import type {
@@ -339,26 +341,40 @@ interface ReadableGroup extends Pick<AskedGroup, "topics"> {
 
 const keyOf = ({ topicId, partition }: GroupPartition): string => `${topicId}/${partition}`;
 
+/** A topic of one group in an OffsetFetch request. */
+interface FetchedTopic extends TopicKey {
+  readonly offsets: ReadableGroup["offsets"];
+  /** The `keyOf` of each partition that has an offset in an open transaction. */
+  readonly unstable: ReadonlySet<string> | undefined;
+  readonly partitions: readonly number[];
+}
+
 /** Builds each group's part of an OffsetFetch response: its topics with their committed offsets. */
 async function fetched(
   call: KafkaCall,
   groups: readonly ReadableGroup[],
 ): Promise<FetchedTopics[]> {
-  const asked = await mapElements(call, groups, ({ offsets, topics, pending }) => {
+  const pacer = new Pacer(call.subject);
+  const all: FetchedTopic[] = [];
+  const counts: number[] = [];
+  for (const { offsets, topics, pending } of groups) {
+    if (pacer.isDue()) await pacer.pause();
     const unstable = pending && new Set(pending.map(keyOf));
-    return (topics === null ? storedTopics(call, offsets) : withoutRepeatedPartitions(topics)).map(
-      ({ name, topicId, partitionIndexes: partitions }) => ({
-        offsets,
-        unstable,
-        name,
-        topicId,
-        partitions,
-      }),
-    );
-  });
-  const all = asked.flat();
+    const asked =
+      topics === null
+        ? storedTopics(call, offsets)
+        : await withoutRepeatedPartitions(topics, pacer);
+    const before = all.length;
+    for (const { name, topicId, partitionIndexes } of asked) {
+      if (pacer.isDue()) await pacer.pause();
+      all.push({ offsets, unstable, name, topicId, partitions: [...partitionIndexes] });
+    }
+    counts.push(all.length - before);
+  }
   const errorCodes = await topicErrors(call, all);
-  const checked = all.map((topic, at) => ({ ...topic, rejection: errorCodes[at] as number }));
+  const checked = await mapElements(call, all.entries(), ([at, topic]) =>
+    withFields(topic, { rejection: errorCodes[at] as number }),
+  );
   const responses = await mapPartitions(call, checked, (partitionIndex, topic) => {
     const { offsets, unstable, rejection: rejection } = topic;
     if (rejection !== KAFKA_ERROR.none) return nothingAt(partitionIndex, rejection);
@@ -375,7 +391,7 @@ async function fetched(
     return { partitionIndex, committedOffset, committedLeaderEpoch, metadata, errorCode };
   });
   let at = 0;
-  return asked.map(({ length }) => responses.slice(at, (at += length)));
+  return counts.map((length) => responses.slice(at, (at += length)));
 }
 
 /**
@@ -383,20 +399,19 @@ async function fetched(
  * because each repetition would return the offset's metadata, which can be a thousand times larger than the partition
  * number.
  */
-function withoutRepeatedPartitions(
+async function withoutRepeatedPartitions(
   topics: NonNullable<AskedGroup["topics"]>,
-): NonNullable<AskedGroup["topics"]> {
-  const byKey = new Map<string, TopicKey & { readonly indexes: Set<number> }>();
+  pacer: Pacer,
+): Promise<Iterable<TopicKey & { readonly partitionIndexes: Iterable<number> }>> {
+  const byKey = new Map<string, TopicKey & { readonly partitionIndexes: Set<number> }>();
   for (const { name, topicId, partitionIndexes } of topics) {
+    if (pacer.isDue()) await pacer.pause();
     const key = `${topicId ?? ""}${name}`;
-    const topic = byKey.get(key) ?? { name, topicId, indexes: new Set<number>() };
+    const topic = byKey.get(key) ?? { name, topicId, partitionIndexes: new Set<number>() };
     byKey.set(key, topic);
-    for (const index of partitionIndexes) topic.indexes.add(index);
+    for (const index of partitionIndexes) topic.partitionIndexes.add(index);
   }
-  return Array.from(byKey.values(), ({ indexes, ...key }) => ({
-    ...key,
-    partitionIndexes: [...indexes],
-  }));
+  return byKey.values();
 }
 
 function nothingAt(partitionIndex: number, errorCode: number): FetchedTopics[0]["partitions"][0] {
