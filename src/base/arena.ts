@@ -68,8 +68,9 @@ export class Arena {
     return {
       length: this.#usedBytes,
       *pieces() {
-        for (let at = 0; at < bounds.length; at += 2)
+        for (let at = 0; at < bounds.length; at += 2) {
           yield bytes.subarray(bounds[at], bounds[at + 1]);
+        }
       },
     };
   }

@@ -1,4 +1,4 @@
-import { firstIndexWhere } from "#base";
+import { firstIndexWhere, Firsts } from "#base";
 import type { Clock } from "#base";
 import type { Partition, PartitionId, TopicTable } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
@@ -54,21 +54,18 @@ export class BusyPartitions {
     const before = this.#totals;
     const now = (this.#totals = totalsOf(topics, nowMs));
     const appended = appendedBetween(before, now);
-    const count = Math.min(appended.length, baseLimits.metricSeriesMax + excluded.size);
-    const bytesMin = Math.max(1, appended.toSorted().at(-count) ?? 0);
-    const busiest: Ranked[] = [];
-    // Many partitions can have exactly `bytesMin`.
-    let tiesLeft = count;
-    for (let at = 0; at < appended.length; at++) {
-      const bytes = appended[at] as number;
-      if (bytes < bytesMin || (bytes === bytesMin && tiesLeft-- <= 0)) continue;
-      const topicId = now.topicIds[at] as number;
-      const partition = at - firstIndexWhere(at, (row) => now.topicIds[row] === topicId);
-      busiest.push({ topicId, partition, rate: bytes / (nowMs - before.atMs) });
-    }
-    return busiest
+    const count = baseLimits.metricSeriesMax + excluded.size;
+    const bytesAt = (at: number): number => appended[at] as number;
+    const rows = new Firsts<number>(count, (a, b) => bytesAt(b) - bytesAt(a));
+    for (let at = 0; at < appended.length; at++) if (bytesAt(at) > 0) rows.add(at);
+    return rows
+      .take()
+      .map((at) => {
+        const topicId = now.topicIds[at] as number;
+        const partition = at - firstIndexWhere(at, (row) => now.topicIds[row] === topicId);
+        return { topicId, partition, rate: bytesAt(at) / (nowMs - before.atMs) };
+      })
       .filter((id) => !excluded.has(topics.partition(id) as Partition))
-      .sort((a, b) => b.rate - a.rate)
       .slice(0, baseLimits.metricSeriesMax);
   }
 

@@ -9,19 +9,19 @@ interface Named {
 /** Keeps topics sorted by name. Changes are only noted, and merged in when the order is needed. */
 export class NameOrder<Topic extends Named> {
   #sorted: readonly Topic[] = [];
-  readonly #added: Set<Topic>;
+  #added: Topic[];
   readonly #removed = new Set<Topic>();
 
   constructor(topics: Iterable<Topic>) {
-    this.#added = new Set(topics);
+    this.#added = [...topics];
   }
 
   add(topic: Topic): void {
-    this.#added.add(topic);
+    this.#added.push(topic);
   }
 
   remove(topic: Topic): void {
-    if (!this.#added.delete(topic)) this.#removed.add(topic);
+    if (this.#removed.add(topic).size > limits.namesSortedPerTurn) this.#purge();
   }
 
   /** Returns the same array until a topic is added or removed. */
@@ -32,27 +32,30 @@ export class NameOrder<Topic extends Named> {
 
   /** Does most of the work of `sorted`, over several turns of the event loop. */
   async prepare(): Promise<void> {
-    while (this.#added.size > limits.namesSortedPerTurn) {
-      this.#merge(limits.namesSortedPerTurn);
+    while (this.#added.length > limits.namesSortedPerTurn) {
       await nextTurn();
+      this.#merge(limits.namesSortedPerTurn);
     }
   }
 
+  #purge(): void {
+    if (this.#removed.size === 0) return;
+    const isKept = (topic: Topic): boolean => !this.#removed.has(topic);
+    this.#sorted = this.#sorted.filter(isKept);
+    this.#added = this.#added.filter(isKept);
+    this.#removed.clear();
+  }
+
   #merge(countMax: number): void {
-    if (this.#removed.size > 0) {
-      this.#sorted = this.#sorted.filter((topic) => !this.#removed.has(topic));
-      this.#removed.clear();
-    }
-    if (this.#added.size === 0) return;
-    const added: Topic[] = [];
-    for (const topic of this.#added) if (added.push(topic) === countMax) break;
+    this.#purge();
+    if (this.#added.length === 0) return;
+    const added = this.#added.splice(-countMax);
     added.sort((a, b) => (a.name < b.name ? -1 : 1));
     const known = this.#sorted;
     const merged = new Array<Topic>(known.length + added.length);
     let from = 0;
     let to = 0;
     for (const topic of added) {
-      this.#added.delete(topic);
       const end = firstIndexWhere(known.length, (at) => (known[at] as Topic).name > topic.name);
       while (from < end) merged[to++] = known[from++] as Topic;
       merged[to++] = topic;
