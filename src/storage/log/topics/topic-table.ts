@@ -663,13 +663,20 @@ export class TopicTable implements SideState {
    * rows, and `text` the range of its name and settings.
    */
   #chunks(kind: "place" | "text"): ArenaChunk[] {
-    const topics = [...this.all];
-    if (this.#copies.size > 0) {
-      for (const { topic } of this.copies) topics.push(topic);
-      // Both parts are sorted already, so this only merges them.
-      topics.sort((a, b) => a.id - b.id);
-    }
-    return topics.map((topic) => topic[kind]);
+    const copies = [...this.copies].reverse();
+    const chunks = new Array<ArenaChunk>(this.size + copies.length);
+    let count = 0;
+    const add = (topic: StoredTopic): void => {
+      chunks[count++] = kind === "place" ? topic.place : topic.text;
+    };
+    this.#byId.forEach((topic, id) => {
+      while (copies.length > 0 && (copies.at(-1) as Copy).topicId < id) {
+        add((copies.pop() as Copy).topic);
+      }
+      add(topic);
+    });
+    for (const { topic } of copies.reverse()) add(topic);
+    return chunks;
   }
 
   /** Throws `UNSUPPORTED_FORMAT` if the bytes are malformed. */
