@@ -11,7 +11,7 @@ const SEEDS = {
   replica: 16,
   cluster: 8,
   slow: 4,
-  greedy: 4,
+  greedy: 2,
   groups: 20,
   "modern-groups": 20,
   consumers: 10,

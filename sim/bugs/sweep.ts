@@ -44,7 +44,7 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
   if (SERVER_BUGS.includes(bug)) return { subject: "cluster", minutes: 0.4 };
   if (DISK_BUGS.includes(bug)) return { subject: "replica", minutes: 0.3 };
   if (SLOW_BUGS.includes(bug)) return { subject: "slow", minutes: 0.1 };
-  if (GREEDY_BUGS.includes(bug)) return { subject: "greedy", minutes: 0.1 };
+  if (GREEDY_BUGS.includes(bug)) return { subject: "greedy", minutes: 0.3 };
   if (BATCH_BUGS.includes(bug)) return { subject: "batches", minutes: 0.2 };
   if (CONSUMER_BUGS.includes(bug)) return { subject: "consumers", minutes: 0.5 };
   if (DELAY_BUGS.includes(bug)) return { subject: "delays", minutes: 0.2 };

@@ -44,6 +44,8 @@ const JOINER_SPEED = 0.8;
 /** A join may take this many times as long as a copy of the log in an idle cluster, and `JOIN_MS` in addition. */
 const JOIN_FACTOR = 4;
 const JOIN_MS = 8_000;
+/** A join costs as much CPU time as several backfills, so the shortest storms have none. */
+const JOIN_MINUTES_MIN = 0.3;
 /** Gossip can take seconds to report a new server. */
 const DISCOVERY_MS_MAX = 20_000;
 
@@ -65,6 +67,7 @@ export async function runGreedy(options: RunOptions): Promise<RunResult> {
   const clients = new WritingClients(fleet);
   const storm = async (play: Play): Promise<void> => {
     const trial = new Trial(play, fleet, clients, world.random("backfills"));
+    trial.mayJoin = minutes >= JOIN_MINUTES_MIN;
     const count = Math.ceil(BACKFILLS_PER_MINUTE * minutes);
     for (let n = 0; n < count && fleet.violations.length === 0; n++) await trial.backfill(seed + n);
   };
@@ -73,11 +76,11 @@ export async function runGreedy(options: RunOptions): Promise<RunResult> {
 
 /** Leads a cluster through backfills. */
 class Trial {
+  mayJoin = false;
   readonly #play: Play;
   readonly #fleet: Fleet;
   readonly #clients: WritingClients;
   readonly #random: Random;
-  #hasJoiner = false;
 
   constructor(play: Play, fleet: Fleet, clients: WritingClients, random: Random) {
     this.#play = play;
@@ -97,7 +100,7 @@ class Trial {
     applyBottleneck(backfill, fleet);
     const load = new Load(backfill, fleet, this.#clients, this.#random);
     await load.run(play, WARM_UP_MS_MIN);
-    if (number % 3 === 0 && !this.#hasJoiner) await this.#join(backfill, load);
+    if (number % 3 === 0 && this.mayJoin) await this.#join(backfill, load);
     else await this.#measure(load);
     if (number % 3 === 1 && fleet.violations.length === 0) this.#crashLeader();
     load.stop();
@@ -136,7 +139,7 @@ class Trial {
     if (leader === undefined || fleet.violations.length > 0) return;
     const fromMs = fleet.world.nowMs;
     const joiner = fleet.addServer();
-    this.#hasJoiner = true;
+    this.mayJoin = false;
     joiner.throttleDisk(JOINER_SPEED * bytesPerSecond);
     await load.run(this.#play, DISCOVERY_MS_MAX, () => fleet.members().includes(joiner));
     const copyMs = (1_000 * leader.disk.usedBytes) / (JOINER_SPEED * bytesPerSecond);
