@@ -24,7 +24,6 @@ import type { Observer } from "#base";
 import type { Authentication } from "#protocols/kafka";
 import { Gate } from "#server/service";
 import type { GateOptions } from "#server/service";
-import { processPacer } from "#cluster/transport";
 import type { TlsListenerOptions } from "#cluster/transport";
 import { keyOf } from "./config/settings.ts";
 import type { AgentConfig } from "./config/settings.ts";
@@ -333,7 +332,6 @@ function authenticationBy(
     },
     named: (socket, user) => authorizer.callerNamed(socket, user),
     mechanisms: (socket) => passwords.mechanisms(maySendPassword(socket, config)),
-    pace: () => new Promise((resolve) => processPacer().continue(resolve)),
     begin: (mechanism) => passwords.begin(mechanism),
     users: () => passwords.users,
     onChange: (listener) => passwords.onChange(listener),

@@ -44,4 +44,3 @@ export type { PeerMessage } from "./peers/message.ts";
 export { sniffPrefix } from "./port/sniff.ts";
 export { PEER_SERVER_NAME, type TlsListenerOptions } from "./port/tls-listener.ts";
 export { ConnectionSlots, descriptorsMax, processSlots } from "./port/connection-slots.ts";
-export { processPacer } from "./port/handshake-pacer.ts";

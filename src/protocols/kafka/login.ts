@@ -37,8 +37,6 @@ export interface Authentication {
   /** Returns the identity of a client that has authenticated as `user` with SASL. */
   named(socket: Socket, user: string): Caller;
   mechanisms(socket: Socket): readonly string[];
-  /** Resolves when the next step of a login may be computed, so that many logins do not share one event loop turn. */
-  pace(): Promise<void>;
   begin(mechanism: string): SaslExchange;
   users(): ReadonlyMap<string, ListedUser>;
   /** Calls back when users or passwords have changed. Returns a function that unsubscribes. */
@@ -66,6 +64,8 @@ export class KafkaLogin {
   #state: "open" | "needed" | "begun" | "failed";
   /** After a version 0 SaslHandshake, the SASL messages have no Kafka header (KIP-152). */
   #isBare = false;
+  /** When the client connected, or completed the latest of its at most three steps. */
+  #advancedAtMs = performance.now();
 
   constructor(socket: Socket, options: LoginOptions) {
     this.#socket = socket;
@@ -101,6 +101,14 @@ export class KafkaLogin {
     return this.#options.authentication === undefined ? transport : `SASL_${transport}`;
   }
 
+  /**
+   * The time left for the client's next step. Each step has its own timeout, because a process that logs in on
+   * thousands of connections is slow at every one of them.
+   */
+  get remainingMs(): number {
+    return this.#advancedAtMs + baseLimits.loginTimeoutMs - performance.now();
+  }
+
   get requestBytesMax(): number {
     return this.isOpen ? limits.kafkaRequestBytesMax : limits.kafkaLoginBytesMax;
   }
@@ -114,9 +122,8 @@ export class KafkaLogin {
     return authentication?.onChange(check) ?? ((): void => undefined);
   }
 
-  async choose(mechanism: string, version: number): Promise<ResponseOf<typeof SASL_HANDSHAKE>> {
+  choose(mechanism: string, version: number): ResponseOf<typeof SASL_HANDSHAKE> {
     const { authentication } = this.#options;
-    await authentication?.pace();
     if (authentication === undefined || this.#exchange !== undefined) {
       return { errorCode: KAFKA_ERROR.illegalSaslState, mechanisms: [] };
     }
@@ -126,6 +133,7 @@ export class KafkaLogin {
     }
     this.#exchange = authentication.begin(mechanism);
     this.#state = "begun";
+    this.#advancedAtMs = performance.now();
     this.#isBare = version === 0;
     return { errorCode: KAFKA_ERROR.none, mechanisms };
   }
@@ -139,9 +147,9 @@ export class KafkaLogin {
           : "SaslHandshake must be sent exactly once, before SaslAuthenticate";
       return { errorCode: KAFKA_ERROR.illegalSaslState, errorMessage, authBytes: NOTHING };
     }
-    await authentication.pace();
     try {
       const { response, user } = await this.#exchange.next(message);
+      this.#advancedAtMs = performance.now();
       if (user !== undefined) {
         this.#caller = authentication.named(this.#socket, user);
         this.#state = "open";

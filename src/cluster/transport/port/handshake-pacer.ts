@@ -4,8 +4,8 @@ import * as limits from "../limits.ts";
 type Step = () => void;
 
 /**
- * Spreads the computation of TLS and SASL handshakes over event loop turns, so that thousands of reconnecting clients
- * cannot delay Raft's heartbeats.
+ * Spreads the computation of TLS handshakes over event loop turns, so that thousands of reconnecting clients cannot
+ * delay Raft's heartbeats. SASL needs nothing here: its messages are requests, which `ShortSteps` paces.
  *
  * The unit is a step: the work for one message that has already arrived. A connection that waits for its client
  * therefore delays no other. Each connection has at most one queued step, so the connection limit bounds the queues.
