@@ -35,7 +35,7 @@ export class HandshakePacer {
     this.#schedule();
   }
 
-  /** Queues a later step of a client's handshake. */
+  /** Queues a later step of a client's handshake, or the teardown of its connection. */
   continue(step: Step): void {
     this.#begun.push(step);
     this.#schedule();

@@ -197,6 +197,19 @@ test("a full port resets connections if its protocol asks for that", async () =>
   await assert.rejects(ended, { code: "ECONNRESET" });
 });
 
+test("connections that are reset together are torn down in several turns", async () => {
+  const protocol = taking("one!");
+  await using mux = await Mux.listen({ ...loopback, protocols: [protocol] });
+  const sockets = Array.from({ length: 2 * limits.handshakeStepsPerTurn }, () => dial(mux));
+  for (const socket of sockets) socket.write("one!");
+  await Promise.all(sockets.map((socket) => read(socket, 4)));
+  for (const socket of sockets) socket.resetAndDestroy();
+  for (let before = sockets.length; before > 0; before = mux.connections) {
+    await new Promise(setImmediate);
+    assert.ok(before - mux.connections <= limits.handshakeStepsPerTurn);
+  }
+});
+
 test("connections above the limit are closed", async () => {
   const refused: string[] = [];
   const observer = {

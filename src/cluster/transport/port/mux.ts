@@ -260,6 +260,7 @@ export class Mux implements AsyncDisposable {
     if (socket.destroyed || tcp.destroyed) return;
     this.#undecided.delete(endOf(socket));
     this.#slots.settle(tcp);
+    if (protocol.isEssential !== true) paceReset(socket, this.#pacer);
     protocol.accept(socket, () => {
       if (socket.writable) reset(tcp);
       socket.destroy();
@@ -281,6 +282,18 @@ export class Mux implements AsyncDisposable {
   #reportRejection(reason: string): void {
     this.#rejections.rejected({ reason });
   }
+}
+
+/**
+ * Makes the teardown after a reset by the client a step of the pacer. A reconnection storm can begin with a proxy that
+ * resets thousands of connections, and tearing them down in one turn would take a second.
+ */
+function paceReset(socket: Socket, pacer: HandshakePacer): void {
+  const destroy = socket._destroy.bind(socket);
+  socket._destroy = (error: NodeJS.ErrnoException | null, done): void => {
+    if (error?.code === "ECONNRESET") pacer.continue(() => destroy(error, done));
+    else destroy(error, done);
+  };
 }
 
 function reset(socket: Socket): void {
