@@ -119,6 +119,7 @@ export class KafkaConnection {
   /** The latest Heartbeat request, and when it was last run. See `#repeatHeartbeat`. */
   #heartbeat: { readonly frame: Buffer; readonly header: RequestHeader; atMs: number } | undefined;
   readonly #clientHost: string;
+  #loginTimer: NodeJS.Timeout | undefined;
   #willProceed = false;
   /** When the latest request arrived or finished. */
   #usedAtMs = performance.now();
@@ -163,17 +164,18 @@ export class KafkaConnection {
     socket.allowHalfOpen = true;
     socket.on("end", () => {
       this.#state.hasEnded = true;
-      this.#proceed();
+      // When a proxy or a large client restarts, thousands of connections end in the same turn.
+      this.#proceedInTurn();
     });
     const unwatch = options.memory.whileCrowded(() => this.#giveWay());
     const forget = this.#login.onRevoked(() =>
       this.#reject("the client's user account was changed or removed"),
     );
-    const timer = setTimeout(() => this.#checkLogin(), baseLimits.loginTimeoutMs);
+    this.#checkLogin();
     socket.on("close", () => {
       this.#state.client.isConnected = false;
       forget();
-      clearTimeout(timer);
+      clearTimeout(this.#loginTimer);
       unwatch();
       this.#account.close();
       this.#state.pace.close();
@@ -229,7 +231,10 @@ export class KafkaConnection {
   }
 
   #checkLogin(): void {
-    if (!this.#login.isOpen) this.#reject("the client did not authenticate in time");
+    const { isOpen, remainingMs } = this.#login;
+    if (isOpen) return;
+    if (remainingMs > 0) this.#loginTimer = setTimeout(() => this.#checkLogin(), remainingMs);
+    else this.#reject("the client did not authenticate in time");
   }
 
   #receive(chunk: Buffer): void {
