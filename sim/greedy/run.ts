@@ -23,13 +23,7 @@ import { type Play, runStorm, worldOf } from "../harness/index.ts";
 import type { RunOptions, RunResult } from "../outcome.ts";
 import { restartAndVerify } from "../replica/finale.ts";
 import { QUIET, type Swarm } from "../world/index.ts";
-import {
-  applyBottleneck,
-  type Backfill,
-  describeBackfill,
-  drawBackfill,
-  removeBottleneck,
-} from "./backfill.ts";
+import { applyBottleneck, type Backfill, drawBackfill, removeBottleneck } from "./backfill.ts";
 import { WRITER_TIMEOUT_MS, WritingClients } from "./clients.ts";
 import { Load } from "./load.ts";
 
