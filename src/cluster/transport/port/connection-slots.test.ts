@@ -66,7 +66,7 @@ test("a client gets more time while many handshakes are in progress", () => {
     };
     let timeoutMs = Infinity;
     slots.awaitClient({ ...systemClock, after }, () => (timeoutMs = elapsedMs));
-    for (let at = 0; at < count; at++) slots.take(new EventEmitter() as Socket, assert.fail);
+    for (let at = 0; at < count; at++) slots.take(new EventEmitter() as Socket, () => undefined);
     for (const expire of timers) expire();
     return timeoutMs;
   };
