@@ -120,6 +120,19 @@ test("a flood of control entries leaves every second round to data", () => {
   assert.deepEqual(rounds, ["offsets offsets", "a offsets", "offsets offsets"]);
 });
 
+test("the server's own appends stay in order after some were set aside", () => {
+  const leader = new Leader();
+  const { turns } = leader;
+  const names = ["1", "2", "3", "4"];
+  for (const name of names) leader.propose(name, { kind: "batch", batch }, 200);
+  turns.beginRound({ bytes: MiB, smallBytes: MiB });
+  const aside = [turns.shift(), turns.shift(), turns.shift()];
+  turns.endRound(0);
+  for (const proposal of aside.reverse()) turns.unshift(proposal);
+  const rounds = [1, 2].map(() => leader.round(MiB, { countMax: 2 }));
+  assert.deepEqual(rounds.flat(), names);
+});
+
 test("a small append gets a round without a large one, but not twice in a row", () => {
   const leader = new Leader();
   leader.append("large", MiB, 5);

@@ -35,6 +35,8 @@ export class Turns {
   readonly #control = new RoundRobinQueue<Proposal>();
   readonly #data = new FairQueue<Proposal>(costOf);
   readonly #barriers = new Barriers<Proposal>((proposal) => this.#enter(proposal));
+  /** The server's own proposals that `unshift` has put into the control lane. Later ones may be in the data lane. */
+  readonly #restored = new Set<Proposal>();
   #length = 0;
 
   #allowance: Allowance = { bytes: 0, smallBytes: 0 };
@@ -59,10 +61,11 @@ export class Turns {
 
   /** Puts a proposal that `shift` has returned back at the front. Call this only between rounds. */
   unshift(proposal: Proposal): void {
-    // The server's own proposals go to one lane, because `Barriers` no longer keeps them in order.
+    // A dequeued proposal has left `Barriers`. So the server's own ones all go to the control lane, to stay in order.
     const sender = proposal.isOfClient ? turnsOf(proposal) : undefined;
     if (sender === undefined) this.#control.unshift(proposal.subject ?? "", proposal);
     else this.#data.unshift(sender, proposal);
+    if (!proposal.isOfClient) this.#restored.add(proposal);
     this.#length += 1;
   }
 
@@ -126,7 +129,8 @@ export class Turns {
   }
 
   get #isDataNext(): boolean {
-    return (this.#control.length === 0 || this.#isDataFirst) && this.#hasRoomForData;
+    const mayPassControl = this.#isDataFirst && this.#restored.size === 0;
+    return (this.#control.length === 0 || mayPassControl) && this.#hasRoomForData;
   }
 
   /** The first proposal of a round may exceed the allowance, because it can be larger than any allowance. */
@@ -145,6 +149,7 @@ export class Turns {
       isData ? this.#data.shift() : control.shift(costOf(control.peek() as Proposal))
     ) as Proposal;
     this.#length -= 1;
+    if (!isData) this.#restored.delete(proposal);
     const { orderKey } = proposal;
     proposal.orderKey = undefined;
     if (orderKey !== undefined) this.#barriers.left(orderKey);
