@@ -188,7 +188,10 @@ export class ConnectionShares implements ConnectionLimit {
     return false;
   }
 
-  /** Descends to the largest holder with an idle connection. Among its siblings, the client spares the smaller ones. */
+  /**
+   * Descends, level by level, to the largest holder that has an idle connection. Siblings of a holder in `path` qualify
+   * only if they have at least as many connections as that holder.
+   */
   #victimFor(path: readonly Holder[]): Entry | undefined {
     let holder: Holder | undefined = this.#all;
     while (holder !== undefined && holder.children.size > 0) {
@@ -279,6 +282,7 @@ export class ConnectionShares implements ConnectionLimit {
 function isSwap(victim: Entry, path: readonly Holder[]): boolean {
   if (victim.subject === AWAITING_LOGIN) return false;
   const level = path.findIndex((own, at) => own !== victim.path[at]);
+  if (level === -1) return true;
   return (victim.path[level]?.count ?? 0) <= (path[level]?.count ?? 0);
 }
 
@@ -286,7 +290,7 @@ function isEvictable({ subject, connection }: Entry): boolean {
   return subject === AWAITING_LOGIN || connection?.isIdle === true;
 }
 
-/** How much of `available` one holder may use: `part` times what stays free, or else the last slot. */
+/** How much of `available` one holder may use: `part / (part + 1)` of it, or all if only one slot is left. */
 function shareOf(available: number, part: number): number {
   return available <= 1 ? available : Math.floor((available * part) / (part + 1));
 }

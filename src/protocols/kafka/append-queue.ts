@@ -99,7 +99,10 @@ export class AppendQueue {
     }
   };
 
-  /** `InFlightAppends` also resumes a connection that waits for its own limit, because its batches are in flight. */
+  /**
+   * Waits for `InFlightAppends` to release bytes. That also covers a connection that has reached its own limit, because
+   * its batches are in flight, and each of them ends with a release.
+   */
   #wait({ origin, timeout }: Waiting): void {
     const append = { sender: origin, resume: this.#proceed };
     const forget = onAbort(timeout, this.#proceed);

@@ -500,16 +500,16 @@ export class Forwarder {
   }
 }
 
-/** `isCurrent` says that the leader supports `RECEIPTS_LEVEL`. */
+/** Adds the fields that are known only when the append is sent. Only a leader with `RECEIPTS_LEVEL` can decode all. */
 function placed(
   append: ForwardedAppend,
   route: Route | undefined,
   trace: string | undefined,
-  isCurrent: boolean,
+  hasReceiptsLevel: boolean,
 ): ForwardedAppend {
   const stream = route && { id: route.id, position: route.next++ };
-  const client = isCurrent ? append.client : undefined;
-  return withFields(append, { stream, trace, client, wantsReceipt: isCurrent });
+  const client = hasReceiptsLevel ? append.client : undefined;
+  return withFields(append, { stream, trace, client, wantsReceipt: hasReceiptsLevel });
 }
 
 function cut(name = ""): string {

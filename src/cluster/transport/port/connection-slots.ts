@@ -11,7 +11,7 @@ type Displace = () => void;
 /** Calls `onTimeout` if a client takes too long for its next message. Returns a function that cancels the timeout. */
 export type AwaitClient = (onTimeout: () => void) => () => void;
 
-/** Takes the place of the host for handshakes that claim to come from another server. */
+/** The key in `#handshakes` for all handshakes that claim to come from another server, whatever their address. */
 const PEER_HOST = "peer";
 
 /**
@@ -135,7 +135,10 @@ export class ConnectionSlots {
     this.#sockets.delete(socket);
   }
 
-  /** Closes the oldest handshake of the host that has the most. Returns false if there is no handshake. */
+  /**
+   * Closes the oldest handshake of the host that has the most. The first `peerHandshakesSpared` handshakes of peers are
+   * closed only if there are no others. Returns false if there is no handshake.
+   */
   #displace(): boolean {
     const ofPeers = this.#handshakes.get(PEER_HOST);
     const host = largestUser(this.#handshakes, (ofHost) =>
