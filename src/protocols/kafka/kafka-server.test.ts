@@ -15,6 +15,7 @@ test("requests that exceed the memory are refused by their length, and logged on
     reasons.push(reason);
   const kafka = new KafkaServer({
     memory: new KafkaMemory(meter),
+    topics: {},
     calls: silentCallObserver,
     observer: { ...silentCallObserver, log },
     coordinator: { onElected: () => undefined },
