@@ -291,6 +291,20 @@ describe("appends on a follower", () => {
     assert.deepEqual(await senders(), ["BB", "s", "BB", "BB"]);
   });
 
+  test("a backfill's request that waits for a hung leader does not block those for the next leader", async () => {
+    const local = new Local();
+    const { forwarder: at, asked } = forwarder(local, true);
+    for (const leader of [LEADER, { name: "two", replicaId: 2 }]) {
+      local.leader = leader;
+      void at.append({ value: new Uint8Array(500_000) }, {});
+      await tick();
+    }
+    assert.deepEqual(
+      asked.map(({ to }) => to),
+      ["one", "two"],
+    );
+  });
+
   test("the client id and the connection reach a leader that can decode them", async () => {
     const origins = [];
     for (const isCurrent of [true, false]) {

@@ -136,7 +136,9 @@ export class Forwarder {
   #hasSessions = false;
   readonly #pending = new PendingAppends();
   #calls = 0;
-  readonly #bulk = { calls: 0, bytes: 0, unwritten: 0 };
+  readonly #bulk = { calls: 0, bytes: 0 };
+  /** The leaders for whose connection a bulk request is waiting. A hung leader must not block its successor. */
+  readonly #unwritten = new Set<number>();
   #nextStream: number;
   #isScheduled = false;
 
@@ -317,7 +319,7 @@ export class Forwarder {
     const isBulk = this.#isBulk(sender);
     const isFull =
       bulk.calls >= limits.forwardBulkCallsMax || bulk.bytes >= limits.forwardBulkBytesMax;
-    if (isBulk && (isFull || bulk.unwritten > 0)) return false;
+    if (isBulk && (isFull || this.#unwritten.has(leader.replicaId))) return false;
     const bytesMax = isBulk ? limits.forwardBulkCallBytesMax : baseLimits.forwardCallBytesMax;
     const carried = this.#take(leader.replicaId, term, bytesMax, (other) =>
       isBulk ? isSameConnection(other, sender) : !this.#isBulk(other),
@@ -423,7 +425,7 @@ export class Forwarder {
     observer.count("appends_forwarded_total", carried.length);
     const bulkBytes = isBulk ? carried.reduce((sum, { bytes }) => sum + bytes, 0) : 0;
     this.#countCall(1, bulkBytes);
-    const onWritten = isBulk ? this.#countUnwritten() : undefined;
+    const onWritten = isBulk ? this.#countUnwritten(leader.replicaId) : undefined;
     void ask(leader, encodeForwardRequest({ term, timeoutMs, appends }), { timeoutMs, onWritten })
       .then((payload) => decodeForwardResults(payload, carried.length))
       .catch((caught: unknown) => {
@@ -443,13 +445,13 @@ export class Forwarder {
   }
 
   /** Counts a bulk request as waiting for the connection, until the returned function is first called. */
-  #countUnwritten(): () => void {
+  #countUnwritten(leader: number): () => void {
     let isCounted = true;
-    this.#bulk.unwritten += 1;
+    this.#unwritten.add(leader);
     return () => {
       if (!isCounted) return;
       isCounted = false;
-      this.#bulk.unwritten -= 1;
+      this.#unwritten.delete(leader);
       if (this.#queue.length > 0) this.#pumpSoon();
     };
   }
