@@ -392,6 +392,7 @@ export class KafkaConnection {
   #awaitsQuota(): boolean {
     const length = this.#frames.nextLength(this.#login.requestBytesMax);
     if (length === undefined || length < CLIENT_ID_AT + 2 || !this.#login.isOpen) return false;
+    this.#checkFits(length);
     const start = this.#frames.peek(Math.min(length, PEEKED_BYTES));
     const from = CLIENT_ID_AT + 2;
     if (start.length < from) return true;
