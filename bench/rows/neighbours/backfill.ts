@@ -8,9 +8,12 @@ import { Child } from "../../processes/child.ts";
 import { paced } from "../../support/pace.ts";
 import { percentile } from "../../support/statistics.ts";
 
-export const TOPICS = { backfill: "history", small: "orders" } as const;
+export const TOPICS = { backfill: "history", small: "orders", quiet: "returns" } as const;
 export const PARTITIONS = 12;
 export const CALLS_PER_SECOND = 25;
+
+/** A group stores one commit at a time, so the commits are spread until those of one group no longer overlap. */
+const GROUPS = 5;
 
 export type Writer = "Java" | "kafkajs" | "proglog";
 
@@ -78,17 +81,21 @@ export async function besideBackfill(
   const topic = TOPICS.small;
   const kafka = kafkaAt(target);
   const producer = kafka.producer();
-  const consumer = kafka.consumer({ groupId: `shop-${writer}`, maxWaitTimeInMs: 500 });
+  const consumers = Array.from({ length: GROUPS }, (_, at) =>
+    kafka.consumer({ groupId: `shop-${writer}-${at}`, maxWaitTimeInMs: 500 }),
+  );
   await using ours = writer === "proglog" ? connect(`ipv4:${target.rpcAddress}`) : undefined;
   try {
     await producer.connect();
-    await consumer.subscribe({ topic });
-    await consumer.run({ autoCommit: false, eachBatch: () => Promise.resolve() });
+    for (const consumer of consumers) {
+      await consumer.subscribe({ topic: TOPICS.quiet });
+      await consumer.run({ autoCommit: false, eachBatch: () => Promise.resolve() });
+    }
     const append = (): Promise<unknown> =>
       ours?.topic(topic).produce({ value: "order" }) ??
       producer.send({ topic, messages: [{ value: "order" }] });
-    const commit = (): Promise<void> =>
-      consumer.commitOffsets([{ topic, partition: 0, offset: "1" }]);
+    const commit = async (n = 0): Promise<void> =>
+      consumers[n % GROUPS]?.commitOffsets([{ topic: TOPICS.quiet, partition: 0, offset: "0" }]);
     await append();
     await commit();
     const [backfillMBPerSecond, appendP99Ms, commitP99Ms] = await Promise.all([
@@ -98,19 +105,22 @@ export async function besideBackfill(
     ]);
     return { backfillMBPerSecond, appendP99Ms, commitP99Ms };
   } finally {
-    await Promise.all([producer.disconnect(), consumer.disconnect()]);
+    await Promise.all([producer, ...consumers].map((each) => each.disconnect()));
   }
 }
 
 /** Calls begin at a fixed rate, so that a long wait counts for every call that it delays. */
-async function p99MsOf(call: () => Promise<unknown>, { warmUpMs, forMs }: Times): Promise<number> {
+async function p99MsOf(
+  call: (n: number) => Promise<unknown>,
+  { warmUpMs, forMs }: Times,
+): Promise<number> {
   const latencies: Promise<number>[] = [];
-  const timed = async (): Promise<number> => {
+  const timed = async (n: number): Promise<number> => {
     const startMs = performance.now();
-    await call();
+    await call(n);
     return performance.now() - startMs;
   };
   await sleep(warmUpMs);
-  await paced(CALLS_PER_SECOND, forMs / 1_000, () => void latencies.push(timed()));
+  await paced(CALLS_PER_SECOND, forMs / 1_000, (n) => void latencies.push(timed(n)));
   return percentile(await Promise.all(latencies), 0.99);
 }
