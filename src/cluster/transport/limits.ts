@@ -27,7 +27,7 @@ export const handshakeGraceMsMax = 55_000;
 export const otherDescriptors = 256;
 /** How many connections may exceed the connection limit: handshakes, peers, and sockets that are still closing. */
 export const connectionsOverMax = 32;
-/** On a full server, new connections displace none of this many handshakes that claim to come from other servers. */
+/** On a full server, this many handshakes that claim to come from other servers are displaced last. */
 export const peerHandshakesSpared = 16;
 /** A rejection is logged once per reason and client address within this interval. */
 export const rejectionsLogIntervalMs = 60_000;
