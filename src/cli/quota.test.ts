@@ -35,12 +35,24 @@ test("an operator sets, lists and deletes quotas", async () => {
     [["set", "--user", "ann"], /specify --producer-byte-rate/],
     [["set", "--producer-byte-rate", "1"], /specify --user/],
     [["set", "--user", "ann", "--producer-byte-rate", "0"], /must be positive/],
+    [["set", "--user", "ann", "--producer-byte-rate", "10Mb/s"], /looks like bits/],
     [["set", "--user", "", "--client-id", "a", "--producer-byte-rate", "1"], /must not be empty/],
     [["set", "--user", "a".repeat(256), "--producer-byte-rate", "1"], /at most 255 characters/],
   ] as const) {
     const { code, stderr } = await run(...args);
     assert.notEqual(code, 0);
     assert.match(stderr, message);
+  }
+});
+
+test("both tables quote ids that look like a marker or have outer spaces", async (t) => {
+  await using server = await startTestServer();
+  const ids = ["-", "app "];
+  t.mock.method(ClientTable.prototype, "list", () => ids.map((id) => usageOf(id, 1)));
+  for (const clientId of ids) await server.client().setQuota({ clientId, producerByteRate: 4_096 });
+  for (const command of [["clients"], ["quota", "list"]]) {
+    const { stdout } = await runCli([...command, "--address", server.address]);
+    for (const id of ids) assert.ok(stdout.includes(` "${id}" `), stdout);
   }
 });
 
@@ -86,7 +98,10 @@ test("the list of clients escapes their ids, and says that it is cut", async (t)
   t.mock.method(ClientTable.prototype, "list", () => usages);
   await server.client().setQuota({ clientId: ODD_NAME, producerByteRate: 4_096 });
   const { stdout, stderr } = await runCli(["clients", "--limit", "1", "--address", server.address]);
-  assert.match(stdout, /^principal .*\n- .* 2.0 KiB\/s .* 3 ms\/s +4.0 KiB\/s in +orders\n$/);
+  assert.match(
+    stdout,
+    /^principal .*\nanonymous .* 2.0 KiB\/s .* 3 ms\/s +4.0 KiB\/s in +orders\n$/,
+  );
   assert.ok(!stdout.includes("\u001b"));
   assert.match(stderr, /showing the busiest 1 of 2 clients/);
   const { clients } = await connect(server.httpUrl).clients();

@@ -5,6 +5,7 @@ import { addClientOptions, wholeNumber } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
 import { clientOf } from "../operator.ts";
 import { NONE } from "../output/group-text.ts";
+import { nameCell } from "../output/name-cell.ts";
 import { notice } from "../output/notice.ts";
 import { table } from "../output/table.ts";
 import { rateInWords } from "../output/words.ts";
@@ -33,8 +34,9 @@ export function define(command: Command, run: Run): void {
     .option("--json", "print one JSON object, which also has the totals")
     .addHelpText(
       "after",
-      "\nThe figures are recent averages, summed over all servers. waiting is the time that appends spend\n" +
-        "waiting for their response, and throttled the delay caused by a quota, both per second.\n" +
+      '\nThe figures are averages over about ten seconds, summed over all servers. "waiting" is the time\n' +
+        'that appends wait for their response, and "throttled" the delay caused by a quota, both per second.\n' +
+        "To limit a client, pass its principal as --user, or its id as --client-id, to proglog quota set.\n" +
         "With an ACL, this command requires the monitor permission.",
     )
     .action((options: ClientsOptions) =>
@@ -56,7 +58,9 @@ function rowOf(client: ListedClient): string[] {
     ...(client.consumerByteRate ? [`${rateInWords(client.consumerByteRate)} out`] : []),
   ];
   return [
-    ...[principal || NONE, clientId || NONE, some(hosts), some(software), String(connections)],
+    // The name by which `proglog quota set --user` selects clients that have not authenticated.
+    nameCell(principal || "anonymous"),
+    ...[nameCell(clientId), some(hosts), some(software), String(connections)],
     perSecond.requests.toFixed(1),
     ...[perSecond.bytesIn, perSecond.bytesOut].map(rateInWords),
     ...[perSecond.waitedMs, perSecond.throttledMs].map((ms) => `${Math.round(ms)} ms/s`),

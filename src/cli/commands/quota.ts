@@ -14,6 +14,7 @@ import type { ClientOptions } from "../client-options.ts";
 import { subcommandsOf } from "../operator.ts";
 import type { OperatorContext } from "../operator.ts";
 import { NONE } from "../output/group-text.ts";
+import { nameCell } from "../output/name-cell.ts";
 import { table } from "../output/table.ts";
 import { rateInWords } from "../output/words.ts";
 import type { Run } from "../run.ts";
@@ -36,7 +37,13 @@ export function define(command: Command, run: Run): void {
   add("list", "list the quotas", list);
   withEntity(add("set", "set one or both rates of a quota", set))
     .option("--producer-byte-rate <size>", "bytes per second for appends, such as 10MiB", rate)
-    .option("--consumer-byte-rate <size>", "bytes per second for reads", rate);
+    .option("--consumer-byte-rate <size>", "bytes per second for reads", rate)
+    .addHelpText(
+      "after",
+      "\nNames must match exactly: there are no wildcards. Clients that have not authenticated are the user\n" +
+        "anonymous. For example:\n" +
+        "  $ proglog quota set --client-id importer --producer-byte-rate 10MiB",
+    );
   withEntity(add("delete", "delete a quota", remove))
     .option("--producer-byte-rate", "delete only the rate for appends")
     .option("--consumer-byte-rate", "delete only the rate for reads");
@@ -59,7 +66,14 @@ function name(text: string): string {
 }
 
 function rate(text: string): number {
-  const bytes = byteSize(text.replace(/\/s$/, ""));
+  const size = text.replace(/\/s$/, "");
+  // Sizes ignore case, but in a rate, 10Mb means megabits: the quota would be eight times too high.
+  if (/[KMGT]i?b$/.test(size)) {
+    throw new InvalidArgumentError(
+      "It looks like bits. Quotas count bytes: use a value such as 50KB or 8MiB.",
+    );
+  }
+  const bytes = byteSize(size);
   if (bytes > 0) return bytes;
   throw new InvalidArgumentError(
     "It must be positive. To remove a rate, use proglog quota delete.",
@@ -75,9 +89,8 @@ async function list({ ask, json, out }: OperatorContext): Promise<void> {
 }
 
 function rowOf(quota: ClientQuota): string[] {
-  // Quote a name that could be mistaken for one of the two markers.
   const shown = (text: string | undefined, isDefault: boolean | undefined): string =>
-    isDefault ? "(default)" : text && /^[-("]/.test(text) ? JSON.stringify(text) : (text ?? NONE);
+    isDefault ? "(default)" : nameCell(text);
   return [
     shown(quota.user, quota.defaultUser),
     shown(quota.clientId, quota.defaultClientId),
