@@ -23,6 +23,8 @@ export abstract class ThrottleWaiter extends Linked {
 export class Throttle {
   /** The sum of all charges. */
   chargedBytes = 0;
+  /** The mark of the latest outputs of any worker with this quota. */
+  outputsMark = 0;
   /** Set once `Throttles` has forgotten this throttle. Its users must then look up another. */
   isDropped = false;
   readonly #quotas: ClientQuotas;

@@ -17,7 +17,24 @@ export function chargeOutputs(client: ClientSession, { results }: WorkRequest): 
       bytes += recordBytes;
     }
   }
-  if (bytes > 0) client.row.outputsMark = client.produced(bytes);
+  const mark = bytes > 0 ? client.produced(bytes) : undefined;
+  if (mark === undefined) return;
+  client.row.outputsMark = mark;
+  mark.throttle.outputsMark = mark.bytes;
+}
+
+/**
+ * The time until the outputs of the client's workers are paid for. A client that is new to a quota waits for the
+ * earlier outputs of those that share it. Otherwise a worker could evade its user's quota by changing its client id.
+ */
+function outputsDelayMs(client: ClientSession): number {
+  const throttle = client.throttle("producer_byte_rate");
+  if (throttle === undefined) return 0;
+  const { row } = client;
+  if (row.outputsMark?.throttle !== throttle) {
+    row.outputsMark = { throttle, bytes: throttle.outputsMark };
+  }
+  return throttle.delayMs(row.outputsMark.bytes);
 }
 
 /** Charges the records that a worker receives. */
@@ -46,7 +63,7 @@ export function countChanges(client: ClientSession, { topic, changes }: Schedule
 /** Returns the request with as many leases as the quotas allow now. */
 export function withinQuotas(client: ClientSession, request: WorkRequest): WorkRequest {
   if (request.maxLeases === 0) return request;
-  const isAllowed = client.delayMs(client.row.outputsMark) === 0 && client.polls.take();
+  const isAllowed = outputsDelayMs(client) === 0 && client.polls.take();
   return isAllowed ? sized(client, request) : withoutLeases(request);
 }
 
@@ -58,7 +75,7 @@ export async function awaitQuotas(
 ): Promise<WorkRequest> {
   const endMs = client.clock.monotonic() + request.waitMs;
   const leftMs = (): number => Math.floor(endMs - client.clock.monotonic());
-  for (let delayMs; (delayMs = client.delayMs(client.row.outputsMark)) > 0;) {
+  for (let delayMs; (delayMs = outputsDelayMs(client)) > 0;) {
     if (leftMs() <= 0 || signal.aborted) return withoutLeases(request);
     await pauseThrottled(client, Math.min(delayMs, leftMs(), limits.quotaCheckMs), signal);
   }
