@@ -44,8 +44,8 @@ export const readableHeadersMax: number = 2 ** 20;
 
 /** The maximum length of a topic name, as in Kafka. */
 export const topicNameCharsMax = 249;
-/** Servers truncate a longer client id, also when they look for its quota. */
-export const clientIdCharsMax = 256;
+/** Servers truncate a longer client id, even when they look for its quota. */
+export const clientIdCharsMax = 255;
 /** Above this many topics, an unknown-topic error suggests no similar name, because the search would be too slow. */
 export const similarTopicsComparedMax = 200;
 /** The `segment.bytes` setting of the internal topic in which the schema registry stores its schemas. */
@@ -54,8 +54,8 @@ export const schemasSegmentBytes: number = MiB;
 export const quotasSegmentBytes: number = MiB;
 /** The maximum number of client quotas. Each change stores all of them in one record. */
 export const quotasMax = 2_000;
-/** The maximum length of the user name and of the client id in a quota. */
-export const quotaNameCharsMax = 255;
+/** The maximum length of the user name and of the client id in a quota. Every listed client id must fit. */
+export const quotaNameCharsMax: number = clientIdCharsMax;
 /** The maximum number of clients in a `ListClients` response, and in the report of each server. */
 export const listedClientsMax = 1_000;
 /** The maximum number of partitions per topic, and across all topics. */

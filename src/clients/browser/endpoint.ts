@@ -27,7 +27,7 @@ import { Retries } from "./retries.ts";
 
 export interface BrowserOptions extends PasswordOptions {
   /**
-   * The name under which `proglog clients` lists this client, and to which quotas refer. At most 256 characters.
+   * The name under which `proglog clients` lists this client, and to which quotas refer. At most 255 characters.
    * @defaultValue the page's host name, or `"proglog-browser"` outside a page
    */
   readonly clientId?: string | undefined;

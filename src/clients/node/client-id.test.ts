@@ -16,7 +16,7 @@ test("the default client id names the program", () => {
 });
 
 test("a client id must be a string of limited length", () => {
-  for (const clientId of [7 as unknown as string, "x".repeat(257)]) {
+  for (const clientId of [7 as unknown as string, "x".repeat(256)]) {
     assert.throws(() => connect("127.0.0.1:1", { clientId }), { code: "INVALID_ARGUMENT" });
   }
 });

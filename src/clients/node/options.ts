@@ -12,7 +12,7 @@ import type { PriorityOptions } from "#clients/core";
  */
 export interface ConnectOptions extends PasswordOptions {
   /**
-   * The name under which `proglog clients` lists this client, and to which quotas refer. At most 256 characters.
+   * The name under which `proglog clients` lists this client, and to which quotas refer. At most 255 characters.
    * @defaultValue the name of the program's script, or of its folder if the script has a name such as `index.js`
    */
   readonly clientId?: string | undefined;

@@ -78,7 +78,7 @@ describe("a client's row", () => {
   test("is shared by ids that differ only beyond the length limit", () => {
     const { table } = tableWithClock();
     for (const end of ["a", "b"]) sessionIn(table, "x".repeat(30_000) + end).count(1, 0, 0);
-    assert.deepEqual(idsOf(table), ["x".repeat(256)]);
+    assert.deepEqual(idsOf(table), ["x".repeat(255)]);
   });
 
   test("is removed after an hour without a connection", () => {
