@@ -9,6 +9,7 @@ import { connect as connectHttp } from "../../src/clients/browser/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import type { Client, ConnectOptions } from "../../src/clients/node/index.ts";
 import {
+  DESCRIBE_GROUPS,
   FETCH,
   HEARTBEAT,
   JOIN_GROUP,
@@ -25,6 +26,7 @@ import { postWork, resultOf } from "../support/work-calls.ts";
 
 /** The client id of `KafkaClient`. */
 const SLOW = "t";
+const SESSION_TIMEOUT_MS = 2_500;
 const value = Buffer.alloc(1_000, "v");
 
 class Server {
@@ -108,6 +110,17 @@ async function kafkaFetch(client: KafkaClient, version: number, fetchOffset: num
   return { isThrottled: throttleTimeMs > 0, records: Math.floor((records?.length ?? 0) / 1_000) };
 }
 
+async function joinGroup(client: KafkaClient) {
+  const { memberId, generationId } = await client.ask(JOIN_GROUP, 3, {
+    ...{ groupId: "g", sessionTimeoutMs: SESSION_TIMEOUT_MS, rebalanceTimeoutMs: 100 },
+    ...{ memberId: "", protocolType: "consumer" },
+    protocols: [{ name: "range", metadata: Buffer.alloc(0) }],
+  });
+  const member = { groupId: "g", memberId, generationId };
+  await client.ask(SYNC_GROUP, 2, { ...member, assignments: [] });
+  return member;
+}
+
 async function countOf(records: AsyncIterable<unknown>, seen = { count: 0 }): Promise<number> {
   for await (const _ of records) seen.count += 1;
   return seen.count;
@@ -180,9 +193,13 @@ describe("producer_byte_rate", { concurrency: true }, () => {
       orders.produce({ value }, { jobId: "second" }),
       connectHttp(server.url, { clientId: SLOW }).topic("orders").produce({ value }),
     ]);
-    await Promise.race([results, server.untilThrottled(2.5 * timeoutMs)]);
-    assert.equal(await server.stored(), before);
-    await server.limit(0, 0);
+    try {
+      await Promise.race([results, server.untilThrottled(2.5 * timeoutMs)]);
+      assert.equal(await server.stored(), before);
+    } finally {
+      // Otherwise, closing the producer would wait for the quota, and hide a failure behind a hang.
+      await server.limit(0, 0);
+    }
     await results;
     assert.equal(await server.stored(), before + 7);
   });
@@ -252,21 +269,34 @@ describe("producer_byte_rate", { concurrency: true }, () => {
   test("keeps a Kafka member whose heartbeat is behind a held Produce request", async (t) => {
     const server = await Server.start(t, { kafkaSessionTimeoutMin: 1_000 });
     using kafka = await server.kafka();
-    const sessionTimeoutMs = 2_500;
-    const { memberId, generationId } = await kafka.ask(JOIN_GROUP, 3, {
-      ...{ groupId: "g", sessionTimeoutMs, rebalanceTimeoutMs: 100, memberId: "" },
-      ...{ protocolType: "consumer", protocols: [{ name: "range", metadata: Buffer.alloc(0) }] },
-    });
-    const member = { groupId: "g", memberId, generationId };
-    await kafka.ask(SYNC_GROUP, 2, { ...member, assignments: [] });
+    const member = await joinGroup(kafka);
     await server.limit(1, 0);
     await kafkaProduce(kafka);
     assert.equal((await kafka.ask(HEARTBEAT, 2, member)).errorCode, 0);
     const held = kafkaProduce(kafka);
-    await Promise.race([held, server.untilThrottled(1.6 * sessionTimeoutMs)]);
+    await Promise.race([held, server.untilThrottled(1.6 * SESSION_TIMEOUT_MS)]);
     await server.limit(0, 0);
     await held;
     assert.equal((await kafka.ask(HEARTBEAT, 2, member)).errorCode, 0);
+  });
+
+  test("lets a Kafka member expire that has disconnected while its Produce request is held", async (t) => {
+    const server = await Server.start(t, { kafkaSessionTimeoutMin: 1_000 });
+    const memberCount = async (): Promise<number | undefined> => {
+      using operator = await server.kafka();
+      return (await operator.ask(DESCRIBE_GROUPS, 3, { groups: ["g"] })).groups[0]?.members.length;
+    };
+    {
+      using kafka = await server.kafka();
+      const member = await joinGroup(kafka);
+      await server.limit(1, 0);
+      await kafkaProduce(kafka);
+      await kafka.ask(HEARTBEAT, 2, member);
+      kafkaProduce(kafka).catch(() => undefined);
+      await server.untilThrottled(300);
+      assert.equal(await memberCount(), 1);
+    }
+    await until(async () => (await memberCount()) === 0, "the member does not expire");
   });
 
   test("accepts a worker's outputs and renewals, and withholds new leases", async (t) => {

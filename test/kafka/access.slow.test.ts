@@ -30,6 +30,7 @@ import { processKafkaMemory } from "../../src/protocols/kafka/request-memory.ts"
 import { completeConfig } from "../../src/agent/index.ts";
 import { Security } from "../../src/agent/security.ts";
 import { scramIterations } from "../../src/server/auth/limits.ts";
+import { ClientTable } from "../../src/server/service/index.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { freePort } from "../system/support/ports.ts";
 import { disableFetchDeadline } from "../support/fetch-deadline.ts";
@@ -167,10 +168,13 @@ describe("Kafka clients", () => {
     });
   }
 
-  test("without a certificate or a password are refused", async (t) => {
+  test("without a certificate or a password are refused, and not counted as clients", async (t) => {
     const { kafka, logged } = await secured(t);
-    await assert.rejects(topicsOf(t, kafka({})));
+    const counted = t.mock.method(ClientTable.prototype, "rowOf");
+    await assert.rejects(topicsOf(t, kafka({ clientId: "intruder" })));
     assert.match(await logged("kafka.connection-refused"), /Metadata before it authenticated/);
+    const clientIds = counted.mock.calls.map(({ arguments: [, clientId] }) => clientId);
+    assert.ok(!clientIds.includes("intruder"));
   });
 
   test("need TLS, a password or a certificate, and permissions on the external port too", async (t) => {

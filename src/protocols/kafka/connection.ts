@@ -369,7 +369,9 @@ export class KafkaConnection {
       return false;
     }
     const { header, handler } = this.#identify(frame);
-    if (handler.needsLogin && header !== undefined) this.#count(header, frame);
+    if (handler.needsLogin && header !== undefined && this.#login.isOpen) {
+      this.#count(header, frame);
+    }
     const memory = this.#arriving ?? new RequestMemory(this.#options.memory, this.#account);
     const bytes = frame.length;
     this.#arriving = undefined;
@@ -406,7 +408,10 @@ export class KafkaConnection {
     return this.#clients.session(this.#login.caller?.subject ?? "", clientId ?? "");
   }
 
-  /** Counts a request. The handshake is not counted, because the client has no principal until it ends. */
+  /**
+   * Counts a request of an authenticated client. Earlier requests must not count: the client has no principal yet, and
+   * could use up the quota of any client id.
+   */
   #count(header: RequestHeader, frame: Buffer): void {
     const session = this.#sessionOf(header.clientId);
     const { software, pace } = this.#state;
@@ -424,11 +429,13 @@ export class KafkaConnection {
 
   /**
    * Keeps a group member alive while a quota delays a Produce request on the connection of its heartbeats. The next
-   * heartbeat may be behind that request, where the server cannot read it.
+   * heartbeat may be behind that request, where the server cannot read it. Once the client has closed the connection,
+   * its session must be able to expire.
    */
   #repeatHeartbeat(): void {
     const last = this.#heartbeat;
-    if (last === undefined || performance.now() - last.atMs < limits.kafkaHeldHeartbeatMs) return;
+    if (last === undefined || this.#state.hasEnded) return;
+    if (performance.now() - last.atMs < limits.kafkaHeldHeartbeatMs) return;
     last.atMs = performance.now();
     const { frame, header } = last;
     const handler = HANDLERS.get(HEARTBEAT.key) as Handler;
