@@ -19,6 +19,11 @@ export const topicMessageDelayMsMax = 20;
 export const throttleNoticeMs = 250;
 /** A unary call that a quota still delays this long before its deadline is rejected. */
 export const throttledDeadlineMarginMs = 250;
+/**
+ * The same for proglog's client, which then repeats the call with more time. The margin must cover a pause of either
+ * process, and the commit of an append that the quota releases at the last moment.
+ */
+export const throttledRetryMarginMs = 5_000;
 /** In-flight requests per stream. */
 export const streamInFlightMax = 1_024;
 /** The HTTP/2 flow-control window for received data, per stream and per connection. */

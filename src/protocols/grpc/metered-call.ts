@@ -151,7 +151,10 @@ class MeteredCall extends InterceptedCall {
     }
     const leftMs = Number(this.getDeadline()) - Date.now();
     if (leftMs === Infinity) return;
-    const marginMs = Math.min(leftMs / 2, limits.throttledDeadlineMarginMs);
+    const marginMs = Math.min(
+      leftMs / 2,
+      this.#open.wantsNotices ? limits.throttledRetryMarginMs : limits.throttledDeadlineMarginMs,
+    );
     this.#cancelRejection = this.#client.clock.after(leftMs - marginMs, () => this.#reject(key));
   }
 
