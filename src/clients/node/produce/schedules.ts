@@ -108,7 +108,7 @@ export class Schedules {
     const given = changeOf(record, partition, options, warnings, this.#newToken);
     // Generate the id here, because the server would generate a different id for each attempt.
     const needsId =
-      (given.id ?? given.dedupeId ?? given.jobId) === undefined &&
+      (given.id ?? given.dedupeId ?? given.jobId ?? given.cron) === undefined &&
       safeRetryMs(given) > this.#calls.timeoutMs;
     const change = needsId
       ? withFields(given, { id: randomBytes(ID_BYTES).toString("hex") })
