@@ -49,12 +49,15 @@ function traffic(bytes: number, total: number, quota: number | undefined): VNode
   return twoLines(rate(bytes), quota ? `quota ${rate(quota)}` : `${formatBytes(total)} total`);
 }
 
+/** The name by which quotas match clients without a principal. */
+const ANONYMOUS = "anonymous";
 const NUMBER = { isNumber: true, width: "m" } as const;
 
 const CLIENT_COLUMNS: readonly Column<ListedClient>[] = [
   {
     title: "Client id, principal",
-    cell: ({ clientId, principal }) => twoLines(names([clientId], "name"), names([principal])),
+    cell: ({ clientId, principal }) =>
+      twoLines(names([clientId], "name"), names([principal || ANONYMOUS])),
   },
   {
     title: "Host, software",
@@ -166,7 +169,7 @@ function Clients({ isAllowed, open }: { readonly isAllowed: boolean; readonly op
       <Button
         small
         label={`Set a quota for ${printable(clientId || user)}`}
-        onClick={() => open?.({ kind: "set", entity: { user, clientId } })}
+        onClick={() => open?.({ kind: "set", entity: { user: user || ANONYMOUS, clientId } })}
       >
         Set
       </Button>

@@ -27,7 +27,12 @@ export function clientTests(): void {
     await button("Save quota").click();
     await page.getByRole("dialog").waitFor({ state: "hidden" });
     assert.deepEqual(await server.client().quotas(), [
-      { clientId: MARKUP, producerByteRate: 10 * 2 ** 20, consumerByteRate: 1_000 },
+      {
+        user: "anonymous",
+        clientId: MARKUP,
+        producerByteRate: 10 * 2 ** 20,
+        consumerByteRate: 1_000,
+      },
     ]);
     await button("Delete the quota").click();
     await button("Delete quota").click();
