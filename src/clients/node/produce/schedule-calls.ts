@@ -44,9 +44,11 @@ export class ScheduleCalls {
   async #streamed(request: Buffer, timeoutMs: number): Promise<ScheduleResult[]> {
     const timeout = new AbortController();
     const deadline = new Deadline(timeoutMs, this.#connection.throttled.appends);
+    let dueAtMs = deadline.atMs;
     const check = (): void => {
-      const leftMs = deadline.atMs - performance.now();
-      if (leftMs > 0) timer = setTimeout(check, Math.ceil(leftMs));
+      const postponedMs = deadline.atMs - dueAtMs;
+      dueAtMs += postponedMs;
+      if (postponedMs >= 1) timer = setTimeout(check, Math.ceil(postponedMs));
       else timeout.abort();
     };
     let timer = setTimeout(check, Math.ceil(timeoutMs));
