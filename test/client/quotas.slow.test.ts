@@ -26,7 +26,7 @@ import { postWork, resultOf } from "../support/work-calls.ts";
 
 /** The client id of `KafkaClient`. */
 const SLOW = "t";
-const SESSION_TIMEOUT_MS = 2_500;
+const SESSION_TIMEOUT_MS = 4_000;
 const value = Buffer.alloc(1_000, "v");
 
 class Server {
@@ -126,7 +126,7 @@ async function countOf(records: AsyncIterable<unknown>, seen = { count: 0 }): Pr
   return seen.count;
 }
 
-describe("the client table", { concurrency: true }, () => {
+describe("the client table", () => {
   test("names the clients of every protocol, with their software and topics", async (t) => {
     const server = await Server.start(t);
     const odd = "na\u00efve (1)\n%";
@@ -172,10 +172,10 @@ describe("the client table", { concurrency: true }, () => {
   });
 });
 
-describe("producer_byte_rate", { concurrency: true }, () => {
+describe("producer_byte_rate", () => {
   test("holds every kind of append beyond its timeout, without failing it", async (t) => {
     const server = await Server.start(t);
-    const timeoutMs = 1_500;
+    const timeoutMs = 3_000;
     const client = server.connect({ timeoutMs });
     const orders = client.topic("orders");
     await orders.produce({ value }, { jobId: "first" });
@@ -211,7 +211,7 @@ describe("producer_byte_rate", { concurrency: true }, () => {
     t.after(() => client.close());
     const request = produceRequest(value.toString(), { log: "orders" });
     await client.unary("Produce", request);
-    await assert.rejects(client.unary("Produce", request, { deadline: Date.now() + 1_000 }), {
+    await assert.rejects(client.unary("Produce", request, { deadline: Date.now() + 3_000 }), {
       code: "RESOURCE_EXHAUSTED",
       notAppended: true,
       message: /producer_byte_rate/,
@@ -323,11 +323,11 @@ describe("producer_byte_rate", { concurrency: true }, () => {
   });
 });
 
-describe("consumer_byte_rate", { concurrency: true }, () => {
+describe("consumer_byte_rate", () => {
   test("holds every kind of read beyond its timeout, without failing it", async (t) => {
     const server = await Server.start(t);
     await server.fill(5);
-    const timeoutMs = 1_500;
+    const timeoutMs = 3_000;
     const client = server.connect({ timeoutMs, retry: { attemptsMax: 1 } });
     const orders = client.topic("orders");
     const http = connectHttp(server.url, { clientId: SLOW }).topic("orders");

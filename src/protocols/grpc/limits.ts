@@ -18,7 +18,7 @@ export const topicMessageDelayMsMax = 20;
 /** The interval of throttle notices on a stream that a quota delays. */
 export const throttleNoticeMs = 250;
 /** A unary call that a quota still delays this long before its deadline is rejected. */
-export const throttledDeadlineMarginMs = 250;
+export const throttledDeadlineMarginMs = 1_000;
 /**
  * The same for proglog's client, which then repeats the call with more time. The margin must cover a pause of either
  * process, and the commit of an append that the quota releases at the last moment.
