@@ -76,7 +76,7 @@ async function secondsToJoin(
   await using client = only(leader);
   let wasReported = false;
   while (performance.now() - startMs < JOIN_MS_MAX) {
-    const { members, warnings = [] } = await client.status();
+    const { members, warnings } = await client.status();
     wasReported ||= warnings.some(({ code }) => code === "writers-slowed");
     const isVoter = members.some(({ name, role }) => name === "joiner" && role === "voter");
     if (isVoter && (await fetch(`http://${server.address}/readyz`)).ok) {

@@ -55,8 +55,9 @@ export function orderingOf(proposal: Proposal): Ordering | undefined {
     return { key: keyOf(subject, content.transaction.transactionalId), isBarrier: false };
   }
   if (proposal.isOfClient) return undefined;
-  if (content.kind === "compaction")
+  if (content.kind === "compaction") {
     return content.step.kind === "begin" ? SERVER_CHANGE : undefined;
+  }
   return hasRecords(proposal) ? SERVER_APPEND : SERVER_CHANGE;
 }
 
