@@ -80,6 +80,8 @@ export class Broker implements Companion {
       observer,
       calls: silentCallObserver,
       memory: new KafkaMemory(new Meter({ bytesMax: MEMORY_BYTES })),
+      // The default defers requests after 5 ms of real time, so a seed would not repeat its run.
+      steps: { tryTake: () => true, defer: (_subject, step) => step() },
     });
     this.#served = { replica, topics, coordinator, server };
   }

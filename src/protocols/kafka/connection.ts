@@ -1,8 +1,8 @@
 import type { Socket } from "node:net";
 import { assert, Deque, freeChunk, invalid, ProglogError, reportLimit } from "#base";
 import type { CallKind, CallObserver, ObservedCall } from "#base";
-import { ClientTable, inFlightAppendsOf, shortSteps, WORKAROUNDS } from "#server/service";
-import type { Account, ClientConnection, ClientSession } from "#server/service";
+import { ClientTable, inFlightAppendsOf, WORKAROUNDS } from "#server/service";
+import type { Account, ClientConnection, ClientSession, ShortSteps } from "#server/service";
 import { AppendQueue } from "./append-queue.ts";
 import { KafkaCall } from "./call.ts";
 import type { ConnectionState, KafkaServices } from "./call.ts";
@@ -39,6 +39,7 @@ export interface ConnectionOptions {
   readonly services: KafkaServices;
   readonly calls: CallObserver;
   readonly memory: KafkaMemory;
+  readonly steps: Pick<ShortSteps, "tryTake" | "defer">;
   readonly knownClients: KnownClients;
   /** See `ConnectionState.number`. */
   readonly number: number;
@@ -269,14 +270,14 @@ export class KafkaConnection {
 
   /** Like `#proceed`, but in a later turn if many connections have work in this one. */
   #proceedInTurn(): void {
-    if (!this.#awaitsTurn && shortSteps.tryTake()) {
+    if (!this.#awaitsTurn && this.#options.steps.tryTake()) {
       this.#proceed();
       return;
     }
     if (!this.#mayRead) this.#socket.pause();
     if (this.#awaitsTurn) return;
     this.#awaitsTurn = true;
-    shortSteps.defer(this.#account.subject, () => {
+    this.#options.steps.defer(this.#account.subject, () => {
       this.#awaitsTurn = false;
       if (!this.#socket.destroyed) this.#proceed();
     });

@@ -1,10 +1,11 @@
 import type { Socket } from "node:net";
 import { withFields } from "#base";
 import type { CallObserver } from "#base";
+import { shortSteps } from "#server/service";
 import type { ExternalPort } from "#server/service";
 import type { HostPort } from "./brokers.ts";
 import type { KafkaServices } from "./call.ts";
-import { KafkaConnection } from "./connection.ts";
+import { type ConnectionOptions, KafkaConnection } from "./connection.ts";
 import { KnownClients } from "./known-clients.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
@@ -17,6 +18,8 @@ export interface KafkaServerOptions extends KafkaServices {
   readonly calls: CallObserver;
   /** The memory pools for requests. Defaults to the pools that the whole process shares (`processKafkaMemory`). */
   readonly memory?: KafkaMemory | undefined;
+  /** Defaults to the process's `shortSteps`, which depends on real time. */
+  readonly steps?: ConnectionOptions["steps"] | undefined;
   /** The port for external clients. On its connections, `external.addressOf` replaces `KafkaServices.addressOf`. */
   readonly external?: ExternalPort<HostPort> | undefined;
 }
@@ -52,7 +55,7 @@ export class KafkaServer {
       reset();
       return;
     }
-    const { calls, memory = processKafkaMemory(), external } = this.#options;
+    const { calls, memory = processKafkaMemory(), steps = shortSteps, external } = this.#options;
     const services =
       external?.isAt(socket.localPort) === true
         ? withFields(this.#options, { addressOf: external.addressOf })
@@ -62,6 +65,7 @@ export class KafkaServer {
       services,
       calls,
       memory,
+      steps,
       knownClients: this.#knownClients,
       number: ++this.#accepted,
       onRejected,

@@ -77,7 +77,7 @@ export { ResponseSlot, ResponseSlots } from "./memory/response-slots.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
 export { callMethod, type ClusterControl, type Handlers, type MethodHost } from "./methods.ts";
 export { compileNamePattern, type NamePattern } from "./name-pattern.ts";
-export { shortSteps } from "./short-steps.ts";
+export { type ShortSteps, shortSteps } from "./short-steps.ts";
 export { firstAtTime, newestRecord, type TimedOffset } from "./offsets-by-time.ts";
 export type { RegistryControl } from "./schema-registry.ts";
 export { searchRecords } from "./search/search.ts";
