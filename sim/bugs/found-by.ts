@@ -244,7 +244,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "evicts-across-gap": { rule: "E1", by: "sim", subject: "tiering", minutes: 0.03, seed: 12, replicas: 3 },
   "votes-before-copy": { rule: "E1", by: "sim", subject: "tiering", minutes: 0.03, seed: 12, replicas: 3 },
   "loss-without-asking": { rule: "L2", by: "sim", subject: "tiering", minutes: 0.03, seed: 1, replicas: 3 },
-  "silent-voter-lacks": { rule: "L2", by: "sim", subject: "tiering", minutes: 0.03, seed: 4, replicas: 3 },
+  "silent-voter-lacks": { rule: "L2", by: "sim", subject: "tiering", minutes: 0.03, seed: 2, replicas: 3 },
   "unlink-before-mark": { rule: "ProglogError: the segment before index N is missing from /data/logs/default. Restore it from a backup", by: "sim", subject: "tiering", minutes: 0.03, seed: 9, replicas: 3 },
   "fetch-skips-erasure": { rule: "E2", by: "sim", subject: "tiering", minutes: 0.03, seed: 14, replicas: 3 },
   "fetch-ignores-needs": { rule: "E2", by: "sim", subject: "tiering", minutes: 0.03, seed: 1, replicas: 3 },
