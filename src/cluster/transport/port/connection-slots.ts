@@ -18,7 +18,7 @@ const PEER_HOST = "peer";
  * Counts the accepted connections on all ports of a process. Two resources limit them: memory, and file descriptors
  * (`ulimit -n`), of which the log needs some.
  *
- * A full server must still find out who is connecting, because it may be a peer, or a client with few connections.
+ * A full server must still identify new connections, because they may come from a peer or from a small client.
  * Handshakes can therefore exceed the limit by `connectionsOverMax`, and beyond that they displace each other.
  */
 export class ConnectionSlots {
