@@ -6,7 +6,8 @@ import type { PartitionReader } from "#server/service";
 import * as limits from "../limits.ts";
 import { LetterIndexes } from "./letter-index.ts";
 
-test("the smallest memory limit holds the full index of one group, and evicts the others", () => {
+test("the smallest memory limit holds the full index of one group, and evicts the others", (t) => {
+  t.after(() => setMemoryLimit(0));
   setMemoryLimit(256 * 2 ** 20);
   assert.equal(memoryPlan().limitBytes, 256 * 2 ** 20);
   const indexes = new LetterIndexes();
