@@ -494,3 +494,8 @@ export const loginFailedMs = 100;
  * has already downloaded keep being evicted from memory before the rest arrive.
  */
 export const fetchesPerReadMax = 64;
+/**
+ * The length of a rack name. It fits any Kubernetes label value, such as a zone. A server gossips its rack, and all of
+ * its gossip tags share 512 bytes.
+ */
+export const rackCharsMax = 63;

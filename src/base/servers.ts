@@ -1,4 +1,11 @@
+import { rackCharsMax } from "./limits.ts";
+
 /** Formats `host:port`, with brackets around an IPv6 address. */
 export function formatAddress(host: string, port: number): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
+
+/** Matches a rack name, or the empty string, which means no rack. Rack names are case-sensitive, as in Kafka. */
+export const RACK_PATTERN: RegExp = new RegExp(`^[\\w./-]{0,${rackCharsMax}}$`);
+/** Describes `RACK_PATTERN` in error messages. */
+export const RACK_EXPECTED: string = `a rack name like eu-west-1a: up to ${rackCharsMax} letters, digits, dots, hyphens, underscores and slashes`;

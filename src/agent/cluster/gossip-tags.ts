@@ -12,6 +12,8 @@ export const TAG = {
   expect: "expect",
   /** This tag has the value `relaxed` if the server runs with `--fsync relaxed`, and is absent otherwise. */
   fsync: "fsync",
+  /** The value of `--rack`. This tag is absent if the server has no rack. */
+  rack: "rack",
 } as const;
 
 /** The gossiped addresses that only clients connect to. Servers do not use them to reach each other. */

@@ -202,6 +202,7 @@ function tagsOf(config: AgentConfig, facts: ServerFacts): Tags {
     ...Object.fromEntries(announced.map((kind) => [TAG[kind], facts[kind]])),
     ...(config.bootstrapExpect === 0 ? {} : { [TAG.expect]: String(config.bootstrapExpect) }),
     ...(config.fsync === "always" ? {} : { [TAG.fsync]: config.fsync }),
+    ...(config.rack === "" ? {} : { [TAG.rack]: config.rack }),
   };
 }
 

@@ -1,6 +1,6 @@
 import { isIP } from "node:net";
 import type { ConfigurationMember } from "#base";
-import type { Member } from "#cluster/gossip";
+import type { Member, Tags } from "#cluster/gossip";
 import { replicaOf } from "#cluster/membership";
 import type { Membership } from "#cluster/membership";
 import type { PeerDescription, ServerDescription } from "#cluster/replica";
@@ -29,6 +29,8 @@ export class KnownServers {
   readonly #fsyncRelaxed: boolean;
   /** The last addresses that gossip has reported for each member, and whether its IP address has ever changed. */
   readonly #seen = new Map<string, { ip: string; rpcAddress: string; hasMoved: boolean }>();
+  /** Each member's tags, from its latest event. Requests look them up, and `members()` would decode all of them. */
+  readonly #tags = new Map<string, Tags>();
   readonly #addressListeners: ((name: string) => void)[] = [];
   #membership: MembersSeen | undefined;
   #own: OwnAddresses = { rpcAddress: "", httpAddress: "" };
@@ -47,8 +49,12 @@ export class KnownServers {
     this.#own = own;
     for (const member of membership.members()) this.#note(member);
     membership.subscribe((event) => {
-      if (event.kind === "reap") this.#seen.delete(event.member.name);
-      else if ("member" in event) this.#note(event.member);
+      if (event.kind === "reap") {
+        this.#seen.delete(event.member.name);
+        this.#tags.delete(event.member.name);
+      } else if ("member" in event) {
+        this.#note(event.member);
+      }
     });
   }
 
@@ -92,7 +98,7 @@ export class KnownServers {
 
   /** Describes a server from its gossip tags. */
   describe = ({ name }: ConfigurationMember): PeerDescription | undefined => {
-    const tags = this.#tagsOf(name);
+    const tags = this.#tags.get(name);
     if (tags === undefined) return undefined;
     return {
       rpcAddress: tags[TAG.rpcAddress] ?? "",
@@ -105,9 +111,13 @@ export class KnownServers {
    * The address that the named server announces; undefined if it has no such port, or its release predates that port.
    */
   clientAddressOf = (name: string, kind: ClientAddress): string | undefined =>
-    this.#tagsOf(name)?.[TAG[kind]];
+    this.#tags.get(name)?.[TAG[kind]];
+
+  /** The rack of the named server, which may be this one; undefined if it has none, or gossip has not reported it. */
+  rackOf = (name: string): string | undefined => this.#tags.get(name)?.[TAG.rack];
 
   #note({ name, address, tags }: Member): void {
+    this.#tags.set(name, tags);
     const previous = this.#seen.get(name);
     const ip = formatIp(address.ip);
     const rpcAddress = tags[TAG.rpcAddress] ?? "";
@@ -115,10 +125,6 @@ export class KnownServers {
     const hasMoved = previous !== undefined && (previous.hasMoved || previous.ip !== ip);
     this.#seen.set(name, { ip, rpcAddress, hasMoved });
     for (const listener of this.#addressListeners) listener(name);
-  }
-
-  #tagsOf(name: string): Readonly<Record<string, string>> | undefined {
-    return this.#membership?.members().find((member) => member.name === name)?.tags;
   }
 
   /**

@@ -249,6 +249,17 @@ test("one message lists all invalid values, and says for each what is expected",
   }
 });
 
+test("a rack keeps its case, and is a short name without spaces", async () => {
+  for (const rack of ["eu-west-1a", "/DC1/Rack_2.b", "1", "r".repeat(63)]) {
+    assert.equal((await loadConfig({ env: { PROGLOG_RACK: rack } })).rack, rack);
+  }
+  for (const rack of ["r".repeat(64), "eu west", "a,b", "$(ZONE)", "zürich"]) {
+    const message = await refusal(loadConfig({ flags: { rack } }));
+    assert.match(message, /^--rack: .* is not a rack name like eu-west-1a: up to 63 letters/);
+  }
+  assert.match(await refusal(loadWithFile("c.yaml", "broker.rack: a\n")), /use rack/);
+});
+
 test("a segment size beyond 2 GiB is an error that names the range", async () => {
   const message = await refusal(loadConfig({ flags: { segmentBytes: "2.1GiB" } }));
   assert.match(message, /"2.1GiB" is not a size from 4096 to 2147483648 bytes/);

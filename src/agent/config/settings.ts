@@ -21,6 +21,8 @@ export interface AgentConfig {
   readonly nodeName: string;
   /** The cluster's name. If empty, the name stored in the data directory is used, or `proglog` if there is none. */
   readonly clusterName: string;
+  /** The server's rack or availability zone. Empty: none. */
+  readonly rack: string;
   readonly bindAddr: string;
   /** 0: any free port. */
   readonly rpcPort: number;
@@ -36,6 +38,8 @@ export interface AgentConfig {
   readonly kafkaExternalPort: number | "auto";
   /** Whether to create a missing topic automatically when a Kafka client requests it. */
   readonly kafkaCreateTopics: boolean;
+  /** Whether Kafka consumers without `client.rack` are spread over the followers. */
+  readonly kafkaSpreadReads: boolean;
   /** The default settings of topics created by Kafka clients. A retention of 0 means unlimited. */
   readonly kafkaTopicPartitions: number;
   readonly kafkaTopicRetentionMs: number;
@@ -209,6 +213,14 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => "",
     fallbackText: "the name stored in the data directory, otherwise proglog",
   },
+  rack: {
+    argument: "<name>",
+    description:
+      "rack or availability zone of this server, like eu-west-1a; consumers that name the same rack read from it",
+    schema: values.rack,
+    fallback: () => "",
+    fallbackText: "none",
+  },
   bindAddr: {
     argument: "<host:port>",
     description: "gossip address; the client and health check listeners bind to the same host",
@@ -238,6 +250,9 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
       "--advertise-kafka-external-addr of each server",
   ),
   kafkaCreateTopics: flag("auto-create missing topics that Kafka clients request"),
+  kafkaSpreadReads: flag(
+    "spread Kafka consumers without client.rack over the followers; set it on all servers",
+  ),
   kafkaTopicPartitions: {
     argument: "<number>",
     description: "default partition count for topics that Kafka clients create or auto-create",

@@ -4,6 +4,8 @@ import {
   isUnlimited,
   parseSize,
   parseWithUnit,
+  RACK_EXPECTED,
+  RACK_PATTERN,
   sizeAmbiguity,
 } from "#base";
 
@@ -108,6 +110,8 @@ export const clusterName: ValueSchema<string> = text(
   "a cluster name: up to 255 lower-case letters, digits, dots, hyphens and underscores",
   /^(?:[a-z0-9](?:[a-z0-9._-]{0,253}[a-z0-9])?)?$/,
 );
+
+export const rack: ValueSchema<string> = text(RACK_EXPECTED, RACK_PATTERN);
 
 export function oneOf<const T extends string>(...words: readonly T[]): ValueSchema<T> {
   const expected = `one of ${words.join(", ")}`;

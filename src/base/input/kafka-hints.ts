@@ -42,6 +42,7 @@ export const KAFKA_HINTS: KafkaHints = {
     { names: "auto.create.topics.enable", server: "kafka-create-topics" },
     { names: "log.dir log.dirs metadata.log.dir", server: "data-dir" },
     { names: "broker.id node.id", server: "node-name" },
+    { names: "broker.rack", server: "rack" },
     { names: "listeners", server: "kafka-port", note: "which takes only the port number" },
     {
       names: "advertised.listeners advertised.host.name advertised.port",
@@ -133,7 +134,7 @@ export const KAFKA_HINTS: KafkaHints = {
     },
     {
       names:
-        "num.network.threads num.io.threads num.replica.fetchers num.recovery.threads.per.data.dir socket.send.buffer.bytes socket.receive.buffer.bytes socket.request.max.bytes log.retention.check.interval.ms delete.topic.enable broker.rack",
+        "num.network.threads num.io.threads num.replica.fetchers num.recovery.threads.per.data.dir socket.send.buffer.bytes socket.receive.buffer.bytes socket.request.max.bytes log.retention.check.interval.ms delete.topic.enable",
       note: "proglog has no equivalent, so remove it",
     },
   ],

@@ -272,7 +272,7 @@ export class Gossip {
     if (meta.length > limits.gossipMetaBytesMax) {
       const sentence =
         `the encoded tags are ${meta.length} bytes; the limit is ${limits.gossipMetaBytesMax}. ` +
-        "They include all advertised addresses: use shorter host names, or fewer tags";
+        "They include all advertised addresses and the rack: use shorter names, or fewer tags";
       throw new ProglogError("INVALID_ARGUMENT", sentence);
     }
     return meta;
