@@ -193,6 +193,7 @@ export class Server {
 
   #topicsPort(): Topics {
     const isLeading = (): boolean => this.known === this && this.process.isUp;
+    const term = (): number => this.#term;
     const named = (name: string): Topic | undefined => this.#topics.get(name)?.state;
     const withId = (id: number): Topic | undefined => {
       for (const { state } of this.#topics.values()) if (state.id === id) return state;
@@ -211,7 +212,9 @@ export class Server {
       partition: ({ topic, partition }) => this.#topics.get(topic)?.views[partition],
       appendAll: (entry) => this.#append(entry).then(() => []),
       readBarrier: () => this.#barrier(),
-      servers: () => ({ term: this.#term }) as ReturnType<Topics["servers"]>,
+      get term(): number {
+        return term();
+      },
       get isLeading(): boolean {
         return isLeading();
       },

@@ -286,6 +286,14 @@ export class ClusterLog {
     return this.#replica.servers();
   }
 
+  get term(): number {
+    return this.#replica.consensus.term;
+  }
+
+  get clusterId(): string {
+    return this.#replica.clusterId;
+  }
+
   createProducer(
     name: string,
     signal?: AbortSignal,

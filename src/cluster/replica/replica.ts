@@ -269,6 +269,10 @@ export class Replica implements AsyncDisposable {
     );
   }
 
+  get clusterId(): string {
+    return this.#options.describe().clusterId;
+  }
+
   /** The committed topics other than `default`. */
   get topicTable(): TopicTable {
     return this.#options.log.committedTopics.table;

@@ -195,7 +195,7 @@ export class LogService {
     const origin = new CallOrigin(call);
     const signal = signalOf(call);
     const appended = await topics.appendAll(batches, { signal, span: spanOf(call), origin });
-    const { term } = topics.servers();
+    const { term } = topics;
     const responses = appended.map(({ baseOffset, topicEpoch }, at) => {
       const { recordCount } = readBatchHeader((batches[at] as TargetedBatch).batch);
       return { baseOffset, recordCount, term, duplicate: false, topicEpoch };

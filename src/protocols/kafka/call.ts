@@ -266,7 +266,7 @@ export class KafkaCall {
   }
 
   get #ids(): TopicIds {
-    return (this.#topicIds ??= new TopicIds(this.topics.servers().clusterId));
+    return (this.#topicIds ??= new TopicIds(this.topics.clusterId));
   }
 }
 

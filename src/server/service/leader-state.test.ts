@@ -2,13 +2,12 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ProglogError, systemClock } from "#base";
-import type { ServersInfo } from "#base";
 import { LeaderState } from "./leader-state.ts";
 import type { LeaderSession, Recovery } from "./leader-state.ts";
 
 /** A leader whose readings end when the test provides their state. */
 function lead(recovery: Omit<Recovery, "error"> = {}) {
-  const topics = { isLeading: true, term: 1, servers: () => topics as unknown as ServersInfo };
+  const topics = { isLeading: true, term: 1 };
   const sessions: LeaderSession<string>[] = [];
   const timers = new Set<() => void>();
   const after = (_ms: number, callback: () => void): (() => void) => {

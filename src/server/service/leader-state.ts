@@ -41,7 +41,7 @@ export interface Recovery {
 }
 
 export interface LeaderStateOptions<State> {
-  readonly topics: Pick<Topics, "isLeading" | "servers">;
+  readonly topics: Pick<Topics, "isLeading" | "term">;
   /** Calls back when the leader may have changed. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
   readonly clock: Clock;
@@ -121,7 +121,7 @@ export class LeaderState<State> {
 
   async #begin(delayMs: number): Promise<void> {
     const { topics, clock, load } = this.#options;
-    const { term } = topics.servers();
+    const { term } = topics;
     const over = new AbortController();
     const session: Session<State> = {
       term,
@@ -129,7 +129,7 @@ export class LeaderState<State> {
       signal: over.signal,
       state: undefined,
       waiters: [],
-      isLeading: () => topics.isLeading && topics.servers().term === term,
+      isLeading: () => topics.isLeading && topics.term === term,
       provide: (state) => {
         session.state = state;
         for (const waiter of session.waiters.splice(0)) waiter(state);

@@ -46,7 +46,7 @@ export async function listTopics(
   checkReadable(from);
   const sorted = await from.listed.sortedInTurns();
   const { found, more } = await findPage(sorted, request, access, PARTITION_BYTES);
-  const ids = new TopicIds(from.servers().clusterId);
+  const ids = new TopicIds(from.clusterId);
   return { topics: found.map((topic) => describe(from, topic, ids)), more, ...from.reclaimStatus };
 }
 
@@ -63,7 +63,7 @@ export async function listTotals(
   if (isListSearch(query)) return searchTotals(from, query, access);
   const request = { prefix: query.prefix ?? "", after: query.after ?? "", limit: query.limit ?? 0 };
   const { found, more } = await findPage(await from.listed.sortedInTurns(), request, access, 0);
-  const ids = new TopicIds(from.servers().clusterId);
+  const ids = new TopicIds(from.clusterId);
   const topics = found.map((topic) => totalsOf(topic, sumsOf(from, topic), ids));
   const isWanted = DEFAULT_TOPIC > request.after && DEFAULT_TOPIC.startsWith(request.prefix);
   const at = firstIndex(found, (name) => name > DEFAULT_TOPIC);
@@ -88,7 +88,7 @@ async function searchTotals(
   const { sort = "name" } = query;
   const valueOf = TOPIC_SORTS[sort];
   const count = countOf(query);
-  const ids = new TopicIds(from.servers().clusterId);
+  const ids = new TopicIds(from.clusterId);
   // One extra topic shows whether there is another page.
   const page = new PageSelector<{ name: string; value: number; totals: () => TopicTotals }>(
     withFields(query, { after: query.after || undefined }),
@@ -198,7 +198,7 @@ export async function describeTopic(
   await from.readBarrier(signal);
   const topic = from.listed.named(name);
   if (topic === undefined) throw unknownTopic(name, from.listed.names);
-  return describe(from, topic, new TopicIds(from.servers().clusterId));
+  return describe(from, topic, new TopicIds(from.clusterId));
 }
 
 function textBytes({ name, settings }: ListedTopic | TopicTotals): number {

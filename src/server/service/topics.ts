@@ -120,7 +120,14 @@ export interface Topics {
    */
   hasEntry(id: EntryId): boolean;
 
+  /** Describes every server, which is too slow for each request. Use `term` and `clusterId` there. */
   servers(): ServersInfo;
+
+  /** The Raft term that this server knows. */
+  readonly term: number;
+
+  /** Empty until this server has joined a cluster. */
+  readonly clusterId: string;
 
   /** Whether this server is the leader and is ready to process appends. */
   readonly isLeading: boolean;

@@ -249,7 +249,7 @@ export class DeadTopics {
         if (withoutPlan !== undefined) await this.#set(topic, withoutPlan);
         return;
       }
-      const expiry = { atMs: Math.floor(clock.now()), keptMs, term: topics.servers().term };
+      const expiry = { atMs: Math.floor(clock.now()), keptMs, term: topics.term };
       await this.#set(topic, { ...settingsOfExpiry(expiry), ...withoutPlan });
       // Delete a never-used topic now, because retention deletes only topics that have had records.
       if (topics.partition({ topic: name, partition: 0 })?.highWatermark === 0) {
@@ -271,7 +271,7 @@ export class DeadTopics {
     const { topics, clock } = this.#deps;
     const expiry = expiryOf(settings);
     if (expiry === undefined || clock.now() < expiry.atMs + expiry.keptMs) return undefined;
-    const { term } = topics.servers();
+    const { term } = topics;
     return expiry.term === term ? undefined : settingsOfExpiry({ ...expiry, term });
   }
 

@@ -48,7 +48,6 @@ export interface KafkaGroups {
 }
 
 export interface ConsumersOptions {
-  /** Also supplies the Raft term, through `topics.servers()`. */
   readonly topics: Topics;
   /** Deletes the records of `CONSUMERS_TOPIC` below an offset. */
   readonly deleteBefore: (offset: number) => Promise<unknown>;

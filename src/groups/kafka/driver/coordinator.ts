@@ -140,7 +140,7 @@ export class Coordinator {
     this.transactions = new TransactionCoordinator(options.transactions, {
       term: () => {
         const { topics } = options;
-        const isReported = topics.isLeading && topics.servers().term === this.#lastTerm;
+        const isReported = topics.isLeading && topics.term === this.#lastTerm;
         return isReported ? this.#lastTerm : undefined;
       },
       createTopic: () => this.#withLog((log) => log.createTopic()),

@@ -65,7 +65,7 @@ export class FetchReads {
     this.#listing = context.listing;
     this.#opensSession = context.listing !== undefined && context.sessionId !== 0;
     this.#conditions = {
-      term: topics.servers().term,
+      term: topics.term,
       isLeading: topics.isLeading,
       isolationLevel,
       accessVersion: services.gate?.version,

@@ -161,7 +161,7 @@ export async function describeProducers(
     if (!lists.has(log)) lists.set(log, activeProducers);
     return { partitionIndex, errorCode: KAFKA_ERROR.none, activeProducers };
   });
-  const { term } = call.topics.servers();
+  const { term } = call.topics;
   const found = call.services.transactions.producersOf([...lists.keys()]);
   for (const [at, list] of [...lists.values()].entries()) {
     for (const producer of found[at] ?? []) list.push(activeProducer(producer, term));

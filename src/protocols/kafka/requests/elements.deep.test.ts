@@ -60,6 +60,8 @@ class CountedLog {
   /** The most lookups in one turn. */
   busiest = 0;
   readonly isLeading = true;
+  readonly term = 1;
+  readonly clusterId = "c";
 
   constructor(isKnown: boolean) {
     this.#isKnown = isKnown;

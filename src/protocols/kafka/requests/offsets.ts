@@ -56,7 +56,7 @@ export async function listOffsets(
     signal: call.ending,
     turns: new Semaphore(1),
   };
-  const { term } = call.topics.servers();
+  const { term } = call.topics;
   const responses = await mapPartitions(call, topics, async (asked, { name }) => {
     const { partitionIndex, currentLeaderEpoch, timestamp } = asked;
     const log = call.partition(name, partitionIndex, access);
@@ -90,7 +90,7 @@ export async function offsetForLeaderEpoch(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof OFFSET_FOR_LEADER_EPOCH>> {
   const access = call.access();
-  const { term } = call.topics.servers();
+  const { term } = call.topics;
   const responses = await mapPartitions(call, topics, (asked, { topic }) => {
     const { partition, currentLeaderEpoch, leaderEpoch } = asked;
     const log = call.partition(topic, partition, access);
