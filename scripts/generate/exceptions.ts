@@ -160,9 +160,11 @@ const CLUSTER_EXCEPTIONS: Exceptions = {
   "ListTransactionsRequest.in_topic": { json: "topic" },
   "Member.matched_index": { absent: "undefined" },
   "Member.memory": { absent: "omitted" },
+  "Member.rack": { absent: "omitted" },
   "Member.release": { absent: "omitted" },
   "Member.rpc_addr": { name: "rpcAddress" },
   "Member.silent_ms": { absent: "undefined" },
+  "MemberStatus.rack": { absent: "omitted" },
   "MemberStatus.release": { absent: "omitted" },
   "PendingMessage.overlap": { absent: "omitted" },
   "ResetGroupRequest.order": { absent: "undefined" },
@@ -298,6 +300,7 @@ const TOPIC_AND_SERVER_EXCEPTIONS: Exceptions = {
 
   "Server.high_watermark": { absent: "undefined", isNullInJson: true },
   "Server.http_addr": { name: "httpAddress" },
+  "Server.rack": { absent: "omitted" },
   "Server.rpc_addr": { name: "rpcAddress" },
 
   "BackupCursor.appended_at_ms": { name: "appendedAt" },

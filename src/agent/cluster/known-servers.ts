@@ -66,7 +66,8 @@ export class KnownServers {
   describeOwn(): ServerDescription {
     const { clusterId, name: id } = this.#directory.meta;
     const { rpcAddress, httpAddress } = this.#own;
-    return { clusterId, id, rpcAddress, httpAddress, fsyncRelaxed: this.#fsyncRelaxed };
+    const rack = this.rackOf(id);
+    return { clusterId, id, rpcAddress, httpAddress, fsyncRelaxed: this.#fsyncRelaxed, rack };
   }
 
   /** The other servers that gossip reports as alive. */
@@ -104,6 +105,7 @@ export class KnownServers {
       rpcAddress: tags[TAG.rpcAddress] ?? "",
       httpAddress: tags[TAG.httpAddress] ?? "",
       fsyncRelaxed: tags[TAG.fsync] === "relaxed",
+      rack: tags[TAG.rack],
     };
   };
 

@@ -92,7 +92,8 @@ export function clusterMemberOf(
   const { voters, votersOutgoing } = replica.status.configuration;
   const isOwn = replicaId === replica.replicaId;
   const isVoter = [...voters, ...votersOutgoing].some((voter) => voter.replicaId === replicaId);
-  const { rpcAddress = "" } = (isOwn ? servers.describeOwn() : servers.describe(member)) ?? {};
+  const { rpcAddress = "", rack } =
+    (isOwn ? servers.describeOwn() : servers.describe(member)) ?? {};
   const other = replica.isLeading
     ? {
         matchedIndex: replica.members.matched(replicaId),
@@ -109,5 +110,6 @@ export function clusterMemberOf(
     isLeader: replica.leader?.replicaId === replicaId,
     ...(isOwn ? own : other),
     ...(release !== undefined && { release }),
+    ...(rack !== undefined && { rack }),
   };
 }

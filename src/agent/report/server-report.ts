@@ -209,9 +209,10 @@ export class ServerReport {
 function membersOf(own: ClusterStatus, leaderStatus: ClusterStatus | undefined): MemberStatus[] {
   const { members, commitIndex } = leaderStatus ?? own;
   return members.map(({ name, role, isLeader, rpcAddress, matchedIndex, silentMs, ...told }) => {
-    // An older leader does not report which release each member runs, so fall back to this server's own information.
-    const release =
-      told.release ?? own.members.find(({ replicaId }) => replicaId === told.replicaId)?.release;
+    // An older leader does not report each member's release and rack, so fall back to this server's own information.
+    const local = own.members.find(({ replicaId }) => replicaId === told.replicaId);
+    const release = told.release ?? local?.release;
+    const rack = told.rack ?? local?.rack;
     const isKnown = leaderStatus !== undefined && silentMs !== undefined;
     return {
       name,
@@ -221,6 +222,7 @@ function membersOf(own: ClusterStatus, leaderStatus: ClusterStatus | undefined):
       behindEntries: isKnown ? Math.max(0, commitIndex - (matchedIndex ?? 0)) : null,
       silentMs: isKnown ? Math.floor(silentMs) : null,
       ...(release !== undefined && { release }),
+      ...(rack !== undefined && { rack }),
     };
   });
 }

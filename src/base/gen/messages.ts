@@ -71,6 +71,8 @@ export interface ClusterMember {
   readonly release?: ServerRelease;
   /** Set only in status responses. Absent if the member has not reported it, as with release 0.6.0 and earlier. */
   readonly memory?: MemoryStatus;
+  /** The member's rack. Absent if it has none, or the responding server does not know it. */
+  readonly rack?: string;
 }
 
 /** The continuous archive, as the responding server sees it. */
@@ -174,6 +176,8 @@ export interface MemberStatus {
   readonly silentMs: number | null;
   /** The member's release. Absent if neither this server nor the leader knows it. */
   readonly release?: ServerRelease;
+  /** The member's rack. Absent if it has none, or the responding server does not know it. */
+  readonly rack?: string;
 }
 
 export interface DiskStatus {
@@ -1301,6 +1305,8 @@ export interface ServerInfo {
   readonly highWatermark: number | undefined;
   /** True if the server acknowledges records before the fsync. */
   readonly fsyncRelaxed: boolean;
+  /** The server's rack. Absent if it has none, or the responding server does not know it. */
+  readonly rack?: string;
 }
 
 export interface ServersInfo {

@@ -15,7 +15,7 @@ import {
   subcommandsOf,
 } from "../operator.ts";
 import type { RetentionOptions } from "../operator.ts";
-import { table } from "../output/table.ts";
+import { serverTable } from "../output/table.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
 import { typedPath } from "../user-input.ts";
 
@@ -165,7 +165,7 @@ function showStatus({ out, terminal }: Context, status: ClusterStatus): void {
   if (memories.length > 0) out.line(`memory: ${memories.join(", ")}`);
   if (status.damaged) out.line(`${answeredBy} has damaged data, which is being repaired`);
   out.line("");
-  out.line(table([HEADINGS, ...status.members.map(row)]));
+  out.line(serverTable(HEADINGS, status.members, row));
   for (const { severity, message, advice } of status.warnings ?? []) {
     terminal.warn(`${severity === "critical" ? "critical: " : ""}${message} ${advice}`);
   }

@@ -2,7 +2,7 @@ import type { Command } from "commander";
 import type { ServerListing } from "#clients/node";
 import { addClientOptions, connectTo } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
-import { table } from "../output/table.ts";
+import { serverTable } from "../output/table.ts";
 import type { Run } from "../run.ts";
 
 const HEADINGS = ["id", "rpc address", "http address", "role", "leads", "next offset", "fsync"];
@@ -13,7 +13,7 @@ export function define(command: Command, run: Run): void {
     run(options, async (context) => {
       await using client = connectTo(context, options);
       const listings = await client.servers({ signal: context.signal });
-      context.print(listings, table([HEADINGS, ...listings.servers.map(row)]));
+      context.print(listings, serverTable(HEADINGS, listings.servers, row));
     }),
   );
 }

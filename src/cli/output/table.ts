@@ -24,3 +24,15 @@ export function table(cells: readonly (readonly string[])[]): string {
   );
   return lines.map((line) => line.join("  ").trimEnd()).join("\n");
 }
+
+/** A table with one row per server. If any server has a rack, a last column shows the racks. */
+export function serverTable<Server extends { readonly rack?: string }>(
+  headings: readonly string[],
+  servers: readonly Server[],
+  row: (server: Server) => readonly string[],
+): string {
+  const hasRacks = servers.some(({ rack }) => rack !== undefined);
+  if (!hasRacks) return table([headings, ...servers.map(row)]);
+  const rows = servers.map((server) => [...row(server), server.rack ?? "-"]);
+  return table([[...headings, "rack"], ...rows]);
+}

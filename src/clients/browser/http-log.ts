@@ -631,7 +631,7 @@ function withQuery(path: string, parameters: string): string {
 }
 
 function listingOf(server: Json): ServerListing {
-  const { high_watermark: highWatermark } = server;
+  const { high_watermark: highWatermark, rack } = server;
   return {
     id: String(server["id"]),
     rpcAddress: String(server["rpc_addr"]),
@@ -639,5 +639,6 @@ function listingOf(server: Json): ServerListing {
     isLeader: server["is_leader"] === true,
     role: server["role"] === "learner" ? "learner" : "voter",
     highWatermark: typeof highWatermark === "number" ? highWatermark : undefined,
+    ...(typeof rack === "string" && { rack }),
   };
 }

@@ -7,7 +7,6 @@ import type {
   JobRunner,
   Observer,
   Random,
-  ServerInfo,
 } from "#base";
 import type { EntrySource, Log } from "#storage/log";
 import type { ReplicaId, RoleName } from "#cluster/raft";
@@ -22,7 +21,7 @@ export type AppendAllOptions = Pick<
   "origin" | "signal" | "span" | "isChecked" | "isOfServer" | "isAdmitted"
 >;
 
-/** This server's identity, addresses and fsync mode, for the server list that `Replica.servers` returns. */
+/** This server's identity, addresses, fsync mode and rack, for the server list that `Replica.servers` returns. */
 export interface ServerDescription {
   readonly clusterId: string;
   /** `--node-name`. */
@@ -30,11 +29,12 @@ export interface ServerDescription {
   readonly rpcAddress: string;
   readonly httpAddress: string;
   readonly fsyncRelaxed: boolean;
+  readonly rack?: string | undefined;
 }
 
-/** Another server's addresses and fsync mode. A field is omitted if its value is unknown. */
+/** Another server's addresses, fsync mode and rack. A field is omitted if its value is unknown. */
 export type PeerDescription = Partial<
-  Pick<ServerInfo, "rpcAddress" | "httpAddress" | "fsyncRelaxed">
+  Pick<ServerDescription, "rpcAddress" | "httpAddress" | "fsyncRelaxed" | "rack">
 >;
 
 /** The state of a replica. */

@@ -322,7 +322,7 @@ export class Replica implements AsyncDisposable {
     const add = (member: ConfigurationMember, role: ServerInfo["role"]): void => {
       const isOwn = member.replicaId === replicaId;
       const described: PeerDescription = (isOwn ? own : describePeer?.(member)) ?? {};
-      const { rpcAddress = "", httpAddress = "", fsyncRelaxed = false } = described;
+      const { rpcAddress = "", httpAddress = "", fsyncRelaxed = false, rack } = described;
       servers.set(member.replicaId, {
         id: isOwn ? own.id : member.name,
         rpcAddress,
@@ -331,6 +331,7 @@ export class Replica implements AsyncDisposable {
         role,
         isLeader: isOwn ? isLeading : member.replicaId === consensus.leader,
         highWatermark: isOwn ? this.#highWatermark : consensus.highWatermarkOf(member.replicaId),
+        ...(rack !== undefined && { rack }),
       });
     };
     for (const member of [...learners, ...learnersNext]) add(member, "learner");

@@ -23,7 +23,7 @@ import * as limits from "../limits.ts";
 import { usePoll } from "../state/poll.ts";
 import { log } from "../state/server.ts";
 
-type Listed = Pick<MemberStatus, "name" | "role" | "isLeader" | "rpcAddress">;
+type Listed = Pick<MemberStatus, "name" | "role" | "isLeader" | "rpcAddress" | "rack">;
 
 const byName = (a: Listed, b: Listed): number =>
   a.name.localeCompare(b.name, "en", { numeric: true });
@@ -46,6 +46,18 @@ const IDENTITY: readonly Column<Listed>[] = [
     cell: ({ rpcAddress }) => <Printable class="mono muted" text={rpcAddress} />,
   },
 ];
+
+const RACK: Column<Listed> = {
+  title: "Rack",
+  width: "m",
+  hiddenOn: "phone",
+  cell: ({ rack }) => (rack === undefined ? <None /> : <Printable class="muted" text={rack} />),
+};
+
+/** The columns that identify a server. They include the rack only if some server has one. */
+function identityOf(servers: readonly Listed[] = []): readonly Column<Listed>[] {
+  return servers.some(({ rack }) => rack !== undefined) ? [...IDENTITY, RACK] : IDENTITY;
+}
 
 function stateOf({ behindEntries, silentMs }: MemberStatus): VNode {
   if (silentMs !== null && silentMs >= limits.silentMsMax) {
@@ -71,8 +83,7 @@ function versionOf({ release }: MemberStatus): VNode {
   );
 }
 
-const COLUMNS: readonly Column<MemberStatus>[] = [
-  ...IDENTITY,
+const DETAILS: readonly Column<MemberStatus>[] = [
   { title: "Version", width: "s", hiddenOn: "phone", cell: versionOf },
   { title: "State", width: "l", cell: stateOf },
   {
@@ -94,7 +105,11 @@ export function Servers({ status }: { readonly status: ServerStatus | undefined 
   );
   return (
     <Card title="Servers" actions={position}>
-      <Table label="Servers" columns={COLUMNS} rows={status?.members.toSorted(byName)} />
+      <Table
+        label="Servers"
+        columns={[...identityOf(status?.members), ...DETAILS]}
+        rows={status?.members.toSorted(byName)}
+      />
     </Card>
   );
 }
@@ -110,7 +125,7 @@ export function ListedServers(): VNode {
   const rows = data?.servers.map((server) => ({ ...server, name: server.id })).sort(byName);
   return (
     <Card title="Servers">
-      <Table label="Servers" columns={IDENTITY} rows={rows} />
+      <Table label="Servers" columns={identityOf(rows)} rows={rows} />
     </Card>
   );
 }

@@ -75,6 +75,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [7, "silent_ms", "uint64", { isMeasured: true, isOptional: true, absent: "undefined" }],
     [8, "release", "message", { message: "ServerRelease", isOptional: true, absent: "omitted" }],
     [9, "memory", "message", { message: "MemoryStatus", isOptional: true, absent: "omitted" }],
+    [10, "rack", "string", { isOptional: true, absent: "omitted" }],
   ],
   "Archive": [
     [1, "location", "string"],
@@ -134,6 +135,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [5, "behind_entries", "uint64", { isOptional: true, absent: "null" }],
     [6, "silent_ms", "double", { isOptional: true, absent: "null" }],
     [7, "release", "message", { message: "ServerRelease", isOptional: true, absent: "omitted" }],
+    [8, "rack", "string", { isOptional: true, absent: "omitted" }],
   ],
   "DiskStatus": [
     [1, "log_bytes", "uint64"],
@@ -790,6 +792,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [10, "role", "enum", { words: ["voter","learner"], hasZeroWord: true, fallback: "voter" }],
     [11, "high_watermark", "uint64", { isOptional: true, absent: "undefined", isNullInJson: true }],
     [13, "fsync_relaxed", "bool"],
+    [14, "rack", "string", { isOptional: true, absent: "omitted" }],
   ],
   "GetServersResponse": [
     [1, "servers", "message", { message: "Server", isList: true }],
