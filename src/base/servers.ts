@@ -1,3 +1,5 @@
+import { invalid } from "./errors.ts";
+import { describeValue } from "./input/describe-value.ts";
 import { rackCharsMax } from "./limits.ts";
 
 /** Formats `host:port`, with brackets around an IPv6 address. */
@@ -9,3 +11,9 @@ export function formatAddress(host: string, port: number): string {
 export const RACK_PATTERN: RegExp = new RegExp(`^[\\w./-]{0,${rackCharsMax}}$`);
 /** Describes `RACK_PATTERN` in error messages. */
 export const RACK_EXPECTED: string = `a rack name like eu-west-1a: up to ${rackCharsMax} letters, digits, dots, hyphens, underscores and slashes`;
+
+/** Checks the `rack` option of a client. */
+export function checkRack(rack: unknown): string {
+  if (typeof rack === "string" && RACK_PATTERN.test(rack)) return rack;
+  throw invalid(`${describeValue(rack)} is not ${RACK_EXPECTED}`);
+}

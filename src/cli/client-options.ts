@@ -4,6 +4,7 @@ import type { Command } from "commander";
 import {
   ALL_PARTITIONS,
   asMeant,
+  checkRack,
   checkTopicName,
   decodeText,
   DEFAULT_TOPIC,
@@ -34,6 +35,7 @@ export interface ConnectionOptions extends CommonOptions {
   readonly tlsServerName?: string;
   readonly username?: string;
   readonly passwordFile?: string;
+  readonly rack?: string;
 }
 
 /** Options of the commands that connect to one cluster. */
@@ -195,10 +197,18 @@ export function timeoutOption(): Option {
     });
 }
 
+export function rackOption(): Option {
+  const text = "read from a healthy server in this rack, if there is one (default: PROGLOG_RACK)";
+  return new Option("--rack <name>", text)
+    .helpGroup(CONNECTION_OPTIONS)
+    .argParser((rack) => asArgument(() => checkRack(rack)));
+}
+
 export function connectOptionsOf(context: Context, options: ConnectionOptions): ConnectOptions {
   return {
     clientId: "proglog-cli",
     timeoutMs: 1_000 * options.timeout,
+    rack: options.rack ?? variable(context.env, "PROGLOG_RACK"),
     tls: tlsOf(context, options),
     ...passwordOf(context, options),
   };

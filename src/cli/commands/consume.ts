@@ -29,6 +29,7 @@ import {
   partitionsOption,
   position,
   POSITIONS,
+  rackOption,
   topicOf,
   wholeNumber,
   withDefaultPartition,
@@ -70,6 +71,7 @@ interface Source {
 
 export function define(command: Command, run: Run): void {
   addClientOptions(command);
+  command.addOption(rackOption());
   addTopicArgument(command);
   command
     .addOption(

@@ -7,6 +7,7 @@ import {
   type ProglogError,
   WholeTopic,
 } from "./index.ts";
+import { FakeCluster } from "./testing/fake-cluster.ts";
 import { FakeLogServer } from "./testing/fake-log-server.ts";
 
 /** Sets variables during a synchronous call. */
@@ -45,6 +46,20 @@ describe("connect without an address", () => {
     }
   });
 
+  test("reads in the rack of PROGLOG_RACK, unless the option names another", async () => {
+    await using cluster = await FakeCluster.start(3);
+    for (const [at, server] of cluster.servers.entries()) {
+      cluster.racks.set(server, `r${at}`);
+      server.add(`from ${at}`);
+    }
+    const env = { PROGLOG_ADDRESS: cluster.address, PROGLOG_RACK: "r0" };
+    await using byVariable = connectWith(env);
+    assert.equal((await byVariable.read(0)).text(), "from 0");
+    await using byOption = connectWith(env, { rack: "r2" });
+    assert.equal((await byOption.read(0)).text(), "from 2");
+    assert.throws(() => connectWith(env, { rack: 1 as never }), { code: "INVALID_ARGUMENT" });
+  });
+
   test('rejects a partition other than "all", and "all" for its own topic', async () => {
     await using server = await FakeLogServer.start();
     const given = (options: object): Client =>
@@ -56,6 +71,7 @@ describe("connect without an address", () => {
   test("names the invalid variable in the error", () => {
     for (const [name, value, words] of [
       ["PROGLOG_ADDRESS", "http://a:8080", /PROGLOG_ADDRESS: .*remove http:/],
+      ["PROGLOG_RACK", "eu west", /PROGLOG_RACK: .*"eu west" is not a rack name/],
       ["PROGLOG_TLS_CA_FILE", "$HOME/ca.pem", /PROGLOG_TLS_CA_FILE: .*\$HOME/],
       ["PROGLOG_TLS_CA_FILE", "/nowhere/ca.pem", /\/nowhere\/ca\.pem/],
     ] as const) {

@@ -2,7 +2,13 @@ import { ALL_PARTITIONS, invalid, withFields } from "#base";
 import { unusableOption } from "#clients/core";
 import { ownTopic } from "./arguments.ts";
 import { Client, type WholeTopicClient } from "./client.ts";
-import { defaultAddress, defaultPartition, defaultPassword, defaultTls } from "./environment.ts";
+import {
+  defaultAddress,
+  defaultPartition,
+  defaultPassword,
+  defaultRack,
+  defaultTls,
+} from "./environment.ts";
 import type { AnyConnectOptions, ConnectOptions, WholeTopicConnectOptions } from "./options.ts";
 import { warnings } from "./warnings.ts";
 
@@ -19,6 +25,7 @@ const OPTIONS: Readonly<Record<keyof AnyConnectOptions, true>> = {
   traceHeaders: true,
   recordBytesMax: true,
   clientId: true,
+  rack: true,
 };
 
 /** Like `connect()`, but `topic(name)` selects all partitions of the topic. */
@@ -32,6 +39,7 @@ export function connect(address: string, options: WholeTopicConnectOptions): Who
  * - `PROGLOG_TLS_CA_FILE`, `PROGLOG_TLS_CERT_FILE`, `PROGLOG_TLS_KEY_FILE`, `PROGLOG_TLS_SERVER_NAME`,
  *   `PROGLOG_USERNAME` and `PROGLOG_PASSWORD`. The `tls` and `credentials` options replace all of these.
  * - `PROGLOG_PARTITION=all`, which sets the `partition` option.
+ * - `PROGLOG_RACK`, which sets the `rack` option.
  *
  * @throws `INVALID_ARGUMENT` for an invalid address or an unknown option.
  * @throws `CONFIGURATION` if a TLS file is unusable.
@@ -80,7 +88,8 @@ export function connect(
     ? own
     : withFields(own, { tls: defaultTls(), ...defaultPassword(own) });
   const partition = own.partition ?? defaultPartition();
-  return new Client(address, partition ? withFields(secured, { partition }) : secured);
+  const located = withFields(secured, { rack: own.rack ?? defaultRack() });
+  return new Client(address, partition ? withFields(located, { partition }) : located);
 }
 
 function checkOwnTopic(options: AnyConnectOptions): void {

@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
-import { ALL_PARTITIONS, asMeant, pathAsMeant, ProglogError, withFields } from "#base";
+import { ALL_PARTITIONS, asMeant, checkRack, pathAsMeant, ProglogError, withFields } from "#base";
 import type { PasswordOptions } from "#base";
 import { targetOf } from "./connection/addresses.ts";
 import type { ClientTls } from "./connection/credentials.ts";
@@ -58,6 +58,11 @@ export function defaultPartition(): typeof ALL_PARTITIONS | undefined {
     `PROGLOG_PARTITION is ignored: a client accepts only "all", not ${JSON.stringify(value)}`,
   );
   return undefined;
+}
+
+export function defaultRack(): string | undefined {
+  const rack = variable("PROGLOG_RACK");
+  return rack === undefined ? undefined : named("PROGLOG_RACK", () => checkRack(rack));
 }
 
 function variable(name: string): string | undefined {

@@ -118,6 +118,12 @@ export const serversRetryMsMax = 2_000;
 /** How long a client avoids a server that has rejected a call, or whose stream was silent. */
 export const leavingPassedOverMs = 2_000;
 /**
+ * How long a server in the client's rack loses its preference after a read has failed on it. The time doubles with each
+ * failure, because a return to a faulty server can cost a timeout. It is reset after `rackAvoidedMsMax` without one.
+ */
+export const rackAvoidedMsMin = 2_000;
+export const rackAvoidedMsMax = 300_000;
+/**
  * The maximum number of attempts for a `ClusterClient` call. Only calls that no server began to process are retried.
  */
 export const rejectedAttemptsMax = 5;

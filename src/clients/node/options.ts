@@ -17,6 +17,13 @@ export interface ConnectOptions extends PasswordOptions {
    */
   readonly clientId?: string | undefined;
   /**
+   * The rack or availability zone of this program. Reads go to a healthy voter with the same `rack` setting, and to
+   * other servers while there is none. Appends and consumer groups always use the leader. The option has no effect with
+   * an address that has a gRPC scheme, such as `dns:`.
+   * @defaultValue none: reads are spread over the followers
+   */
+  readonly rack?: string | undefined;
+  /**
    * The timeout of a call with a single response, including retries. It also applies to each batch of a producer (see
    * `deliveryTimeoutMs`). For a stream, it limits each wait for a record that already exists, not the duration of the
    * whole stream. Time for which a quota delays the client does not count.

@@ -6,6 +6,7 @@ import { AppendWatch } from "./append-watch.ts";
 import { Directory } from "./directory.ts";
 import { Discovery } from "./discovery.ts";
 import { FreezeWatch } from "./freeze-watch.ts";
+import { LocalRack, RACK_OPTION } from "./local-rack.ts";
 import { ClusterPicker, type OnSuspicion, type Rotation } from "./picker.ts";
 import { ServerConnection } from "./server-connection.ts";
 import { ServerHealth } from "./server-health.ts";
@@ -38,6 +39,7 @@ export class ClusterBalancer implements LoadBalancer {
   readonly #directory = new Directory();
   readonly #discovery: Discovery;
   readonly #health: ServerHealth;
+  readonly #rack: LocalRack;
   readonly #watch: AppendWatch;
   readonly #freezes = new FreezeWatch(() => this.#reconnect());
   readonly #rotation: Rotation = { next: Math.floor(Math.random() * 1_000) };
@@ -51,6 +53,7 @@ export class ClusterBalancer implements LoadBalancer {
     const ready = (): ServerConnection[] =>
       [...this.#connections.values()].filter(({ isReady }) => isReady);
     this.#health = new ServerHealth({ ready, changed: () => this.#update() });
+    this.#rack = new LocalRack(this.#health);
     this.#watch = new AppendWatch({
       ready,
       responds: (server) => this.#health.responds(server),
@@ -189,6 +192,16 @@ export class ClusterBalancer implements LoadBalancer {
     return leader?.isReady === true && !this.#watch.isSilent(leader) ? leader : undefined;
   }
 
+  /** Empty if there is only one server, which gets all reads without health checks. */
+  #votersInRack(all: readonly ServerConnection[]): ServerConnection[] {
+    const rack: unknown = this.#options[RACK_OPTION];
+    if (rack === undefined || all.length === 1) return [];
+    return all.filter(({ address }) => {
+      const listed = this.#directory.servers.get(address);
+      return listed?.role === "voter" && listed.rack === rack;
+    });
+  }
+
   #publish(): void {
     const { servers } = this.#directory;
     const all = [...this.#connections.values()];
@@ -196,9 +209,18 @@ export class ClusterBalancer implements LoadBalancer {
     const followers = all.filter(
       (one) => one !== leader && servers.get(one.address)?.role === "voter",
     );
+    this.#rack.update(this.#votersInRack(all), leader);
     const isAsking = !this.#discovery.isInformed;
     const picker = new ClusterPicker(
-      { isAsking, leader, followers, all, health: this.#health, watch: this.#watch },
+      {
+        isAsking,
+        leader,
+        followers,
+        all,
+        rack: this.#rack,
+        health: this.#health,
+        watch: this.#watch,
+      },
       this.#rotation,
       this.#suspect,
     );

@@ -13,6 +13,7 @@ import { fromServiceError, GRPC_STATUS, type LogMethodName, METHODS } from "#api
 import {
   abortError,
   basicAuthorization,
+  checkRack,
   CLIENT_ID_HEADER,
   encodeClientId,
   isShutdownError,
@@ -39,6 +40,7 @@ import {
   withAuthorization,
 } from "./credentials.ts";
 import { FreezeWatch } from "./freeze-watch.ts";
+import { RACK_OPTION } from "./local-rack.ts";
 import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
 import { fitReadAhead } from "./read-ahead.ts";
 import { type Route, routeOf, type Routing, setRouting } from "./route.ts";
@@ -110,6 +112,7 @@ export interface SecurityOptions extends PasswordOptions {
 
 export interface ConnectionOptions extends SecurityOptions {
   readonly clientId?: string | undefined;
+  readonly rack?: string | undefined;
 }
 
 /** How another thread can reach the servers, without the channel. */
@@ -145,13 +148,17 @@ export class Connection {
   #isChannelClosed = false;
 
   /**
-   * Throws `INVALID_ARGUMENT` for an invalid address, and `CONFIGURATION` for TLS material that
+   * Throws `INVALID_ARGUMENT` for an invalid address or rack, and `CONFIGURATION` for TLS material that
    * cannot be used.
    */
   constructor(address: string, options: ConnectionOptions = {}) {
     this.#address = address;
     this.#clientId = encodeClientId(options.clientId ?? defaultClientId());
-    const named = { [CLIENT_ID_OPTION]: this.#clientId };
+    const rack = checkRack(options.rack ?? "");
+    const named = {
+      [CLIENT_ID_OPTION]: this.#clientId,
+      ...(rack !== "" && { [RACK_OPTION]: rack }),
+    };
     const authorization = basicAuthorization(options);
     const { credentials } = options;
     const tls: ClientTls | undefined =

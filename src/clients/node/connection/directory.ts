@@ -7,6 +7,7 @@ import { formatHostPort, type HostPort, parseHostPort } from "./addresses.ts";
 export interface ListedServer extends HostPort {
   readonly address: string;
   readonly role: "voter" | "learner";
+  readonly rack: string | undefined;
 }
 
 /**
@@ -34,11 +35,11 @@ export class Directory {
     if (this.#leader !== undefined && isLeaderReached && term < this.#term) return;
     const listed = new Map<string, ListedServer>();
     const leaders: string[] = [];
-    for (const { rpcAddress, role, isLeader } of servers.slice(0, limits.clientServersMax)) {
+    for (const { rpcAddress, role, isLeader, rack } of servers.slice(0, limits.clientServersMax)) {
       const where = parseHostPort(rpcAddress);
       if (where === undefined) continue;
       const address = formatHostPort(where);
-      listed.set(address, withFields(where, { address, role }));
+      listed.set(address, withFields(where, { address, role, rack }));
       if (isLeader) leaders.push(address);
     }
     // A term has at most one leader: a list with two is wrong.

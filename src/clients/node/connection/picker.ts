@@ -2,9 +2,11 @@ import { experimental, type Metadata, status } from "@grpc/grpc-js";
 import { fromServiceError, GRPC_STATUS, toServiceError } from "#api/codecs";
 import { NOT_RETRYABLE, ProglogError } from "#base";
 import type { AppendWatch, WatchedCall } from "./append-watch.ts";
+import type { LocalRack } from "./local-rack.ts";
 import { type Route, ROUTE_KEY, routingOf } from "./route.ts";
 import type { ServerConnection } from "./server-connection.ts";
 import type { ServerHealth } from "./server-health.ts";
+import { throttleMsOf } from "./throttling.ts";
 
 type PickResult = ReturnType<experimental.Picker["pick"]>;
 
@@ -20,6 +22,7 @@ export interface Servers {
   /** The voters other than the leader. */
   readonly followers: readonly ServerConnection[];
   readonly all: readonly ServerConnection[];
+  readonly rack: Pick<LocalRack, "choose" | "canReplace" | "readFailed">;
   readonly health: Pick<ServerHealth, "stateOf" | "track">;
   readonly watch: Pick<AppendWatch, "track">;
 }
@@ -40,8 +43,9 @@ export type OnSuspicion = (server: ServerConnection, suspicion: Suspicion) => vo
  *
  * - An append goes to the leader. If the leader is unknown or not connected, it goes to any server,
  *   which forwards the append or rejects it.
- * - A read goes to the followers that pass their health check, round robin. Without such followers it goes
- *   to the leader, and otherwise to any server.
+ * - A read goes to a healthy voter in the client's rack (see `LocalRack`). If there is none, it goes to the followers
+ *   that pass their health check, round robin. Without such followers it goes to the leader, and otherwise to any
+ *   server.
  * - Other calls go to all servers round robin.
  *
  * A server that has rejected a call or failed its health check is skipped if there is another one. A call waits for
@@ -64,7 +68,14 @@ export class ClusterPicker implements experimental.Picker {
     const choice = this.#choose(route);
     if (choice === "wait") return QUEUED;
     if (choice === "none") return unavailable(this.#servers.all);
-    if (routing !== undefined) routing.avoidServer = () => this.#onSuspicion(choice, "leaving");
+    const rack = route === "follower" ? this.#servers.rack : undefined;
+    if (routing !== undefined) {
+      routing.avoidServer = () => {
+        rack?.readFailed(choice);
+        this.#onSuspicion(choice, "leaving");
+      };
+      if (rack !== undefined) routing.canReturnToRack = () => rack.canReplace(choice);
+    }
     let untrack: (() => void) | undefined;
     let watched: WatchedCall | undefined;
     const onCallStarted = (): void => {
@@ -79,6 +90,7 @@ export class ClusterPicker implements experimental.Picker {
       untrack?.();
       if (code === status.OK) watched?.heard();
       watched?.ended();
+      if (rack !== undefined && maySucceedElsewhere(code, trailers)) rack.readFailed(choice);
       const suspicion = suspicionOf(code, trailers, route, choice === this.#servers.leader);
       if (suspicion !== undefined) this.#onSuspicion(choice, suspicion);
     };
@@ -96,6 +108,9 @@ export class ClusterPicker implements experimental.Picker {
       if (leader.isPending) return "wait";
     }
     if (route === "follower") {
+      const local = this.#servers.rack.choose();
+      if (local === "wait") return local;
+      if (local.length > 0) return this.#next(local);
       const staying = followers.filter(({ isReady, isLeaving }) => isReady && !isLeaving);
       const states = staying.map((server) => this.#servers.health.stateOf(server));
       const serving = staying.filter((_, at) => states[at] === "serving");
@@ -132,6 +147,13 @@ export class ClusterPicker implements experimental.Picker {
 
 function isReadyOrPending({ isReady, isPending }: ServerConnection): boolean {
   return isReady || isPending;
+}
+
+/** Whether a call has failed in a way that another server might not. A quota is no reason to change servers. */
+function maySucceedElsewhere(code: number, metadata: Metadata): boolean {
+  if (code === GRPC_STATUS.OK || code === GRPC_STATUS.CANCELLED) return false;
+  const error = fromServiceError({ code, details: "", metadata });
+  return error.retryable && throttleMsOf(error) === undefined;
 }
 
 /**

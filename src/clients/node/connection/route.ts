@@ -37,6 +37,8 @@ export interface Routing {
   heard?: () => void;
   /** Set by the picker. Makes subsequent calls avoid this call's server. */
   avoidServer?: () => void;
+  /** Set by the picker on the `follower` route. Whether a new call would go to the client's rack, unlike this one. */
+  canReturnToRack?: () => boolean;
 }
 
 /**

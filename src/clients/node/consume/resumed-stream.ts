@@ -29,6 +29,9 @@ export interface ResumableRead<T> extends Watched {
  * - Its server fails a health check, and another server passes one.
  * - Its server sends nothing for the client's `timeoutMs`, although the next record exists and no quota delays it.
  *
+ * A read that is served from another rack returns to the client's rack after a message, once a server there is usable.
+ * An idle stream stays where it is, because it causes no traffic.
+ *
  * Without `follow`, the read fails if the cluster has no leader for `timeoutMs`.
  */
 export async function* resumedStream<T>(
@@ -48,6 +51,7 @@ export async function* resumedStream<T>(
     const { call, release } = connection.readStream(read.method, read.request(), read, routing);
     const beganMs = performance.now();
     let hasEnded = false;
+    let returnsToRack = false;
     let failure: ProglogError;
     const silence = new Silence(read, { patienceMs, silentStreams, moves }, (silentMs) => {
       silentStreams += 1;
@@ -70,9 +74,11 @@ export async function* resumedStream<T>(
         yield taken;
         if (read.isDone()) return;
         progressedMs = performance.now();
+        returnsToRack = routing.canReturnToRack?.() === true;
+        if (returnsToRack) break;
         silence.begin();
       }
-      if (read.acceptsEnd()) continue;
+      if (returnsToRack || read.acceptsEnd()) continue;
       hasEnded = true;
       throw new ProglogError("UNAVAILABLE", `${serverOf(call)} ended the stream`);
     } catch (caught) {

@@ -10,6 +10,7 @@ export class FakeCluster implements AsyncDisposable {
   readonly listedAt = new Map<FakeLogServer, string>();
   /** Servers that are listed as learners. */
   readonly learners = new Set<FakeLogServer>();
+  readonly racks = new Map<FakeLogServer, string>();
   term = 7;
   leader: FakeLogServer | undefined;
 
@@ -50,6 +51,7 @@ export class FakeCluster implements AsyncDisposable {
   }
 
   listing(server: FakeLogServer, isLeader: boolean = server === this.leader): ServerListing {
+    const rack = this.racks.get(server);
     return {
       id: server.address,
       rpcAddress: this.listedAt.get(server) ?? server.address,
@@ -58,6 +60,7 @@ export class FakeCluster implements AsyncDisposable {
       role: this.learners.has(server) ? "learner" : "voter",
       highWatermark: server.next,
       fsyncRelaxed: false,
+      ...(rack !== undefined && { rack }),
     };
   }
 

@@ -288,7 +288,10 @@ export class FakeLogServer implements AsyncDisposable {
   /** Resolves when there are new records, or when the reader is gone. */
   #tail(call: Reader): Promise<void> {
     return new Promise((resolve) => {
-      this.#tails.add(resolve);
+      this.#tails.add(() => {
+        call.off("cancelled", resolve);
+        resolve();
+      });
       call.once("cancelled", resolve);
     });
   }
