@@ -12,10 +12,13 @@ import type { IPodDisruptionBudget } from "kubernetes-models/policy/v1/PodDisrup
 import type { IService } from "kubernetes-models/v1/Service";
 import { servicesOf, type StatefulSet } from "../../deploy/metacontroller/hook.ts";
 import { loadConfig } from "../../src/agent/index.ts";
+import { EXIT } from "../../src/cli/exit-codes.ts";
 import { makeFolder } from "../support/program.ts";
+import { runCli } from "../support/server.ts";
 import { needsHelm } from "./support/helm.ts";
 import { render, renderAll } from "./support/rendered.ts";
 import type { KubeObject } from "./support/rendered.ts";
+import { typeErrors } from "./support/typed.ts";
 
 type Labels = Readonly<Record<string, string>>;
 
@@ -407,3 +410,33 @@ describe("for all values", needsHelm, () => {
     }
   });
 });
+
+test(
+  "rackFromZone passes the pod's zone to the server, which does not start without one",
+  needsHelm,
+  async (t) => {
+    const ZONE = "topology.kubernetes.io/zone";
+    const set = ["rackFromZone=true", "config.kafka-spread-reads=true"];
+    const objects = await render({ values: "default", set, kubeVersion: "1.35.0-eks-1" });
+    assert.deepEqual(typeErrors(objects.map((object) => ({ from: "rackFromZone", object }))), []);
+    const { spec, container } = podOf(setOf(objects));
+    assert.deepEqual(spec.affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution, {
+      nodeSelectorTerms: [{ matchExpressions: [{ key: ZONE, operator: "Exists" }] }],
+    });
+    const variable = container.env?.find(({ name }) => name === "PROGLOG_RACK");
+    assert.equal(variable?.valueFrom?.fieldRef?.fieldPath, `metadata.labels['${ZONE}']`);
+    assert.deepEqual(container.args, ["agent", "--rack=$(PROGLOG_RACK)"]);
+
+    // The downward API gives an empty string for a missing label.
+    const { code, stderr } = await runCli([
+      "agent",
+      "--rack=",
+      "--rpc-port=0",
+      "--bind-addr=127.0.0.1:0",
+      "--data-dir",
+      makeFolder(t),
+    ]);
+    assert.equal(code, EXIT.configuration);
+    assert.match(stderr, /--rack is empty: .* has the label topology\.kubernetes\.io\/zone/);
+  },
+);

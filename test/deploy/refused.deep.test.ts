@@ -49,6 +49,7 @@ const REFUSED: readonly (readonly [values: string, set: string, said: RegExp])[]
   ["single", "archive.existingSecret=", /archive\.existingSecret is missing: set it to a Secret/],
   ["single", "archive.location=", /archive\.location is missing, .*: set it to s3:/],
   // Contradictions.
+  ["default", "rackFromZone=true", /rackFromZone needs .* 1\.35, and this is v1\.34\.0: upgrade/],
   ["single", "archive.credentials=aws", /its keys would replace the role .*: remove one/],
   ["single", "archive.localBytes=20GiB", /localBytes: 20GiB is not less than .* 10Gi, .*: set it/],
   ["single", "archive.localBytes=10240 MiB", /localBytes: 10240 MiB is not less than/],

@@ -118,7 +118,7 @@ describe("the chart, rendered", needsHelm, () => {
         "extraVolumeMounts",
         "acl.model",
       ],
-      ...["externalAccess.nodePort.kafkaBasePort", "cluster.dnsCacheSeconds"],
+      ...["externalAccess.nodePort.kafkaBasePort", "cluster.dnsCacheSeconds", "rackFromZone"],
     ].map((value) => `${value}=null`);
     for (const [values, set] of [
       ["default", [...newer, "ports.kafkaExternal=null"]],

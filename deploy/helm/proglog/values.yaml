@@ -159,6 +159,9 @@ minReadySeconds: 5
 antiAffinity: soft
 # Spread the servers across zones, if nodes have the label topology.kubernetes.io/zone.
 zoneSpread: true
+# Use each node's zone as the server's rack, so that consumers can read in their own zone (Kubernetes 1.35 or newer).
+# The pods then run only on nodes with the label topology.kubernetes.io/zone.
+rackFromZone: false
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""

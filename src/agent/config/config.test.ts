@@ -257,6 +257,8 @@ test("a rack keeps its case, and is a short name without spaces", async () => {
     const message = await refusal(loadConfig({ flags: { rack } }));
     assert.match(message, /^--rack: .* is not a rack name like eu-west-1a: up to 63 letters/);
   }
+  assert.match(await refusal(loadConfig({ flags: { rack: "" } })), /^--rack is empty/);
+  assert.equal((await loadWithFile("c.yaml", 'rack: ""', { env: { PROGLOG_RACK: "" } })).rack, "");
   assert.match(await refusal(loadWithFile("c.yaml", "broker.rack: a\n")), /use rack/);
 });
 

@@ -100,6 +100,7 @@ export async function loadConfig(sources: ConfigSources): Promise<AgentConfig> {
   takeVariables(env, gathered);
   takeNamed(sources.flags ?? {}, (name) => `--${keyOf(name)}`, gathered);
   readAsMeant(gathered);
+  checkRackFlag(gathered);
   const warnings = [...checkAmbiguous(gathered), ...ignoredKafkaVariables(env, gathered)];
   const config = finish(gathered, sources.defaults);
   const { onWarning = (text: string) => process.emitWarning(text, "ProglogWarning") } = sources;
@@ -130,6 +131,16 @@ function checkAmbiguous({ given, problems }: Gathered): string[] {
     (withoutUnit === "refuse" ? problems : warnings).push(text);
   }
   return warnings;
+}
+
+/** Rejects an empty `--rack`. It means that a lookup of the zone has failed, which would otherwise go unnoticed. */
+function checkRackFlag({ given, problems }: Gathered): void {
+  const { value, source } = given.get("rack") ?? {};
+  if (source !== "--rack" || value !== "") return;
+  problems.push(
+    "--rack is empty: specify a name, or omit the flag. In Kubernetes, check that the pod has the label " +
+      "topology.kubernetes.io/zone",
+  );
 }
 
 /** Adds the defaults and checks all values, for a program that embeds an agent. Throws `CONFIGURATION`. */

@@ -11,7 +11,15 @@ solution.
 {{- include "proglog.guardExternal" . -}}
 {{- include "proglog.guardKafkaExternal" . -}}
 {{- include "proglog.guardVolumes" . -}}
+{{- include "proglog.guardRack" . -}}
 {{- include "proglog.clusterGuards" . -}}
+{{- end -}}
+
+{{- define "proglog.guardRack" -}}
+{{- $version := .Capabilities.KubeVersion.Version -}}
+{{- if and .Values.rackFromZone (semverCompare "<1.35.0-0" $version) -}}
+{{- fail (printf "rackFromZone needs the pod topology labels of Kubernetes 1.35, and this is %s: upgrade Kubernetes, or remove rackFromZone" $version) -}}
+{{- end -}}
 {{- end -}}
 
 {{- define "proglog.guardReplicas" -}}

@@ -29,6 +29,14 @@ spec:
   priorityClassName: {{ . | quote }}
   {{- end }}
   affinity:
+    {{- if .Values.rackFromZone }}
+    nodeAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        nodeSelectorTerms:
+          - matchExpressions:
+              - key: topology.kubernetes.io/zone
+                operator: Exists
+    {{- end }}
     podAntiAffinity:
       {{- if eq .Values.antiAffinity "hard" }}
       requiredDuringSchedulingIgnoredDuringExecution:
@@ -61,7 +69,12 @@ spec:
     - name: proglog
       image: {{ include "proglog.image" . | quote }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
+      {{- if .Values.rackFromZone }}
+      # If the pod has no zone label, the server rejects the empty flag. It would ignore the empty variable.
+      args: [agent, "--rack=$(PROGLOG_RACK)"]
+      {{- else }}
       args: [agent]
+      {{- end }}
       securityContext: {{- include "proglog.containerSecurity" . | nindent 8 }}
       env: {{- include "proglog.environment" . | nindent 8 }}
       ports:

@@ -4,7 +4,7 @@
 {{- toYaml .Values.config -}}
 {{- end -}}
 
-{{/* All pods have the same variables, except for the name, which Kubernetes inserts. */}}
+{{/* All pods have the same variables, except for the name and the zone, which Kubernetes inserts. */}}
 {{- define "proglog.environment" -}}
 {{- $tls := .Values.tls -}}
 - name: POD_NAME
@@ -23,6 +23,13 @@
   value: $(POD_NAME)
 - name: PROGLOG_CLUSTER_NAME
   value: {{ .Values.cluster.name | quote }}
+{{- if .Values.rackFromZone }}
+# Kubernetes copies this label from the node when it schedules the pod.
+- name: PROGLOG_RACK
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.labels['topology.kubernetes.io/zone']
+{{- end }}
 - name: PROGLOG_DATA_DIR
   value: /var/lib/proglog
 - name: PROGLOG_BIND_ADDR
