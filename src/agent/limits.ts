@@ -196,6 +196,14 @@ export const statusGroupsWaitMs = 100;
 /** The sliding window for warnings about slow and rejected appends, and its sampling interval. */
 export const statusWindowMs = 300_000;
 export const statusSampleIntervalMs = 30_000;
+/**
+ * A leader suggests `kafka-spread-reads` if its main thread was busy for `fetchLoadBusyRatio` of the status window, and
+ * Kafka fetches were `fetchLoadShareRatio` of its work. Three groups that read everything reach that share. A server
+ * needs measurements for `fetchLoadMsMin` first, because consumers catch up after a restart.
+ */
+export const fetchLoadBusyRatio = 0.85;
+export const fetchLoadShareRatio = 0.3;
+export const fetchLoadMsMin = 240_000;
 /** The interval of the timer that detects a blocked event loop by firing late. */
 export const speedBeatMs = 100;
 /** The interval at which a slow follower reports its `Speed` to the leader, and how long the leader keeps a report. */

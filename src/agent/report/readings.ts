@@ -17,23 +17,35 @@ export interface Recent {
   readonly elections: number;
   /** How often this server stepped down as leader because commits had stalled. */
   readonly handOvers: number;
+  /** The time that these counts cover, which is shorter than the window after startup. */
+  readonly elapsedMs: number;
+  /** The time for which the main thread was not waiting for events. */
+  readonly busyMs: number;
+  readonly writtenBytes: number;
+  /** The bytes sent to clients of all protocols. Like the counts of fetches, it is 0 if calls are not observed. */
+  readonly sentBytes: number;
+  /** Kafka's Fetch requests, and the size of their responses. */
+  readonly fetches: number;
+  readonly fetchedBytes: number;
 }
 
 /** Reads the metrics of a server for its status. */
 export class Readings {
   readonly series: (name: string) => readonly Series[];
   readonly #clock: Clock;
+  readonly #busyMs: () => number;
   /** Snapshots of the cumulative counters, taken by earlier calls to `recent`. The oldest comes first. */
   #samples: { readonly atMs: number; readonly totals: Recent }[] = [];
 
-  constructor(read: Telemetry["read"], clock: Clock) {
+  constructor(read: Telemetry["read"], clock: Clock, busyMs: () => number = eventLoopBusyMs) {
     this.series = read;
     this.#clock = clock;
+    this.#busyMs = busyMs;
     this.recent();
   }
 
   sum(name: string): number {
-    return this.series(name).reduce((sum, { value }) => sum + value, 0);
+    return sumOf(this.series(name));
   }
 
   durations(name: string): DurationCounts {
@@ -47,7 +59,7 @@ export class Readings {
    */
   recent(): Recent {
     const atMs = this.#clock.monotonic();
-    const totals = this.#totals();
+    const totals = this.#totals(atMs);
     this.#samples = this.#samples.filter((each) => atMs - each.atMs <= limits.statusWindowMs);
     const lastMs = this.#samples.at(-1)?.atMs ?? -Infinity;
     if (atMs - lastMs >= limits.statusSampleIntervalMs) this.#samples.push({ atMs, totals });
@@ -57,10 +69,11 @@ export class Readings {
     return recent;
   }
 
-  #totals(): Recent {
+  #totals(atMs: number): Recent {
     const appends = this.durations("append_duration_seconds");
     const fsyncs = this.durations("log_fsync_duration_seconds");
     const failures = this.series("append_failures_total");
+    const sent = this.series("sent_bytes_total");
     return {
       appends: countAbove(appends, -1),
       slowAppends: countAbove(appends, limits.slowAppendMs),
@@ -73,8 +86,27 @@ export class Readings {
       blockedMs: this.sum("event_loop_blocked_seconds_total") * 1_000,
       elections: this.sum("elections_total"),
       handOvers: this.sum("commit_stalls_total"),
+      elapsedMs: atMs,
+      busyMs: this.#busyMs(),
+      writtenBytes: this.sum("log_written_bytes_total"),
+      sentBytes: sumOf(sent),
+      fetches: sumOf(this.series("calls_total").filter(isFetch)),
+      fetchedBytes: sumOf(sent.filter(isFetch)),
     };
   }
+}
+
+/** The gauge `event_loop_utilization_ratio` cannot be used, because it covers only the time between two scrapes. */
+function eventLoopBusyMs(): number {
+  return performance.eventLoopUtilization().active;
+}
+
+function sumOf(series: readonly Series[]): number {
+  return series.reduce((sum, { value }) => sum + value, 0);
+}
+
+function isFetch({ labels }: Series): boolean {
+  return labels["service"] === "kafka" && labels["method"] === "Fetch";
 }
 
 /**

@@ -73,6 +73,85 @@ function server() {
   return { observer, read, clock, facts, said, events };
 }
 
+describe("the suggestion to spread Kafka reads", () => {
+  const FETCH = { system: "kafka", service: "kafka", method: "Fetch", isStream: true } as const;
+  const STREAM = { ...FETCH, system: "grpc", service: "log.v1.Log", method: "Consume" } as const;
+  const SUGGESTED = /^warning leader-busy-fetching: .* leader a was 95% busy /;
+
+  /** The work of one second. The default is 40 MB of appends, which ten groups read. */
+  interface Load {
+    readonly busyMs?: number;
+    readonly writtenMB?: number;
+    readonly appends?: number;
+    readonly fetchedMB?: number;
+    readonly fetches?: number;
+    readonly streamedMB?: number;
+  }
+
+  /** A leader whose metrics are never scraped. */
+  function leader() {
+    const { observer, read, clock, facts, said } = server();
+    let totalBusyMs = 0;
+    const readings = new Readings(read, clock, () => totalBusyMs);
+    const stream = observer.begin(STREAM, { peer: () => "", header: () => undefined });
+    const run = (seconds: number, load: Load = {}): void => {
+      const { busyMs = 950, writtenMB = 40, appends = 0 } = load;
+      const { fetchedMB = 400, fetches = 0, streamedMB = 0 } = load;
+      for (let second = 0; second < seconds; second++) {
+        const fetch = observer.begin(FETCH, { peer: () => "", header: () => undefined });
+        fetch.sent(fetchedMB * 1e6);
+        fetch.end("OK");
+        observer.count("calls_total", fetches, { service: "kafka", method: "Fetch", code: "OK" });
+        stream.sent(streamedMB * 1e6);
+        observer.count("log_written_bytes_total", writtenMB * 1e6);
+        for (let i = 0; i < appends; i++) observer.measure("append_duration_seconds", 0.001);
+        totalBusyMs += busyMs;
+        clock.advance(1_000);
+        readings.recent();
+      }
+    };
+    const saidWith = (status: Partial<ClusterStatus> = {}, kafkaSpreadReads = false): string =>
+      said(status, { readings, config: { ...facts.config, kafkaSpreadReads } });
+    return { run, said: saidWith };
+  }
+
+  test("appears after minutes of load, and ends with the load", () => {
+    const { run, said } = leader();
+    run(200);
+    assert.equal(said(), "");
+    run(200);
+    assert.match(said(), SUGGESTED);
+    run(60, { busyMs: 0, writtenMB: 0, fetchedMB: 0 });
+    assert.equal(said(), "");
+  });
+
+  test("needs a leader with other voters, and without the setting", () => {
+    const { run, said } = leader();
+    run(300);
+    assert.match(said(), SUGGESTED);
+    assert.equal(said({}, true), "");
+    assert.equal(said({ leader: "b" }), "");
+    assert.equal(said({ members: [member("a")] }), "");
+    assert.equal(said({ members: [member("a"), { ...member("b"), role: "learner" }] }), "");
+  });
+
+  for (const [what, load, isSuggested] of [
+    ["three groups", { writtenMB: 66, fetchedMB: 198 }, true],
+    ["many small fetches", { writtenMB: 1, appends: 500, fetchedMB: 7, fetches: 3_500 }, true],
+    ["a main thread with spare time", { busyMs: 800 }, false],
+    ["one group on a fast machine", { writtenMB: 400, fetchedMB: 400 }, false],
+    ["mostly small appends", { writtenMB: 4, appends: 4_000, fetchedMB: 4, fetches: 1_500 }, false],
+    ["mostly gRPC readers", { fetchedMB: 200, streamedMB: 1_000 }, false],
+    ["idle consumers beside uncounted work", { writtenMB: 0, fetchedMB: 0, fetches: 100 }, false],
+  ] satisfies [string, Load, boolean][]) {
+    test(`${isSuggested ? "appears" : "does not appear"} for ${what}`, () => {
+      const { run, said } = leader();
+      run(250, load);
+      assert.match(said(), isSuggested ? SUGGESTED : /^$/);
+    });
+  }
+});
+
 test("scarce inodes and file descriptors are named", () => {
   const { said } = server();
   const supply = (free: number, total = 100_000) => ({ free, total });

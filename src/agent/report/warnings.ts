@@ -10,6 +10,7 @@ import type { AgentConfig } from "../config/settings.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Readiness } from "../server-state.ts";
+import { isBusyWithFetches } from "./fetch-load.ts";
 import { keptAdvice, keptText } from "./kept-advice.ts";
 import type { ReachedLimit } from "./limit-log.ts";
 import type { Readings } from "./readings.ts";
@@ -24,7 +25,12 @@ import { counted, duration, size } from "./wording.ts";
 export interface ServerFacts {
   readonly config: Pick<
     AgentConfig,
-    "fsync" | "featureLevelMax" | "archiveInterval" | "httpAllowOrigin" | "serverTlsCaFile"
+    | "fsync"
+    | "featureLevelMax"
+    | "archiveInterval"
+    | "httpAllowOrigin"
+    | "serverTlsCaFile"
+    | "kafkaSpreadReads"
   >;
   readonly readiness: Readiness;
   /** See `ReplicaStatus.divergedIndex`. */
@@ -96,6 +102,7 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
     ...(leads
       ? [
           ...listenerWarnings(facts),
+          ...fetchWarnings(status, facts),
           ...archiveWarnings(status, facts, views),
           ...clientWarnings(facts, views),
         ]
@@ -474,6 +481,22 @@ export function* slownessWarnings(name: string, speed: Speed, prefix: string): W
     ],
   };
   for (const code of slownessOf(speed)) yield warning(prefix + code, ...texts[code]);
+}
+
+function* fetchWarnings(
+  { answeredBy, members }: ClusterStatus,
+  { config, readings }: ServerFacts,
+): Warnings {
+  const hasFollowers = members.some(({ name, role }) => role === "voter" && name !== answeredBy);
+  if (config.kafkaSpreadReads || !hasFollowers) return;
+  const recent = readings.recent();
+  if (!isBusyWithFetches(recent)) return;
+  const percent = Math.min(100, Math.round((100 * recent.busyMs) / recent.elapsedMs));
+  yield warning(
+    "leader-busy-fetching",
+    `The main thread of the leader ${answeredBy} was ${percent}% busy in the last few minutes, and Kafka fetches were a large part of its work.`,
+    "Set --kafka-spread-reads on all servers, so that the followers serve Kafka consumers without client.rack.",
+  );
 }
 
 function* limitWarnings(name: string, { reached }: ServerFacts): Warnings {

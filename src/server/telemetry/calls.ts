@@ -32,6 +32,13 @@ interface KindState {
 /** Results that are not failures of the server. */
 const GOOD: ReadonlySet<string> = new Set(["OK", "CANCELLED", "499"]);
 
+const ACCUMULATED: ReadonlySet<string> = new Set([
+  "messages_received_total",
+  "received_bytes_total",
+  "messages_sent_total",
+  "sent_bytes_total",
+]);
+
 /** Counts, times, logs and traces every call. */
 export class CallTelemetry {
   readonly options: CallsOptions;
@@ -39,9 +46,17 @@ export class CallTelemetry {
 
   constructor(options: CallsOptions) {
     this.options = options;
-    options.registry.onCollect(() => {
-      for (const state of this.#kinds.values()) reportTo(options.registry, state);
-    });
+    options.registry.onCollect(() => this.#report());
+  }
+
+  /** Like `Registry.read`, but first adds the messages and bytes that have accumulated, if the metric counts them. */
+  readonly read: Registry["read"] = (name) => {
+    if (ACCUMULATED.has(name)) this.#report();
+    return this.options.registry.read(name);
+  };
+
+  #report(): void {
+    for (const state of this.#kinds.values()) reportTo(this.options.registry, state);
   }
 
   begin(kind: CallKind, facts: CallFacts): ObservedCall {

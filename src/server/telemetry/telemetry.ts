@@ -72,12 +72,12 @@ export function startTelemetry(options: TelemetryOptions): Telemetry {
   const exported = isExported ? startExport(options, registry, log) : undefined;
   const tracing = exported?.tracing;
   const calls = new CallTelemetry({ registry, logger, accessLog, tracing, clock });
-  const { count, gauge, measure, read } = registry;
+  const { count, gauge, measure } = registry;
   return {
     observer: { log, count, gauge, measure, begin: (kind, facts) => calls.begin(kind, facts) },
     observesCalls: isExported || (accessLog !== "off" && logger !== undefined),
     render: exported?.render,
-    read,
+    read: calls.read,
     resumeTrace: (traceparent, name) => tracing?.resume(traceparent, name),
     onCollect: (refresh) => registry.onCollect(refresh),
     close: async () => {
