@@ -182,6 +182,8 @@ export class Host extends DiskMachine {
       appendDrain,
       ownRemoval,
       transfers: cluster.transfers,
+      // No simulated server has a rack, so none holds a read lease.
+      readGrants: { settle: () => Promise.resolve() },
       gate: undefined,
       observer,
       clock,

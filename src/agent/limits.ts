@@ -44,6 +44,23 @@ export const readLagMsMax = 1_000;
 export const outOfServiceAfterMs = 5_000;
 /** The interval at which a follower measures its lag. The time limits for readiness are multiples of this interval. */
 export const readinessTickMs = 250;
+
+/**
+ * How long a server may send records to Kafka consumers after it has confirmed that it is up to date. An erase command
+ * waits this long for a follower that is cut off. Servers of different releases must agree on this value.
+ */
+export const readLeaseMs = 2_000;
+/** The leader waits this much longer for a lease to expire, because clocks run at different rates. */
+export const readLeaseDriftMs = 200;
+export const readLeaseRenewalMs = 400;
+/** The leader redirects no consumers to a follower that has not renewed its lease for this long. */
+export const readReplicaSilentMsMax = 1_000;
+/** A follower whose lease has expired holds its consumers for this long, before it sends them back to the leader. */
+export const readLeaseGraceMs = 2_000;
+/** A follower counts as having consumers for this long after the start of a fetch, which may itself wait for records. */
+export const followerConsumerAgeMs = 60_000;
+/** How long a follower with consumers delays its shutdown, to send them back to the leader. */
+export const sendBackWaitMs = 2_000;
 /** The timeout of one attempt to transfer the leadership, unless the election timeout is longer. */
 export const transferTimeoutMs = 750;
 /**

@@ -8,7 +8,7 @@ import { GrpcServer, refuseHttp2 } from "#protocols/grpc";
 import { CONSOLE_PATH, HttpGateway } from "#protocols/http";
 import type { HttpGatewayOptions } from "#protocols/http";
 import { KafkaServer, sniffKafka } from "#protocols/kafka";
-import type { Availability } from "#protocols/kafka";
+import type { Availability, ReadReplicas } from "#protocols/kafka";
 import type {
   BackupControl,
   ClientTable,
@@ -71,7 +71,9 @@ interface ListenersOptions extends Required<
   readonly gate: Gate | undefined;
   /** Looks up the `host:port` that the named server has announced for its clients. */
   readonly clientAddressOf: (name: string, kind: ClientAddress) => string | undefined;
+  readonly rackOf: (name: string) => string | undefined;
   readonly availability: Availability;
+  readonly readReplicas: ReadReplicas;
   readonly kafkaListener?: KafkaListener | undefined;
   readonly registryListener?: KafkaListener | undefined;
   /** The coordinator of Kafka consumer groups. It runs only while the server has a Kafka port. */
@@ -199,7 +201,9 @@ export class Listeners {
       name,
       addressOf: brokers("kafkaAddress"),
       external: this.#external("kafkaExternalPort", brokers("kafkaExternalAddress")),
+      rackOf: options.rackOf,
       availability: options.availability,
+      readReplicas: options.readReplicas,
       control,
       createsTopics: config.kafkaCreateTopics,
       newTopics: { partitions: config.kafkaTopicPartitions, settings: kafkaTopicSettings(config) },

@@ -25,6 +25,8 @@ import { openClusterLog } from "./cluster/cluster-log-setup.ts";
 import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
 import { type AgentGossip, hadOthers, startGossip } from "./cluster/gossip.ts";
 import { startMemberChanges } from "./cluster/member-changes.ts";
+import { ReadGrants } from "./cluster/read-grants.ts";
+import { ReadLease } from "./cluster/read-lease.ts";
 import { seedRetention } from "./cluster/retention-seed.ts";
 import { TrustWatch } from "./cluster/trust-watch.ts";
 import { AgentCommitLog } from "./commit-log.ts";
@@ -119,6 +121,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   await services.quotas.whenLoaded();
   const addresses = await openPorts(startup, cluster, listeners);
   const gossip = await joinOthers(startup, storage, cluster, listeners, addresses);
+  stops.startedOrderly(() => services.reads.lease?.end());
   const { whenReady, whenClosing } = beginServing(startup, listeners);
   stops.started(() => services.methods.endWaits());
 
@@ -335,13 +338,28 @@ interface Services {
   readonly quotas: QuotaStore;
   /** Routes admin commands to the leader. Components that start later register their command handlers here. */
   readonly methods: LeaderMethods;
+  readonly reads: FollowerReads;
 }
 
-function startServices(
-  { stops, telemetry, spans, seam }: Startup,
-  { data, security }: Storage,
-  cluster: Cluster,
-): Services {
+interface FollowerReads {
+  /** Undefined unless this server serves Kafka consumers as a follower. */
+  readonly lease: ReadLease | undefined;
+  readonly grants: ReadGrants;
+}
+
+function startFollowerReads({ config, stops }: Startup, cluster: Cluster): FollowerReads {
+  const { replica, readiness, links } = cluster;
+  const offer = { rack: config.rack, spreadsReads: config.kafkaSpreadReads };
+  const expectsLeases = config.kafkaPort !== 0 && (offer.rack !== "" || offer.spreadsReads);
+  const isConnected = (replicaId: number): boolean => links.links.isOpen(replicaId);
+  const deps = { replica, calls: links.calls, isConnected, clock: systemClock };
+  const lease = expectsLeases ? new ReadLease(offer, { ...deps, readiness }) : undefined;
+  stops.started(() => lease?.close());
+  return { lease, grants: new ReadGrants({ ...deps, expectsLeases }) };
+}
+
+function startServices(startup: Startup, { data, security }: Storage, cluster: Cluster): Services {
+  const { stops, telemetry, spans, seam } = startup;
   const { observer } = telemetry;
   const { replica, links, appendDrain, ownRemoval } = cluster;
   const topics = openClusterLog({ replica, calls: links.calls, appendDrain }, observer, {
@@ -368,6 +386,7 @@ function startServices(
   });
   cluster.readiness.onDismissal((error) => tails.dismiss(error));
   const clock = systemClock;
+  const reads = startFollowerReads(startup, cluster);
   const methods = new LeaderMethods({
     replica,
     calls: links.calls,
@@ -375,6 +394,7 @@ function startServices(
     appendDrain,
     ownRemoval,
     transfers: cluster.transfers,
+    readGrants: reads.grants,
     gate,
     observer,
     clock,
@@ -391,7 +411,7 @@ function startServices(
   const clients = new ClientTable({ quotas });
   const ownName = data.directory.meta.name;
   methods.register(clientMethods(quotas, { ownName, replica, calls: links.calls, usage: clients }));
-  return { topics, gate, registry, tails, clients, quotas, methods };
+  return { topics, gate, registry, tails, clients, quotas, methods, reads };
 }
 
 function startBothKindsOfGroups(
@@ -491,7 +511,7 @@ function createListeners(
   { config, options, stops, drains, telemetry, state, seam }: Startup,
   { data, security }: Storage,
   cluster: Cluster,
-  { topics, gate, registry, tails, clients, methods }: Services,
+  { topics, gate, registry, tails, clients, methods, reads }: Services,
   { groups, work }: AgentGroups,
   { report, peers }: Reports,
 ): Listeners {
@@ -508,6 +528,8 @@ function createListeners(
     gate,
     peers: cluster.links.protocol,
     clientAddressOf: cluster.servers.clientAddressOf,
+    rackOf: cluster.servers.rackOf,
+    readReplicas: { lease: reads.lease, followers: () => reads.grants.followers() },
     availability: {
       isConnected: (server) => cluster.links.reaches(server),
       isAvailable: (server) => peers.isAvailable(server),
@@ -535,7 +557,7 @@ function collectGauges(
   { config, telemetry, state }: Startup,
   { data, archiving }: Storage,
   cluster: Cluster,
-  { tails, clients }: Services,
+  { tails, clients, reads }: Services,
   listeners: Listeners,
 ): void {
   const { observer } = telemetry;
@@ -548,6 +570,7 @@ function collectGauges(
       ready: state.readiness.ready ? 1 : 0,
       ...logGauges(config, data, cluster.replica),
       followers: tails.count,
+      read_replicas: reads.grants.followers().length,
       connections: listeners.connections,
       appends_in_flight: cluster.appendDrain.inFlight,
     };

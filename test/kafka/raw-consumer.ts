@@ -24,6 +24,7 @@ export interface Fetched {
   readonly highWatermark: number;
   readonly lastStableOffset: number;
   readonly logStartOffset: number;
+  readonly preferredReadReplica: number;
   readonly records: Buffer;
   /** The offset after the last batch; undefined if there is none. */
   readonly nextOffset: number | undefined;
@@ -41,6 +42,7 @@ export interface FetchOptions {
   readonly isolationLevel?: number;
   readonly partitionMaxBytes?: number;
   readonly currentLeaderEpoch?: number;
+  readonly rackId?: string;
 }
 
 export class RawConsumer implements Disposable {

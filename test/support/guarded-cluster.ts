@@ -6,7 +6,7 @@ import { text } from "node:stream/consumers";
 import type { TestContext } from "node:test";
 import { createSecureContext } from "node:tls";
 import { Client, credentials as grpc } from "@grpc/grpc-js";
-import type { Agent } from "../../src/agent/index.ts";
+import type { Agent, AgentConfig } from "../../src/agent/index.ts";
 import { CLUSTER_METHODS, CONTROL_METHODS } from "../../src/api/codecs/index.ts";
 import { DEFAULT_MODEL, issueCertificate } from "../../src/server/auth/index.ts";
 import { silentObserver } from "../../src/base/index.ts";
@@ -44,13 +44,14 @@ export interface GuardedOptions {
   /** With more than one, gRPC and HTTP go to a follower. */
   readonly servers?: number;
   readonly model?: string;
+  readonly settings?: Partial<AgentConfig>;
 }
 
 /** Starts servers with certificates, a Kafka port and an access list. */
 export async function startGuarded(
   t: Pick<TestContext, "after">,
   policy: string,
-  { servers = 1, model }: GuardedOptions = {},
+  { servers = 1, model, settings: more }: GuardedOptions = {},
 ) {
   const secure = await clusterCredentials(servers);
   const closing: (() => void)[] = [];
@@ -60,7 +61,7 @@ export async function startGuarded(
     void events.push({ ...fields, event });
   const policyFiles: string[] = [];
   const cluster = await startCluster(t, servers, {
-    settings: { kafkaPort: "auto", kafkaGroupDelay: 0, fsync: "relaxed" },
+    settings: { kafkaPort: "auto", kafkaGroupDelay: 0, fsync: "relaxed", ...more },
     settingsFor: (at) => {
       const settings = secure.settingsFor(at);
       writeFileSync(settings.aclPolicyFile ?? "", policy);

@@ -22,6 +22,7 @@ import * as baseLimits from "../../base/limits.ts";
 import { peerLongPollsMax } from "../../cluster/transport/limits.ts";
 import type { AppendDrain } from "../cluster/append-drain.ts";
 import type { LeadershipTransfers } from "../cluster/leadership-transfer.ts";
+import type { ReadGrants } from "../cluster/read-grants.ts";
 import type { OwnRemoval } from "../cluster/removals.ts";
 import * as limits from "../limits.ts";
 import { CommandSender } from "./command-sender.ts";
@@ -44,6 +45,7 @@ export interface LeaderMethodsDeps {
   readonly appendDrain: AppendDrain;
   readonly ownRemoval: OwnRemoval;
   readonly transfers: Pick<LeadershipTransfers, "admit">;
+  readonly readGrants: Pick<ReadGrants, "settle">;
   /** If undefined, every client has all permissions. */
   readonly gate: Gate | undefined;
   readonly observer: Observer;
@@ -54,6 +56,15 @@ const UNREACHABLE: ReadonlySet<string> = new Set([
   "UNAVAILABLE",
   "NOT_LEADER",
   "DEADLINE_EXCEEDED",
+]);
+
+/** The commands that respond only when no follower can send the records that they have removed. */
+const REMOVES_RECORDS: ReadonlySet<LeaderMethodName> = new Set([
+  "DeleteBefore",
+  "DeleteTopic",
+  "EraseKey",
+  "EraseRecords",
+  "TruncateTopic",
 ]);
 
 const CALLER_REJECTED: ReadonlySet<string> = new Set(["PERMISSION_DENIED", "UNKNOWN_METHOD"]);
@@ -297,7 +308,7 @@ export class LeaderMethods implements ClusterControl {
     access?: CallAccess,
     signal?: AbortSignal,
   ): Promise<ControlResponse<Name>> {
-    const { replica, transfers, observer } = this.#deps;
+    const { replica, transfers, readGrants, observer } = this.#deps;
     // The result is unused. The call throws if the request names a nonexistent partition of the `default` topic, so
     // such a command fails immediately and is not logged.
     partitionOf(request);
@@ -306,7 +317,7 @@ export class LeaderMethods implements ClusterControl {
     // A new leader can execute commands only after it has committed an entry, so wait for that.
     await this.#leadingOr(() => !replica.decides);
     if (METHODS[name].yieldsToTransfer === true) return handler(request, access, signal);
-    return transfers.admit(async () => {
+    const response = await transfers.admit(async () => {
       if (!replica.isLeading) throw replica.appends.notLeader();
       if (METHODS[name].changes && METHODS[name].applicationCall === undefined) {
         observer.log("info", "cluster.control", {
@@ -317,6 +328,8 @@ export class LeaderMethods implements ClusterControl {
       }
       return handler(request, access, signal);
     }, signal);
+    if (REMOVES_RECORDS.has(name)) await readGrants.settle();
+    return response;
   }
 }
 

@@ -10,6 +10,7 @@ export interface HostPort {
 /** The node id and address under which a server is advertised to Kafka clients. */
 export interface Broker extends HostPort {
   readonly nodeId: number;
+  readonly rack?: string;
 }
 
 /** A server's view of the availability of the other servers. */
@@ -81,12 +82,13 @@ interface BrokerSources {
   /** The name of this server. */
   readonly name: string;
   readonly addressOf: (name: string) => HostPort | undefined;
+  readonly rackOf?: ((name: string) => string | undefined) | undefined;
   readonly availability?: Availability | undefined;
 }
 
 export function brokersOf(
   { servers, term, clusterId }: ServersInfo,
-  { name: ownName, addressOf, availability }: BrokerSources,
+  { name: ownName, addressOf, rackOf, availability }: BrokerSources,
 ): Brokers {
   // Deduplicate by id: while a replacement server catches up, its name is listed as both a learner and a voter.
   const all = new Map<number, Broker>();
@@ -101,7 +103,8 @@ export function brokersOf(
     if (name !== ownName && availability?.isAvailable(name) === false) unavailable.add(nodeId);
     if (availability?.isConnected(name) === true) connected.add(nodeId);
     if (address === undefined) continue;
-    all.set(nodeId, { nodeId, ...address });
+    const rack = rackOf?.(name);
+    all.set(nodeId, { nodeId, ...address, ...(rack !== undefined && { rack }) });
     if (isLeader) leaderId = nodeId;
   }
   unavailable.delete(leaderId);

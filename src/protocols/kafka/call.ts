@@ -21,6 +21,8 @@ import { brokersOf } from "./brokers.ts";
 import type { Availability, Brokers, HostPort } from "./brokers.ts";
 import { KAFKA_ERROR } from "./errors.ts";
 import type { ReadAhead } from "./fetch/read-ahead.ts";
+import type { ReadReplicas } from "./fetch/read-replicas.ts";
+import type { Redirects } from "./fetch/redirects.ts";
 import type { FetchSession } from "./fetch/session.ts";
 import type { InterceptorOf } from "./interceptor.ts";
 import type { KnownClients } from "./known-clients.ts";
@@ -43,6 +45,10 @@ export interface KafkaServices {
   readonly addressOf: (name: string) => HostPort | undefined;
   /** Reports which other servers are available. If undefined, all servers are treated as available. */
   readonly availability?: Availability | undefined;
+  /** A server's rack, or undefined if it has none. */
+  readonly rackOf?: ((name: string) => string | undefined) | undefined;
+  /** If undefined, only the leader serves consumers. */
+  readonly readReplicas?: ReadReplicas | undefined;
   /** Performs administrative changes, such as creating or deleting a topic. */
   readonly control: ClusterControl;
   /** Create unknown topics when a client asks for them. */
@@ -83,6 +89,7 @@ export interface ConnectionState {
   readonly pace: ProducePace;
   readonly ahead: ReadAhead;
   readonly fetchSession: FetchSession;
+  readonly redirects: Redirects;
   /** Resolves when this connection's latest OffsetCommit has been passed to its group. */
   lastCommit: Promise<void> | undefined;
   /** The library that the client has named in ApiVersions on this connection. */
@@ -230,17 +237,18 @@ export class KafkaCall {
 
   /**
    * Returns a reader for the partition. Returns a Kafka error code instead if access is denied, the partition is
-   * unknown, or this server is not the leader.
+   * unknown, or this server does not serve the request. By default, only the leader does.
    */
   partition(
     topic: string,
     index: number,
     access: CallAccess | undefined,
+    isServed: boolean = this.topics.isLeading,
   ): PartitionReader | number {
     if (!isAllowed(access, topic)) return KAFKA_ERROR.topicDenied;
     const log = this.topics.partition({ topic, partition: index });
     if (log === undefined) return KAFKA_ERROR.unknownTopicOrPartition;
-    return this.topics.isLeading ? log : KAFKA_ERROR.notLeader;
+    return isServed ? log : KAFKA_ERROR.notLeader;
   }
 
   /** The id of a topic for clients; `NO_TOPIC_ID` if this server does not know the topic. */

@@ -8,6 +8,7 @@ import { KafkaCall } from "./call.ts";
 import type { ConnectionState, KafkaServices } from "./call.ts";
 import { KAFKA_ERROR } from "./errors.ts";
 import { ReadAhead } from "./fetch/read-ahead.ts";
+import { Redirects } from "./fetch/redirects.ts";
 import { FetchSession } from "./fetch/session.ts";
 import { Frames } from "./frames.ts";
 import type { KnownClients } from "./known-clients.ts";
@@ -16,6 +17,7 @@ import * as limits from "./limits.ts";
 import { KafkaLogin } from "./login.ts";
 import {
   API_VERSIONS,
+  FETCH,
   HEARTBEAT,
   PRODUCE,
   SASL_AUTHENTICATE,
@@ -155,6 +157,7 @@ export class KafkaConnection {
       }),
       ahead: new ReadAhead(options.memory, this.#account, this.#ending.signal),
       fetchSession: new FetchSession(options.memory, this.#account, this.#ending.signal),
+      redirects: new Redirects(performance.now()),
       knownClients: options.knownClients,
       lastCommit: undefined,
       hasEnded: false,
@@ -540,6 +543,9 @@ export class KafkaConnection {
   #rejectionOf(header: RequestHeader | undefined): string | undefined {
     const { topics, availability, connectionLimit } = this.#options.services;
     if (connectionLimit?.identify(this.#socket, this.#clientId) === false) return TOO_MANY;
+    // A follower sends its consumers back in the response. After a reset, some would keep retrying this server.
+    const isFollower = this.#state.redirects.hasFollowed && !topics.isLeading;
+    if (isFollower && header?.apiKey === FETCH.key) return undefined;
     if (availability?.isCutOff() === true) return NO_LEADER;
     const needsLeader =
       header?.apiKey === API_VERSIONS.key &&

@@ -2,7 +2,8 @@
  * # protocols/kafka: the port for Kafka's clients
  *
  * Kafka's clients produce to the topics of this cluster, and read them. The leader of the Raft group is the leader of
- * all partitions, so clients send all record requests to it. Any server can tell them which server leads.
+ * all partitions, so clients send all record requests to it. Any server can tell them which server leads. The leader
+ * may redirect a consumer to a follower (`fetch/route.ts`).
  *
  * Messages are described as tables, from which their codecs are derived. Each family of requests has a file of tables
  * in `messages`, and a file of handlers in `requests`. The folder `fetch` holds fetch sessions and the read path.
@@ -23,6 +24,13 @@ export { topicsOf as subscribedTopics } from "#groups/kafka/core";
 export { decodeAssignment } from "./assignment.ts";
 export type { Availability, HostPort } from "./brokers.ts";
 export type { Interceptor, KafkaCall } from "./call.ts";
+export type {
+  OwnReadLease,
+  ReadOffer,
+  ReadReplica,
+  ReadReplicas,
+  ReadState,
+} from "./fetch/read-replicas.ts";
 export type {
   ConsumerHeartbeatResponse,
   FetchRequest,

@@ -34,6 +34,16 @@ export const kafkaFetchReadsMs = 500;
  * connection needs one entry for each distinct set of partitions that it fetches.
  */
 export const kafkaFetchStartsMax = 64;
+/** How long the leader serves a connection itself, after a redirect to a follower has not worked. */
+export const kafkaLeaderStayMs = 30_000;
+/** How many of a connection's redirected partitions the leader remembers, to notice that. */
+export const kafkaRedirectSamplesMax = 16;
+/** How long clients keep their metadata by default. */
+export const kafkaClientMetadataAgeMs = 300_000;
+/** The interval at which a waiting fetch checks that this server still has its read lease. */
+export const kafkaLeaseCheckMs = 500;
+/** The interval at which a fetch checks whether an expired read lease has been renewed. */
+export const kafkaPausedCheckMs = 50;
 /**
  * A fetch stops reading once it has discarded `kafkaFetchBytesMax` of data. The size of aborted batches is unknown, so
  * a disk read that skips any is assumed to have read at least this many bytes.

@@ -23,6 +23,10 @@ export interface KafkaClientTraits {
 
 const PLATFORMATIC = "platformatic-kafka";
 
+/** The first version of each library whose consumers are spread over the followers. */
+const SPREAD_SINCE: ReadonlyMap<string, { readonly major: number; readonly minor: number }> =
+  new Map([["apache-kafka-java", { major: 3, minor: 4 }]]);
+
 export const WORKAROUNDS = {
   /**
    * Whether Metadata must also list dead brokers. `@platformatic/kafka` 1.x crashes with a TypeError if its previous
@@ -90,6 +94,25 @@ export const WORKAROUNDS = {
     isolation: Isolation,
   ): boolean {
     return version === 4 && handshakeVersion === 0 && isolation === "uncommitted";
+  },
+
+  /**
+   * Whether `kafka-spread-reads` applies to the client. It has not asked to fetch from a follower, so it must be known
+   * to leave a dead follower within 30 s with its default settings. kafkajs and librdkafka 2.0 take five minutes.
+   */
+  spreadReads({ software }: KafkaClientTraits): boolean {
+    const since = software && SPREAD_SINCE.get(software.name);
+    if (software === undefined || since === undefined) return false;
+    const [major = NaN, minor = NaN] = software.version.split(".", 2).map(Number);
+    return major > since.major || (major === since.major && minor >= since.minor);
+  },
+
+  /**
+   * Whether the client must not be redirected to a follower that may be missing from its cached metadata. kafkajs then
+   * fetches nothing until it refreshes its metadata. It is among the clients that do not name themselves.
+   */
+  avoidNewFollowers({ software }: KafkaClientTraits): boolean {
+    return software === undefined;
   },
 
   /**

@@ -264,6 +264,7 @@ export const DEFINITIONS: readonly Definition[] = [
     "Kafka connections closed because a request was rejected.",
   ),
   gauge("followers", "Streams and reads that are tailing the log."),
+  gauge("read_replicas", "Followers to which this leader can redirect Kafka consumers."),
 
   // Access control.
   counter(

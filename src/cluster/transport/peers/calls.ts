@@ -57,6 +57,10 @@ export const PEER_METHODS = {
   longPoll: 26,
   /** Asks for the busiest clients of a server. */
   clients: 27,
+  /** A follower renews or returns its lease for serving Kafka consumers. */
+  readLease: 28,
+  /** The leader asks a server to apply everything that is committed, and to reply afterwards. */
+  catchUp: 29,
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;
 

@@ -11,7 +11,7 @@ import {
   splitBatches,
 } from "#base";
 import type { Isolation } from "#base";
-import { failureOf } from "#server/service";
+import { failureOf, isOutdated } from "#server/service";
 import type { KafkaClientTraits, PartitionReader, Topics } from "#server/service";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
@@ -70,6 +70,10 @@ export class PartitionRead {
   #isOver = false;
   #isAtLimit = false;
   #bytes = 0;
+  /** The value of `PartitionReader.erasures` before the first batch was read. */
+  #erasures = 0;
+  /** The broker id of the follower to which the leader redirects the client. */
+  #followerId: number | undefined;
   errorCode: number;
   /** About how much aborted data the last call of `next` has read from the disk. */
   skippedBytes = 0;
@@ -157,7 +161,8 @@ export class PartitionRead {
 
   /** Whether the client fetches at the high watermark, so that only a new commit can produce more records. */
   get isCaughtUp(): boolean {
-    if (this.errorCode !== KAFKA_ERROR.none || !this.#isAtEnd) return false;
+    if (this.errorCode !== KAFKA_ERROR.none || this.#followerId !== undefined) return false;
+    if (!this.#isAtEnd) return false;
     return this.#from === this.#log?.highWatermark;
   }
 
@@ -202,6 +207,7 @@ export class PartitionRead {
     const log = this.#log as PartitionReader;
     const wanted = Math.max(1, bytesMax);
     this.skippedBytes = 0;
+    if (this.#bytes === 0) this.#erasures = log.erasures;
     try {
       const cached = log.readCached(this.#next, wanted, this.#context.isolation);
       if (cached === undefined && performance.now() >= diskEndMs) return [];
@@ -402,6 +408,33 @@ export class PartitionRead {
     this.#isAtLimit = true;
   }
 
+  /** Reads nothing, and names a follower as the client's preferred read replica. */
+  redirect(followerId: number): void {
+    this.#isOver = true;
+    this.#followerId = followerId;
+  }
+
+  /** Whether records in `batches` have been erased or deleted since they were read. */
+  get isStale(): boolean {
+    const lowestOffset = this.#ends?.lowestOffset ?? Infinity;
+    if (lowestOffset > this.#from) return true;
+    const log = this.#log as PartitionReader;
+    if (log.erasures === this.#erasures) return false;
+    const last = this.#batches.at(-1) as Uint8Array;
+    const ends = [this.#batches[0] as Uint8Array, last.subarray(lastBatchAt(last))];
+    return isOutdated(log, this.#erasures, ends);
+  }
+
+  /** Removes all batches from the response, and returns their size. The client then fetches the same offset again. */
+  discard(): number {
+    const bytes = this.#bytes;
+    this.#batches.length = 0;
+    this.#bytes = 0;
+    this.#next = this.#from;
+    this.#isOver = true;
+    return bytes;
+  }
+
   /**
    * Schedules a prefetch of the partition's next batches, for use by this fetch or the next. `bytesMax` is the byte
    * limit of the whole response. Returns the number of bytes requested, or 0 if there is nothing to prefetch.
@@ -448,6 +481,7 @@ export class PartitionRead {
       lastStableOffset,
       logStartOffset,
       abortedTransactions,
+      preferredReadReplica: this.#followerId,
       records: NONE,
     };
   }

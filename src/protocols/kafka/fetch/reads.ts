@@ -12,6 +12,7 @@ import type { FETCH } from "../messages/index.ts";
 import type { RequestMemory } from "../request-memory.ts";
 import { PartitionRead } from "./partition-read.ts";
 import type { Batches, ReadContext } from "./partition-read.ts";
+import type { FetchRoute } from "./route.ts";
 import type { FetchConditions, FetchContext } from "./session.ts";
 import { byTopic } from "./watched-partitions.ts";
 import type {
@@ -22,9 +23,17 @@ import type {
   WatchedPartitions,
 } from "./watched-partitions.ts";
 
+/** The errors that a follower finds if the leader is ahead of it. For offsets, the log itself catches up. */
+const UNKNOWN_YET: ReadonlySet<number> = new Set([
+  KAFKA_ERROR.unknownTopicId,
+  KAFKA_ERROR.unknownTopicOrPartition,
+  KAFKA_ERROR.unknownLeaderEpoch,
+]);
+
 /** The reads of one request: one for each pending partition, and none for idle ones. */
 export class FetchReads {
   readonly #call: KafkaCall;
+  readonly #route: FetchRoute;
   readonly #watched: WatchedPartitions;
   readonly #listing: Listing | undefined;
   readonly #opensSession: boolean;
@@ -56,17 +65,19 @@ export class FetchReads {
     request: RequestOf<typeof FETCH>,
     call: KafkaCall,
     context: FetchContext,
+    route: FetchRoute,
     quotaBytes: number,
   ) {
     const { minBytes, maxBytes, isolationLevel } = request;
     const { topics, connection, services } = call;
     this.#call = call;
+    this.#route = route;
     this.#watched = context.watched;
     this.#listing = context.listing;
     this.#opensSession = context.listing !== undefined && context.sessionId !== 0;
     this.#conditions = {
       term: topics.term,
-      isLeading: topics.isLeading,
+      isReplica: route.isReplica,
       isolationLevel,
       accessVersion: services.gate?.version,
     };
@@ -79,7 +90,7 @@ export class FetchReads {
       client: call,
     };
     this.#maxBytes = Math.min(maxBytes, limits.kafkaFetchBytesMax, quotaBytes);
-    this.#isFull = quotaBytes === 0;
+    this.#isFull = quotaBytes === 0 || !route.maySend;
     this.#minBytes = Math.min(minBytes, this.#maxBytes);
     this.#memory = call.memory;
   }
@@ -101,14 +112,14 @@ export class FetchReads {
       for (const partition of partitions) {
         if (!partition.isPending) continue;
         if (pacer.isDue()) await pacer.pause();
-        this.#resolve(partition);
+        if (!this.#resolve(partition)) await this.#resolveAfterCatchUp(partition);
       }
     }
     // This iterates over the live set, so it also visits partitions that become pending while the loop is yielding.
     for (const partition of watched.pending) {
       if (this.#byPartition.has(partition)) continue;
       if (pacer.isDue()) await pacer.pause();
-      this.#resolve(partition);
+      if (!this.#resolve(partition)) await this.#resolveAfterCatchUp(partition);
     }
     // A fetch that the quota leaves empty must not use up the start that the previous fetch has noted.
     if (this.#listing !== undefined && !this.#isFull) {
@@ -122,17 +133,36 @@ export class FetchReads {
 
   /**
    * Looks up the partition's log and creates its `PartitionRead`. Each fetch repeats the topic, permission and leader
-   * checks for pending partitions, so an error is no longer reported once its cause is gone.
+   * checks for pending partitions, so an error is no longer reported once its cause is gone. Returns false, and creates
+   * nothing, if this follower must catch up first.
    */
-  #resolve(partition: WatchedPartition): void {
+  #resolve(partition: WatchedPartition): boolean {
     const call = this.#call;
-    const { topic, index } = partition;
+    const route = this.#route;
+    const { topic, index, fetchOffset } = partition;
     const name = this.#watched.usesTopicIds ? call.topicWithId(topic.topicId) : topic.topic;
     const log =
-      name === undefined ? KAFKA_ERROR.unknownTopicId : call.partition(name, index, call.access());
+      name === undefined
+        ? KAFKA_ERROR.unknownTopicId
+        : call.partition(name, index, call.access(), route.isReplica);
     const hasFailed = typeof log === "number";
+    const errorCode = hasFailed ? log : errorOf(partition, call.topics.term);
+    if (UNKNOWN_YET.has(errorCode) && route.mayCatchUp) return false;
     this.#watched.attach(partition, hasFailed ? undefined : log);
-    this.#addRead(partition, hasFailed ? log : errorOf(partition, this.#conditions.term));
+    const read = this.#addRead(partition, errorCode);
+    if (hasFailed || errorCode !== KAFKA_ERROR.none) return true;
+    const followerId = route.followerFor(log, fetchOffset);
+    if (followerId !== undefined) {
+      read.redirect(followerId);
+      // The client cannot ask the follower before it has this response (KAFKA-13767).
+      this.#isDue = true;
+    }
+    return true;
+  }
+
+  async #resolveAfterCatchUp(partition: WatchedPartition): Promise<void> {
+    await this.#route.catchUp();
+    this.#resolve(partition);
   }
 
   /**
@@ -155,7 +185,7 @@ export class FetchReads {
   }
 
   get isComplete(): boolean {
-    if (this.#isFull || this.#isDue || this.#watched.isEmpty) return true;
+    if (this.#isFull || this.#isDue || this.#watched.isEmpty || !this.#route.maySend) return true;
     let bytes = 0;
     for (const read of this.#all) {
       if (read.errorCode !== KAFKA_ERROR.none) return true;
@@ -305,6 +335,9 @@ export class FetchReads {
   async respond(): Promise<TopicResponse[]> {
     const watched = this.#watched;
     const listing = this.#listing;
+    this.#dropStale();
+    const { sendsAllBack } = this.#route;
+    if (sendsAllBack) watched.invalidate();
     if (listing !== undefined && this.#maxBytes + this.#bytes > 0) this.#noteStart();
     this.#charge();
     // Report archive errors only in an empty response: if one partition has an error, kafkajs drops the records of all
@@ -324,6 +357,7 @@ export class FetchReads {
       const partitions: PartitionResponse[] = [];
       for (const partition of listed) {
         if (pacer.isDue()) await pacer.pause();
+        if (sendsAllBack) this.#readOf(partition).errorCode ||= KAFKA_ERROR.notLeader;
         const { lastResponse } = partition;
         const response = this.#finish(partition);
         if (listing !== undefined || hasNews(response, lastResponse)) partitions.push(response);
@@ -333,6 +367,15 @@ export class FetchReads {
       }
     }
     return responses;
+  }
+
+  /** Drops the batches that have been erased or deleted while the fetch waited, or may have been. */
+  #dropStale(): void {
+    if (this.#bytes === 0) return;
+    const { maySend } = this.#route;
+    for (const read of this.#all) {
+      if (read.bytes > 0 && (!maySend || read.isStale)) this.#bytes -= read.discard();
+    }
   }
 
   #charge(): void {
@@ -400,7 +443,8 @@ export class FetchReads {
     const hasFailed = response.errorCode !== KAFKA_ERROR.none;
     if (isCaughtUp) this.#watched.markIdle(partition);
     else if (hasFailed || read.batches.length > 0) this.#watched.requeue(partition);
-    if (hasFailed || read.batches.length === 0) return response;
+    if (hasFailed) return this.#route.sentBack(response);
+    if (read.batches.length === 0) return response;
     return { ...response, records: read.batches };
   }
 
@@ -435,12 +479,13 @@ function errorOf({ currentLeaderEpoch, fetchOffset }: WatchedPartition, term: nu
 }
 
 /**
- * Whether an incremental fetch must include this partition: it has an error, records, or changed offsets. As in Kafka,
- * an error is repeated in every response, and the offsets are resent once the error has cleared.
+ * Whether an incremental fetch must include this partition: it has an error, a redirect, records, or changed offsets.
+ * As in Kafka, an error is repeated in every response, and the offsets are resent once the error has cleared.
  */
 function hasNews(response: PartitionResponse, last: PartitionResponse | undefined): boolean {
   return (
     response.errorCode !== KAFKA_ERROR.none ||
+    response.preferredReadReplica !== undefined ||
     response.records?.length !== 0 ||
     response.highWatermark !== last?.highWatermark ||
     response.lastStableOffset !== last.lastStableOffset ||

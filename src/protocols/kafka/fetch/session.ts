@@ -50,7 +50,8 @@ export interface FetchContext {
 /** The inputs, other than new commits, that determine the fetch response for an idle partition. */
 export interface FetchConditions {
   readonly term: number;
-  readonly isLeading: boolean;
+  /** Whether this server looks up the partitions for the client. See `FetchRoute.isReplica`. */
+  readonly isReplica: boolean;
   readonly isolationLevel: number;
   /** The value of `Gate.version`, which increases whenever permissions may have changed. */
   readonly accessVersion: number | undefined;
@@ -128,7 +129,7 @@ export class FetchSession {
     this.#conditions = conditions;
     const isSame =
       previous?.term === conditions.term &&
-      previous.isLeading === conditions.isLeading &&
+      previous.isReplica === conditions.isReplica &&
       previous.isolationLevel === conditions.isolationLevel &&
       previous.accessVersion === conditions.accessVersion;
     if (!isSame) this.#watched?.invalidate();

@@ -2,6 +2,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { FetchReads } from "../fetch/reads.ts";
+import { FetchRoute } from "../fetch/route.ts";
 import type { FetchContext } from "../fetch/session.ts";
 import { isolationOf } from "../isolation.ts";
 import * as limits from "../limits.ts";
@@ -25,6 +26,8 @@ type Response = ResponseOf<typeof FETCH>;
  *
  * If a partition's records must be downloaded from the archive, the partition is treated as empty until they arrive, so
  * that it does not delay the others. A client that exceeds its quota gets a response without records.
+ *
+ * `FetchRoute` decides whether this server serves the client, or names another one.
  */
 export async function fetch(request: Request, call: KafkaCall): Promise<Response> {
   const { fetchSession } = call.connection;
@@ -44,21 +47,23 @@ async function readAndWait(
 ): Promise<Response> {
   const pending = fetchAllowance(call);
   const allowance = pending instanceof Promise ? await pending : pending;
-  const reads = new FetchReads(request, call, context, allowance.bytesMax);
   const isCommittedOnly = isolationOf(request.isolationLevel) === "committed";
   const endMs = call.memory.arrivedAtMs + Math.min(request.maxWaitMs, limits.kafkaWaitMsMax);
+  const route = new FetchRoute(request.rackId, call);
+  if (route.isPaused) await route.untilResumed(endMs);
+  const reads = new FetchReads(request, call, context, route, allowance.bytesMax);
   try {
     await reads.open();
     for (;;) {
       await reads.advance();
       const leftMs = endMs - performance.now();
       if (reads.isComplete || leftMs <= 0 || call.ending.aborted) {
-        call.services.observer.count("read_records_total", reads.records);
         const responses = await reads.respond();
+        call.services.observer.count("read_records_total", reads.records);
         const throttleTimeMs = fetchThrottleTimeMs(call, allowance);
         return { throttleTimeMs, sessionId: context.sessionId, responses };
       }
-      await reads.nextCommit(leftMs);
+      await reads.nextCommit(Math.min(leftMs, route.waitMsMax));
       // A transaction's commit may have woken this fetch. Yield, so that the EndTxn response is sent before the
       // records, as in Kafka. Otherwise an application that handles the records with the same producer could use that
       // producer while its commit call is still pending.

@@ -56,10 +56,11 @@ export async function listOffsets(
     signal: call.ending,
     turns: new Semaphore(1),
   };
+  const isServed = call.topics.isLeading || (await catchesUpAsFollower(call));
   const { term } = call.topics;
   const responses = await mapPartitions(call, topics, async (asked, { name }) => {
     const { partitionIndex, currentLeaderEpoch, timestamp } = asked;
-    const log = call.partition(name, partitionIndex, access);
+    const log = call.partition(name, partitionIndex, access, isServed);
     const stale = epochError(currentLeaderEpoch, term);
     const rejection = typeof log === "number" ? log : stale;
     if (typeof log === "number" || rejection !== KAFKA_ERROR.none) {
@@ -79,6 +80,14 @@ export async function listOffsets(
     }
   });
   return { topics: responses };
+}
+
+/**
+ * librdkafka sends ListOffsets to its preferred read replica. After a read barrier, a follower's response is as recent
+ * as the leader's.
+ */
+async function catchesUpAsFollower(call: KafkaCall): Promise<boolean> {
+  return call.services.readReplicas?.lease?.state === "serving" && (await call.catchUp());
 }
 
 /**

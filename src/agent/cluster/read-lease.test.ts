@@ -1,0 +1,241 @@
+/** Both sides of the read leases, connected by calls that the test can block. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { ManualClock } from "../../../test/log/manual-clock.ts";
+import { ProglogError } from "#base";
+import type { ConfigurationMember } from "#base";
+import type { PeerCalls } from "#cluster/transport";
+import * as limits from "../limits.ts";
+import { ReadGrants } from "./read-grants.ts";
+import type { ReadGrantsDeps } from "./read-grants.ts";
+import { ReadLease } from "./read-lease.ts";
+
+type Handler = Parameters<PeerCalls["handle"]>[1];
+
+const STEP_MS = 50;
+const HONOURED_MS = limits.readLeaseMs + limits.readLeaseDriftMs;
+const NEVER = new Promise<never>(() => undefined);
+
+/** A server of this release has `grants`, and one with a rack has `lease` too. */
+class Server {
+  readonly name: string;
+  readonly replicaId: number;
+  readonly handlers = new Map<string, Handler>();
+  readonly readiness = { isCutOff: false, readRejection: undefined as ProglogError | undefined };
+  readonly grants: ReadGrants | undefined;
+  readonly lease: ReadLease | undefined;
+  readonly #listeners: (() => void)[] = [];
+  leader: ConfigurationMember | undefined;
+  readonly consensus = { term: 0 };
+  isReachable = true;
+  barrier = (): Promise<void> => Promise.resolve();
+  readonly #world: World;
+
+  constructor(world: World, replicaId: number, kind: "old" | "plain" | "rack") {
+    this.#world = world;
+    this.replicaId = replicaId;
+    this.name = `s${replicaId}`;
+    if (kind === "old") return;
+    const calls: ReadGrantsDeps["calls"] = {
+      handle: (method, handler) => void this.handlers.set(method, handler),
+      call: async (to, method, payload) => {
+        const peer = world.servers[to.replicaId - 1] ?? assert.fail();
+        if (!this.isReachable || !peer.isReachable) return NEVER;
+        const handler = peer.handlers.get(method);
+        if (handler === undefined) throw new ProglogError("UNKNOWN_METHOD", method);
+        return await handler(payload, this as never);
+      },
+    };
+    const isConnected = (id: number): boolean => !world.closed.has(id);
+    const deps = { replica: this as never, calls, isConnected, clock: world.clock };
+    const expectsLeases = kind === "rack";
+    this.grants = new ReadGrants({ ...deps, expectsLeases });
+    const offer = { rack: this.name, spreadsReads: false };
+    if (expectsLeases) this.lease = new ReadLease(offer, { ...deps, readiness: this.readiness });
+  }
+
+  get status() {
+    const { voters, learners } = this.#world;
+    const configuration = { voters, learners, votersOutgoing: [], learnersNext: [] };
+    return { leader: this.leader?.replicaId ?? 0, term: this.consensus.term, configuration };
+  }
+
+  onChange(listener: () => void): () => void {
+    this.#listeners.push(listener);
+    return () => undefined;
+  }
+
+  readBarrier(): Promise<void> {
+    return this.isReachable ? this.barrier() : NEVER;
+  }
+
+  follow(leader: ConfigurationMember | undefined, term: number): void {
+    this.leader = leader;
+    this.consensus.term = term;
+    for (const listener of this.#listeners) listener();
+  }
+}
+
+class World {
+  readonly clock = new ManualClock();
+  readonly servers: Server[] = [];
+  /** The replicas whose connections are closed. */
+  readonly closed = new Set<number>();
+  voters: Server[] = [];
+  learners: Server[] = [];
+  #term = 0;
+
+  elect(leader: Server): void {
+    this.#term += 1;
+    for (const server of [leader, ...this.servers]) {
+      if (server.isReachable) server.follow(leader, this.#term);
+    }
+  }
+
+  async pass(ms: number): Promise<void> {
+    await nextTurn();
+    for (let passed = 0; passed < ms; passed += STEP_MS) {
+      this.clock.advance(STEP_MS);
+      await nextTurn();
+    }
+  }
+
+  /** The simulated time that `work` takes. */
+  async msOf(work: Promise<void> | undefined): Promise<number> {
+    const startMs = this.clock.monotonic();
+    let endMs: number | undefined;
+    void work?.then(() => (endMs = this.clock.monotonic()));
+    await this.pass(0);
+    for (let steps = 0; steps < 1_000; steps++) {
+      if (endMs !== undefined) return endMs - startMs;
+      await this.pass(STEP_MS);
+    }
+    return assert.fail("it does not end");
+  }
+}
+
+/** The first server has been the leader for a while. */
+async function clusterOf(...kinds: ("old" | "plain" | "rack")[]) {
+  const world = new World();
+  world.servers.push(...kinds.map((kind, at) => new Server(world, at + 1, kind)));
+  world.voters = [...world.servers];
+  const [a, b, c] = world.servers as [Server, Server, Server];
+  world.elect(a);
+  await world.pass(HONOURED_MS + limits.readLeaseGraceMs);
+  return { world, a, b, c };
+}
+
+const chosenBy = ({ grants }: Server) => grants?.followers().map(({ name }) => name);
+
+test("the leader chooses only voters of this release that have a rack and are healthy", async () => {
+  const { world, a, b } = await clusterOf("plain", "rack", "old", "plain");
+  assert.deepEqual(chosenBy(a), ["s2"]);
+
+  world.closed.add(b.replicaId);
+  assert.deepEqual(chosenBy(a), []);
+  world.closed.clear();
+
+  world.voters = [a];
+  world.learners = [b];
+  assert.deepEqual(chosenBy(a), []);
+  world.voters = [a, b];
+
+  b.readiness.readRejection = new ProglogError("UNAVAILABLE", "behind");
+  assert.equal(b.lease?.state, "unavailable");
+  await world.pass(limits.readLeaseRenewalMs);
+  assert.deepEqual(chosenBy(a), []);
+  b.readiness.readRejection = undefined;
+  await world.pass(limits.readLeaseRenewalMs);
+  assert.ok((a.grants?.followers()[0]?.servingMs ?? Infinity) <= limits.readLeaseRenewalMs);
+
+  b.isReachable = false;
+  await world.pass(limits.readReplicaSilentMsMax + STEP_MS);
+  assert.deepEqual(chosenBy(a), []);
+});
+
+test("under a leader of an earlier release, a follower sends its consumers back", async () => {
+  const { b } = await clusterOf("old", "rack", "rack");
+  assert.deepEqual([b.lease?.state, b.lease?.leaderName], ["unavailable", "s1"]);
+});
+
+test("settle does not wait for the leases of healthy followers", async () => {
+  const { world, a } = await clusterOf("rack", "rack", "rack");
+  assert.equal(await world.msOf(a.grants?.settle()), 0);
+});
+
+test("settle outlasts the lease of a follower that is cut off, or behind", async () => {
+  for (const fault of [{ isReachable: false }, { barrier: () => NEVER }]) {
+    const { world, a, b } = await clusterOf("rack", "rack", "rack");
+    Object.assign(b, fault);
+    assert.equal(b.lease?.state, "serving");
+    assert.ok((await world.msOf(a.grants?.settle())) <= HONOURED_MS);
+    assert.equal(b.lease.state, "paused");
+  }
+});
+
+test("a new leader outlasts the leases from its predecessor's term", async () => {
+  for (const kind of ["rack", "plain"] as const) {
+    const { world, a, b, c } = await clusterOf("rack", "rack", kind);
+    a.isReachable = b.isReachable = false;
+    world.elect(c);
+    await world.msOf(c.grants?.settle());
+    assert.deepEqual([a.lease?.state, b.lease?.state], ["paused", "paused"]);
+  }
+});
+
+test("a new leader outlasts the lease of a server that has just been removed", async () => {
+  const { world, a, b, c } = await clusterOf("rack", "rack", "rack");
+  b.isReachable = false;
+  world.voters = [a, c];
+  world.elect(c);
+  await world.msOf(c.grants?.settle());
+  assert.notEqual(b.lease?.state, "serving");
+});
+
+test("without racks, a new leader waits only for the members that do not respond", async () => {
+  const { world, a, c } = await clusterOf("plain", "old", "plain");
+  world.elect(c);
+  assert.equal(await world.msOf(c.grants?.settle()), 0);
+  a.isReachable = false;
+  await world.pass(HONOURED_MS);
+  assert.equal(await world.msOf(c.grants?.settle()), 0);
+});
+
+test("a barrier of a later term does not complete a renewal", async () => {
+  const { world, b } = await clusterOf("rack", "rack", "rack");
+  const waiting: (() => void)[] = [];
+  b.barrier = () => new Promise((resolve) => waiting.push(resolve));
+  await world.pass(limits.readLeaseMs + STEP_MS);
+  assert.equal(b.lease?.state, "paused");
+  b.consensus.term += 1;
+  for (const resolve of waiting) resolve();
+  await world.pass(0);
+  assert.equal(b.lease.state, "paused");
+});
+
+test("a follower holds its consumers while the leader is dead, until it is cut off", async () => {
+  const { world, a, b } = await clusterOf("rack", "rack", "rack");
+  a.isReachable = false;
+  world.closed.add(a.replicaId);
+  await world.pass(limits.readLeaseMs + limits.readLeaseGraceMs + STEP_MS);
+  assert.equal(b.lease?.state, "paused");
+  b.follow(undefined, 1);
+  assert.equal(b.lease.state, "paused");
+  b.readiness.isCutOff = true;
+  assert.deepEqual([b.lease.state, b.lease.leaderName], ["unavailable", "s1"]);
+});
+
+test("a shutdown returns the lease, and waits only if the follower has consumers", async () => {
+  const { world, a, b, c } = await clusterOf("rack", "rack", "rack");
+  b.lease?.noteFetch();
+  assert.equal(await world.msOf(c.lease?.end()), 0);
+  assert.deepEqual(chosenBy(a), ["s2"]);
+  assert.equal(await world.msOf(b.lease?.end()), limits.sendBackWaitMs);
+  assert.deepEqual([chosenBy(a), b.lease?.state], [[], "unavailable"]);
+
+  // The leader serves until it has handed over its leadership.
+  assert.equal(await world.msOf(a.lease?.end()), 0);
+  await world.pass(2 * limits.readLeaseMs);
+  assert.equal(a.lease?.state, "serving");
+});
