@@ -32,7 +32,7 @@ import { QuotaTable } from "./quota-table.ts";
 
 export interface QuotaStoreDeps {
   readonly topics: Topics;
-  readonly replica: Pick<Replica, "appends" | "levels" | "onChange">;
+  readonly replica: Pick<Replica, "appends" | "levels" | "onChange" | "onCommit">;
   readonly observer: Observer;
   readonly clock?: Clock | undefined;
 }
@@ -53,7 +53,7 @@ export class QuotaStore implements ClientQuotas {
   readonly #clock: Clock;
   readonly #writeLock = new Semaphore(1);
   readonly #closed = new AbortController();
-  readonly #unsubscribe: () => void;
+  readonly #subscriptions: readonly (() => void)[];
   #loaded: Loaded = { table: new QuotaTable(), log: undefined, nextOffset: 0 };
   #version = 0;
   #watched: { readonly log: PartitionReader; readonly stop: () => void } | undefined;
@@ -64,17 +64,23 @@ export class QuotaStore implements ClientQuotas {
   constructor(deps: QuotaStoreDeps) {
     this.#deps = deps;
     this.#clock = deps.clock ?? systemClock;
-    this.#unsubscribe = deps.replica.onChange(() => this.#follow());
+    this.#subscriptions = [
+      deps.replica.onChange(() => this.#follow()),
+      // Any commit may create the topic. From then on, its own commits keep the table current.
+      deps.replica.onCommit(() => {
+        if (this.#watched === undefined) this.#follow();
+      }),
+    ];
     this.#follow();
   }
 
   get version(): number {
-    this.#followIfUnwatched();
+    this.#retryIfFailed();
     return this.#version;
   }
 
   quotaOf(key: QuotaKey, principal: string, clientId: string): AppliedQuota | undefined {
-    this.#followIfUnwatched();
+    this.#retryIfFailed();
     return this.#loaded.table.quotaOf(key, principal, clientId);
   }
 
@@ -118,7 +124,7 @@ export class QuotaStore implements ClientQuotas {
 
   close(): void {
     this.#closed.abort(shutdownError());
-    this.#unsubscribe();
+    for (const unsubscribe of this.#subscriptions) unsubscribe();
     this.#watched?.stop();
   }
 
@@ -176,12 +182,9 @@ export class QuotaStore implements ClientQuotas {
     return this.#loaded;
   }
 
-  /**
-   * The log has no event for the creation of a topic, and a failed read has no timer. Both are noticed here, at the next
-   * request of any client. Otherwise, `onCommit` keeps the table current.
-   */
-  #followIfUnwatched(): void {
-    if (this.#watched === undefined || this.#retryAtMs !== undefined) this.#follow();
+  /** A failed read has no timer, and is repeated at a later request of any client. */
+  #retryIfFailed(): void {
+    if (this.#retryAtMs !== undefined) this.#follow();
   }
 
   /** Starts to load the quotas if they have changed. */

@@ -81,6 +81,7 @@ export class Replica implements AsyncDisposable {
   readonly #producerExpiry: ProducerExpiry;
   readonly #reads: ReadRounds;
   readonly #readerDeps: ReplicaPartitionDeps;
+  readonly #commitListeners = new Set<() => void>();
   readonly #changeListeners = new Set<() => void>();
   /** The configuration last reported to the change listeners. */
   #configuration: Configuration;
@@ -308,6 +309,14 @@ export class Replica implements AsyncDisposable {
     };
   }
 
+  /** Registers a listener that is called after entries have been applied; returns the unsubscribe function. */
+  onCommit(listener: () => void): () => void {
+    this.#commitListeners.add(listener);
+    return () => {
+      this.#commitListeners.delete(listener);
+    };
+  }
+
   /**
    * The servers of the cluster as known to this replica. Only the leader knows the high watermarks of
    * the others, from their acknowledgements.
@@ -355,6 +364,7 @@ export class Replica implements AsyncDisposable {
     this.members.fail(closed);
     this.partitions.default.listeners.clear();
     this.#changeListeners.clear();
+    this.#commitListeners.clear();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -413,6 +423,7 @@ export class Replica implements AsyncDisposable {
     this.#reads.applied();
     this.members.applied();
     this.#tellListeners();
+    for (const listener of this.#commitListeners) listener();
     this.#configured();
     this.#checkTopics();
   }
