@@ -57,8 +57,9 @@ async function sceneOf(t: TestContext, settings: Partial<AgentConfig> = {}) {
   const network = { drops: (_message: PeerMessage): boolean => false };
   // oxlint-disable-next-line typescript/unbound-method -- it is called with its receiver
   const { send } = PeerLinks.prototype;
-  PeerLinks.prototype.send = function (this: PeerLinks, message, ...rest) {
-    if (!network.drops(message)) send.call(this, message, ...rest);
+  PeerLinks.prototype.send = function (this: PeerLinks, message, onLost, onWritten) {
+    if (network.drops(message)) onLost?.();
+    else send.call(this, message, onLost, onWritten);
   };
   t.after(() => {
     PeerLinks.prototype.send = send;
