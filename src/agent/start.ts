@@ -25,7 +25,7 @@ import { openClusterLog } from "./cluster/cluster-log-setup.ts";
 import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
 import { type AgentGossip, hadOthers, startGossip } from "./cluster/gossip.ts";
 import { startMemberChanges } from "./cluster/member-changes.ts";
-import { ReadGrants } from "./cluster/read-grants.ts";
+import { READ_LEASES_LEVEL, ReadGrants } from "./cluster/read-grants.ts";
 import { ReadLease } from "./cluster/read-lease.ts";
 import { seedRetention } from "./cluster/retention-seed.ts";
 import { TrustWatch } from "./cluster/trust-watch.ts";
@@ -355,7 +355,9 @@ function startFollowerReads({ config, stops }: Startup, cluster: Cluster): Follo
   const deps = { replica, calls: links.calls, isConnected, clock: systemClock };
   const lease = expectsLeases ? new ReadLease(offer, { ...deps, readiness }) : undefined;
   stops.started(() => lease?.close());
-  return { lease, grants: new ReadGrants({ ...deps, expectsLeases }) };
+  const hasOlderMember = (): boolean =>
+    links.below(READ_LEASES_LEVEL).some(({ hasAnswered, isHolding }) => hasAnswered && !isHolding);
+  return { lease, grants: new ReadGrants({ ...deps, hasOlderMember, expectsLeases }) };
 }
 
 function startServices(startup: Startup, { data, security }: Storage, cluster: Cluster): Services {

@@ -3,9 +3,11 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
+import { Client, credentials } from "@grpc/grpc-js";
 import { ReadGrants } from "../../src/agent/cluster/read-grants.ts";
 import { ReadLease } from "../../src/agent/cluster/read-lease.ts";
 import type { Agent, AgentConfig } from "../../src/agent/index.ts";
+import { CLUSTER_METHODS, CONTROL_METHODS } from "../../src/api/codecs/index.ts";
 import { encodeBatch } from "../../src/base/index.ts";
 import { ClusterClient } from "../../src/clients/node/index.ts";
 import { PeerLinks } from "../../src/cluster/transport/index.ts";
@@ -22,7 +24,7 @@ import {
 } from "../../src/protocols/kafka/messages/index.ts";
 import { issueCertificate } from "../../src/server/auth/index.ts";
 import { startCluster, TestCluster, until } from "../support/cluster.ts";
-import { startGuarded } from "../support/guarded-cluster.ts";
+import { call, startGuarded } from "../support/guarded-cluster.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { duringWait, produce, RawConsumer, WAITING } from "./raw-consumer.ts";
 import type { Fetched, FetchOptions } from "./raw-consumer.ts";
@@ -244,12 +246,16 @@ test("a follower serves only committed records, with the rules of transactions",
 });
 
 test("after an erase command, a follower that is cut off does not send the content", async (t) => {
-  const { a, b, cutOff, connect, consumerOf, operator } = await sceneOf(t);
+  const { a, b, cutOff, connect, consumerOf } = await sceneOf(t);
   const other = await connect(b);
   const consumer = await consumerOf(b, "b");
   assert.deepEqual(await consumer.read(0), served(1));
   cutOff(b);
-  await operator.ask("EraseKey", { log: "orders", key: "k" });
+  // `ClusterClient` could send the command to the follower.
+  const channel = new Client(a.rpcAddress, credentials.createInsecure());
+  t.after(() => channel.close());
+  const request = CONTROL_METHODS.EraseKey.encodeRequest({ log: "orders", key: "k" });
+  assert.equal((await call(channel, CLUSTER_METHODS.EraseKey.path, request)).status, 0);
   assert.ok(b.replica.status.commitIndex < a.replica.status.commitIndex);
 
   const outcomes = new Set<string>();

@@ -11,6 +11,8 @@ export interface ReadGrantsDeps {
   readonly calls: Pick<PeerCalls, "call" | "handle">;
   /** Whether this server's connections to a replica are open. */
   readonly isConnected: (replicaId: number) => boolean;
+  /** Whether a member is known to run a release without leases. */
+  readonly hasOlderMember: () => boolean;
   /** Whether this server takes leases itself, which suggests that the other servers do too. */
   readonly expectsLeases: boolean;
   readonly clock: Clock;
@@ -22,6 +24,9 @@ interface Grant {
   readonly atMs: number;
 }
 
+/** Releases that support this feature level know read leases. The log need not be at that level. */
+export const READ_LEASES_LEVEL = 8;
+
 const EMPTY = new Uint8Array();
 
 /** How long the leader assumes that a lease lasts. */
@@ -29,7 +34,9 @@ const HONOURED_MS = limits.readLeaseMs + limits.readLeaseDriftMs;
 
 /**
  * The leader's side of the read leases (see `read-lease.ts`). The followers that hold one are also those to which the
- * leader redirects consumers, so a server of an earlier release is never chosen.
+ * leader redirects consumers.
+ *
+ * No lease is granted while a member runs an earlier release. It could become the leader, and would not wait for them.
  */
 export class ReadGrants {
   readonly #deps: ReadGrantsDeps;
@@ -110,7 +117,7 @@ export class ReadGrants {
   }
 
   #grant(member: ConfigurationMember, payload: Uint8Array): void {
-    const { replica, clock } = this.#deps;
+    const { replica, hasOlderMember, clock } = this.#deps;
     const { leader, term, configuration } = replica.status;
     const request = JSON.parse(Buffer.from(payload).toString()) as LeaseRequest;
     const isMember = membersOf(configuration).some(
@@ -118,6 +125,9 @@ export class ReadGrants {
     );
     if (leader !== replica.replicaId || request.term !== term || !isMember) {
       throw new ProglogError("NOT_LEADER", `this server is not the leader of ${member.name}`);
+    }
+    if (hasOlderMember()) {
+      throw new ProglogError("UNAVAILABLE", "follower reads need all servers to be upgraded");
     }
     const atMs = clock.monotonic();
     for (const [replicaId, grant] of this.#grants) {

@@ -49,8 +49,9 @@ class Server {
     };
     const isConnected = (id: number): boolean => !world.closed.has(id);
     const deps = { replica: this as never, calls, isConnected, clock: world.clock };
+    const hasOlderMember = (): boolean => world.voters.some(({ grants }) => grants === undefined);
     const expectsLeases = kind === "rack";
-    this.grants = new ReadGrants({ ...deps, expectsLeases });
+    this.grants = new ReadGrants({ ...deps, hasOlderMember, expectsLeases });
     const offer = { rack: this.name, spreadsReads: false };
     if (expectsLeases) this.lease = new ReadLease(offer, { ...deps, readiness: this.readiness });
   }
@@ -128,8 +129,8 @@ async function clusterOf(...kinds: ("old" | "plain" | "rack")[]) {
 
 const chosenBy = ({ grants }: Server) => grants?.followers().map(({ name }) => name);
 
-test("the leader chooses only voters of this release that have a rack and are healthy", async () => {
-  const { world, a, b } = await clusterOf("plain", "rack", "old", "plain");
+test("the leader chooses only voters that have a rack and are healthy", async () => {
+  const { world, a, b } = await clusterOf("plain", "rack", "plain");
   assert.deepEqual(chosenBy(a), ["s2"]);
 
   world.closed.add(b.replicaId);
@@ -154,9 +155,15 @@ test("the leader chooses only voters of this release that have a rack and are he
   assert.deepEqual(chosenBy(a), []);
 });
 
-test("under a leader of an earlier release, a follower sends its consumers back", async () => {
-  const { b } = await clusterOf("old", "rack", "rack");
-  assert.deepEqual([b.lease?.state, b.lease?.leaderName], ["unavailable", "s1"]);
+test("while any member runs an earlier release, followers send their consumers back", async () => {
+  for (const [first, last] of [
+    ["old", "rack"],
+    ["rack", "old"],
+  ] as const) {
+    const { a, b } = await clusterOf(first, "rack", last);
+    assert.deepEqual([b.lease?.state, b.lease?.leaderName], ["unavailable", "s1"]);
+    assert.deepEqual(chosenBy(a) ?? [], []);
+  }
 });
 
 test("settle does not wait for the leases of healthy followers", async () => {

@@ -6,8 +6,7 @@
  * confirmed again or has expired (`read-grants.ts`). The leader holds a lease too, because it may have been deposed.
  *
  * A renewal has two steps. The follower registers with the leader, and then passes a read barrier in the same term. The
- * lease counts from before the first step, so it expires before the leader assumes that it has. A leader of an earlier
- * release would not wait for leases, and rejects the first step.
+ * lease counts from before the first step, so it expires before the leader assumes that it has.
  */
 import { ProglogError, sleep } from "#base";
 import type { Clock, ConfigurationMember } from "#base";
