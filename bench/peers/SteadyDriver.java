@@ -6,8 +6,10 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.BitSet;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Queue;
 import java.util.Random;
 import java.util.concurrent.ConcurrentLinkedQueue;
@@ -27,13 +29,16 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /**
  * Produces at a fixed rate while consumer groups wait at the tail, with the client's defaults. Latency
  * starts when a record is due, so a stall counts for every record that it delays.
- * `java-program.ts` describes the protocol.
+ * The arguments are further settings for all clients, as `name=value`. `java-program.ts` describes the protocol.
  */
 public final class SteadyDriver {
   private static final int VALUE_BYTES = 1_024;
   private static final int JOIN_SECONDS_MAX = 120;
   private static final int DELIVERY_SECONDS_MAX = 30;
+  /** Keeps the topics and groups of two drivers on one cluster apart. */
+  private static final long PID = ProcessHandle.current().pid();
 
+  private static final Map<String, Object> common = new HashMap<>();
   private static final Random random = new Random(1);
   private static final List<KafkaProducer<byte[], byte[]>> producers = new ArrayList<>();
   private static final Queue<Double> latenciesMs = new ConcurrentLinkedQueue<>();
@@ -43,6 +48,7 @@ public final class SteadyDriver {
   private static int sequence;
 
   public static void main(String[] args) throws IOException {
+    for (String each : args) common.put(each.split("=", 2)[0], each.split("=", 2)[1]);
     Thread.setDefaultUncaughtExceptionHandler((thread, error) -> failure = error);
     BufferedReader commands = new BufferedReader(new InputStreamReader(System.in));
     for (String line = commands.readLine(); line != null; line = commands.readLine()) {
@@ -70,15 +76,21 @@ public final class SteadyDriver {
   }
 
   private static String topicAt(int at) {
-    return "steady-" + at;
+    return "steady-" + PID + "-" + at;
+  }
+
+  private static Map<String, Object> settingsOf(String address) {
+    Map<String, Object> settings = new HashMap<>(common);
+    settings.put("bootstrap.servers", address);
+    return settings;
   }
 
   /** The admin client retries until a starting server responds. */
   private static String createTopics(String address, int topics, int partitions) throws Exception {
     groupsByTopic = new int[topics];
-    try (Admin admin = Admin.create(Map.of("bootstrap.servers", address))) {
+    try (Admin admin = Admin.create(settingsOf(address))) {
       for (int at = 0; at < topics; at++) {
-        admin.createTopics(List.of(new NewTopic(topicAt(at), partitions, (short) 1))).all().get();
+        admin.createTopics(List.of(new NewTopic(topicAt(at), Optional.of(partitions), Optional.empty()))).all().get();
       }
     }
     return "created";
@@ -93,8 +105,8 @@ public final class SteadyDriver {
         topics.add(topicAt(at));
         groupsByTopic[at]++;
       }
-      Map<String, Object> settings =
-          Map.of("bootstrap.servers", address, "group.id", "group-" + group, "auto.offset.reset", "earliest");
+      Map<String, Object> settings = settingsOf(address);
+      settings.putAll(Map.of("group.id", "group-" + PID + "-" + group, "auto.offset.reset", "earliest"));
       new Thread(() -> consume(settings, topics, joined)).start();
     }
     if (!joined.await(JOIN_SECONDS_MAX, TimeUnit.SECONDS)) {
@@ -126,7 +138,7 @@ public final class SteadyDriver {
   }
 
   private static String startProducers(String address, int count) {
-    Map<String, Object> settings = Map.of("bootstrap.servers", address);
+    Map<String, Object> settings = settingsOf(address);
     for (int n = 0; n < count; n++) {
       producers.add(new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer()));
     }

@@ -20,9 +20,9 @@ export class JavaProgram implements AsyncDisposable {
   }
 
   /** Throws `PeerAbsent` without Java or Kafka's jars. */
-  static async start(file: string): Promise<JavaProgram> {
+  static async start(file: string, args: readonly string[] = []): Promise<JavaProgram> {
     const source = join(import.meta.dirname, file);
-    const child = spawn(findProgram("java"), ["-cp", kafkaClassPath(), source], {
+    const child = spawn(findProgram("java"), ["-cp", kafkaClassPath(), source, ...args], {
       stdio: ["pipe", "pipe", "ignore"],
     });
     await once(child, "spawn");

@@ -20,9 +20,9 @@ export class SteadyDriver implements AsyncDisposable {
     this.#load = load;
   }
 
-  /** Throws `PeerAbsent` without Java or Kafka's jars. */
-  static async start(load: SteadyLoad): Promise<SteadyDriver> {
-    return new SteadyDriver(await JavaProgram.start("SteadyDriver.java"), load);
+  /** `settings` apply to all clients, as `name=value`. Throws `PeerAbsent` without Java or Kafka's jars. */
+  static async start(load: SteadyLoad, settings: readonly string[] = []): Promise<SteadyDriver> {
+    return new SteadyDriver(await JavaProgram.start("SteadyDriver.java", settings), load);
   }
 
   /** Creates the topics, and resolves when every consumer has its partitions. */
@@ -34,8 +34,11 @@ export class SteadyDriver implements AsyncDisposable {
   }
 
   /** Throws unless every subscribed group receives each record exactly once. */
-  async send(seconds: number): Promise<void> {
-    await this.#program.call("send", this.#load.recordsPerSecond, seconds);
+  async send(
+    seconds: number,
+    recordsPerSecond: number = this.#load.recordsPerSecond,
+  ): Promise<void> {
+    await this.#program.call("send", recordsPerSecond, seconds);
   }
 
   /** One for each delivery of the last `send`. */

@@ -3,11 +3,16 @@ import type { Socket } from "node:net";
 import { argv, memoryUsage } from "node:process";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { letHeapGrow, startAgent } from "../../src/agent/index.ts";
-import type { AgentConfig } from "../../src/agent/index.ts";
+import type * as Agent from "../../src/agent/index.ts";
 import { LoopWatch } from "../support/loop-watch.ts";
 import { TurnWatch } from "../support/turn-watch.ts";
 import { answerParent } from "./answer-parent.ts";
+
+const [, , dataDir = "", settings = "{}", agentUrl] = argv;
+const { letHeapGrow, startAgent } =
+  agentUrl === undefined
+    ? await import("../../src/agent/index.ts")
+    : ((await import(agentUrl)) as typeof Agent);
 
 letHeapGrow();
 
@@ -31,9 +36,9 @@ function heapBytes(): number {
 }
 
 /** A complete server like `proglog agent`, which also reports figures of its own process. */
-const given = JSON.parse(argv[3] ?? "{}") as Partial<AgentConfig>;
+const given = JSON.parse(settings) as Partial<Agent.AgentConfig>;
 const agent = await startAgent(
-  { dataDir: argv[2] ?? "", rpcPort: 0, bindAddr: "127.0.0.1:0", ...given },
+  { dataDir, rpcPort: 0, bindAddr: "127.0.0.1:0", ...given },
   // Log lines are formatted, but not written.
   { logs: { write: () => true } },
 );
@@ -44,6 +49,7 @@ answerParent(
   {
     address: () => agent.rpcAddress,
     httpAddress: () => agent.httpAddress,
+    healthAddress: () => agent.healthAddress,
     kafkaAddress: () => agent.kafkaAddress,
     gossipAddress: () => agent.gossipAddress,
     heapBytes,

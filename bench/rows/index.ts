@@ -28,6 +28,10 @@ interface ListedRow {
 
 export type RowName =
   | "kafka-cluster"
+  | "leader-bulk"
+  | "leader-small"
+  | "leader-spread"
+  | "follower-latency"
   | "secure"
   | "first-calls"
   | "embedded-append"
@@ -106,6 +110,30 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "three servers against three Kafka brokers: throughput and latency",
     load: () => import("./kafka/kafka-cluster.ts"),
     minutesMax: 8,
+  },
+  "leader-bulk": {
+    subject: "Replication",
+    title: "CPU time per MB with 0, 3 and 10 groups, against three Kafka brokers",
+    load: () => import("./leader/leader-bulk.ts"),
+    minutesMax: 12,
+  },
+  "leader-small": {
+    subject: "Replication",
+    title: "CPU time per unbatched record, against release 0.7.0 and three Kafka brokers",
+    load: () => import("./leader/leader-small.ts"),
+    minutesMax: 12,
+  },
+  "leader-spread": {
+    subject: "Replication",
+    title: "main threads with 10 groups on the followers, against no groups and release 0.7.0",
+    load: () => import("./leader/leader-spread.ts"),
+    minutesMax: 6,
+  },
+  "follower-latency": {
+    subject: "Replication",
+    title: "end-to-end p50 of a Kafka consumer on a follower, against one on the leader",
+    load: () => import("./leader/follower-latency.ts"),
+    minutesMax: 4,
   },
   secure: {
     subject: "Single server",
@@ -233,7 +261,7 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title:
       "Kafka's Java client catches up on single records in 120 partitions, against Apache Kafka",
     load: () => import("./kafka/backlog.ts"),
-    minutesMax: 10,
+    minutesMax: 40,
   },
   sink: {
     subject: "Kafka clients",

@@ -3,6 +3,7 @@ import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execPath } from "node:process";
 import { build, type Plugin } from "esbuild";
+import { RELEASE_TARBALL } from "../support/release.ts";
 
 /** Sources that the rows import, and the entry points of the package that take their place. */
 const SHIPPED: Readonly<Record<string, string>> = {
@@ -36,6 +37,7 @@ export async function compile(root: string, into: string): Promise<void> {
   for (const name of [
     "package.json",
     "proto",
+    RELEASE_TARBALL,
     ...files.filter((each) => /\.(java|c)$/.test(each)),
   ]) {
     cpSync(join(root, name), join(into, name), { recursive: true });

@@ -1,19 +1,30 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../src/clients/node/index.ts";
-import type { Client, ServerListing } from "../../src/clients/node/index.ts";
+import type { Client, ClientTls, ServerListing } from "../../src/clients/node/index.ts";
 import type { AgentConfig } from "../../src/agent/index.ts";
 import { AgentServer } from "./servers.ts";
 
 const LOOK_MS = 20;
 const PATIENCE_MS = 30_000;
 
+interface ClusterOptions {
+  /** A command that runs Node. */
+  readonly wrapper?: readonly string[] | undefined;
+  /** The `proglog/agent` of another version. */
+  readonly agentUrl?: string | undefined;
+  /** A client's certificate, if the servers require one. */
+  readonly tls?: ClientTls | undefined;
+}
+
 /** A cluster of complete servers in their own processes, on one machine and one disk. */
 export class AgentCluster implements AsyncDisposable {
   readonly servers: readonly AgentServer[];
+  readonly #tls: ClientTls | undefined;
 
-  private constructor(servers: readonly AgentServer[]) {
+  private constructor(servers: readonly AgentServer[], tls: ClientTls | undefined) {
     this.servers = servers;
+    this.#tls = tls;
   }
 
   /** Resolves when all servers are voters. The first one is the leader. */
@@ -21,10 +32,10 @@ export class AgentCluster implements AsyncDisposable {
     directory: string,
     count = 3,
     more: Partial<AgentConfig> | ((at: number) => Partial<AgentConfig>) = {},
-    wrapper?: readonly string[],
+    { wrapper, agentUrl, tls }: ClusterOptions = {},
   ): Promise<AgentCluster> {
     const servers: AgentServer[] = [];
-    const cluster = new AgentCluster(servers);
+    const cluster = new AgentCluster(servers, tls);
     try {
       let startJoinAddrs: readonly string[] = [];
       for (let at = 0; at < count; at++) {
@@ -32,7 +43,12 @@ export class AgentCluster implements AsyncDisposable {
         const bootstrap = at === 0;
         const own = typeof more === "function" ? more(at) : more;
         const settings = { nodeName, bootstrap, startJoinAddrs, ...own };
-        const server = await AgentServer.start(join(directory, nodeName), settings, wrapper);
+        const server = await AgentServer.start(
+          join(directory, nodeName),
+          settings,
+          wrapper,
+          agentUrl,
+        );
         servers.push(server);
         startJoinAddrs = [...startJoinAddrs, await server.gossipAddress()];
       }
@@ -87,7 +103,7 @@ export class AgentCluster implements AsyncDisposable {
   /** Resolves when all servers have the same records. */
   async untilEven(): Promise<void> {
     const end = performance.now() + PATIENCE_MS;
-    const clients = this.servers.map(only);
+    const clients = this.servers.map((server) => only(server, this.#tls));
     try {
       for (;;) {
         const ends = await Promise.all(
@@ -111,16 +127,16 @@ export class AgentCluster implements AsyncDisposable {
   async #listing(): Promise<readonly ServerListing[]> {
     const [first] = this.servers;
     if (first === undefined) return [];
-    await using client = only(first);
+    await using client = only(first, this.#tls);
     return (await client.servers()).servers;
   }
 }
 
-function nameAt(at: number): string {
+export function nameAt(at: number): string {
   return `server-${at}`;
 }
 
 /** A client of one server, which does not look for others. */
-export function only({ address }: AgentServer): Client {
-  return connect(`ipv4:${address}`);
+export function only({ address }: AgentServer, tls?: ClientTls): Client {
+  return connect(`ipv4:${address}`, { tls });
 }

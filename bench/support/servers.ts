@@ -74,16 +74,24 @@ export class EchoServer extends ServerProcess {
 export class AgentServer extends ServerProcess {
   #dataDir = "";
 
+  /** `agentUrl` is the `proglog/agent` of another version. */
   static async start(
     directory: string,
     settings: Partial<AgentConfig> = {},
     wrapper?: readonly string[],
+    agentUrl?: string,
   ): Promise<AgentServer> {
     const args = [join(directory, "data"), JSON.stringify(settings)];
+    if (agentUrl !== undefined) args.push(agentUrl);
     const child = await Child.start("agent-process", args, undefined, wrapper);
     const server = new AgentServer(child, (await child.call("address")) as string);
     server.#dataDir = join(directory, "data");
     return server;
+  }
+
+  /** Defined only if `healthPort` is set. It serves the metrics without TLS. */
+  async healthAddress(): Promise<string> {
+    return (await this.child.call("healthAddress")) as string;
   }
 
   /** Defined only if `kafkaPort` is set. */

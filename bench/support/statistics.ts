@@ -34,7 +34,7 @@ export interface Ranged extends Paired {
   readonly limitRange: Range;
 }
 
-function mediansOf(pairs: readonly Paired[]): Paired {
+export function mediansOf(pairs: readonly Paired[]): Paired {
   const of = (key: keyof Paired): number => median(pairs.map((pair) => pair[key]));
   return { value: of("value"), limit: of("limit"), ratio: of("ratio") };
 }

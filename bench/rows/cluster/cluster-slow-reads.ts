@@ -27,7 +27,7 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
     join(directory, "cluster"),
     3,
     { kafkaPort: "auto" },
-    SLOW_READS,
+    { wrapper: SLOW_READS },
   );
   const leader = await cluster.leader();
   await using client = only(leader);

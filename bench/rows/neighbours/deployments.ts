@@ -46,7 +46,7 @@ export async function withOurs<T>(
         const proxied = own && { rpcPort: own.port, advertiseRpcAddr: own.advertised };
         return { kafkaPort: "auto", ...proxied };
       },
-      wrapper,
+      { wrapper },
     );
     const leader = await cluster.leader();
     const rpcPort = ports[cluster.servers.indexOf(leader)]?.port;

@@ -1,9 +1,6 @@
-import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { connect } from "../../../src/clients/node/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
-import type { AgentConfig } from "../../../src/agent/index.ts";
-import { createAuthority, issueCertificate } from "../../../src/server/auth/index.ts";
 import { KafkaDriver } from "../../peers/kafka.ts";
 import { PeerAbsent } from "../../peers/programs.ts";
 import { readRecords } from "../../support/consumed.ts";
@@ -13,12 +10,11 @@ import { ratedAgainst, skipped } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import { pairsOf } from "../../support/row.ts";
 import type { Row, RowContext } from "../../support/row.ts";
+import { POLICY_LINES, Security } from "../../support/security.ts";
 import { AgentServer } from "../../support/servers.ts";
 import { inPairs, rateOf } from "../../support/statistics.ts";
 import { valueOf } from "../../support/values.ts";
 
-const POLICY_LINES = 1_000;
-const SUBJECT = "shop";
 const LOOPS = 64;
 const KEYS = 10_000;
 const UNIT = "records/s";
@@ -33,17 +29,12 @@ interface Side {
 /** Returns the records per second. */
 type Load = (side: Side, count: number, round: number) => Promise<number>;
 
-interface Security {
-  readonly settings: Partial<AgentConfig>;
-  readonly tls: { readonly ca: string; readonly cert: string; readonly key: string };
-  /** Has `ca.pem`, and the client's key and certificate in `client.pem`. */
-  readonly folder: string;
-}
-
 /** Each way to append and read with mutual TLS and an access list, against plaintext. */
 async function run(context: RowContext): Promise<RowResult[]> {
   const { directory, quick } = context;
-  const { settings, tls, folder } = await writeSecurity(join(directory, "files"));
+  const security = await Security.write(join(directory, "files"), ["default", "jobs", "java"]);
+  const { tls, folder } = security;
+  const settings = await security.serverSettings("server", "localhost");
   const kafkaPort = "auto";
   await using guarded = await AgentServer.start(join(directory, "tls"), { kafkaPort, ...settings });
   await using open = await AgentServer.start(join(directory, "plain"), { kafkaPort });
@@ -118,33 +109,6 @@ async function consume({ client }: Side, count: number, round: number): Promise<
     if (--left === 0) void consumer.close();
   };
   return rateOf(count, () => consumer.run(handle, { concurrency: LOOPS }));
-}
-
-async function writeSecurity(folder: string): Promise<Security> {
-  mkdirSync(folder);
-  const write = (name: string, text: string): string => {
-    writeFileSync(join(folder, name), text, { mode: 0o600 });
-    return join(folder, name);
-  };
-  const authority = await createAuthority("bench");
-  const hosts = ["127.0.0.1"];
-  const server = await issueCertificate({ authority, kind: "server", name: "localhost", hosts });
-  const client = await issueCertificate({ authority, kind: "client", name: SUBJECT });
-  write("client.pem", `${client.key}\n${client.cert}`);
-  const own = ["default", "jobs", "java"].flatMap((topic) =>
-    ["produce", "consume", "administer"].map((action) => `p, ${SUBJECT}, ${topic}, ${action}\n`),
-  );
-  const others = Array.from(
-    { length: POLICY_LINES - own.length },
-    (_, n) => `p, team-${n % 100}, topic-${n}, ${n % 2 === 0 ? "produce" : "consume"}\n`,
-  );
-  const settings = {
-    serverTlsCaFile: write("ca.pem", authority.cert),
-    serverTlsCertFile: write("server.pem", server.cert),
-    serverTlsKeyFile: write("server-key.pem", server.key),
-    aclPolicyFile: write("policy.csv", [...others, ...own].join("")),
-  };
-  return { settings, tls: { ca: authority.cert, ...client }, folder };
 }
 
 export const row: Row = { run };
