@@ -16,7 +16,7 @@ export * from "./assert.ts";
 export { BackgroundLoop } from "./background-loop.ts";
 export * from "./http/basic-auth.ts";
 export * from "./bytes.ts";
-export { crc32Concat, withFolding } from "./checksums/crc32.ts";
+export { crc32Concat, SHORT_CRC32_BYTES_MAX, shortCrc32, withFolding } from "./checksums/crc32.ts";
 export { freeBuffer, freeChunk, handedOverIn, handOver } from "./free-buffer.ts";
 export { cached } from "./cached.ts";
 export * from "./client-id.ts";

@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { crc32 } from "node:zlib";
 import { seededRandom } from "../index.ts";
-import { CRC32_FOLD_BYTES_MIN, crc32Concat, withFolding } from "./crc32.ts";
+import { CRC32_FOLD_BYTES_MIN, crc32Concat, shortCrc32, withFolding } from "./crc32.ts";
 import { crc32c } from "./crc32c.ts";
 import { FOLD_BYTES_MAX } from "./fold.ts";
 
@@ -14,6 +14,16 @@ test("the checksums of two parts give that of both, and the reverse", () => {
     const both = crc32(Buffer.concat([first, second]));
     assert.equal(crc32Concat(crc32(first), crc32(second), bytes), both);
     assert.equal(crc32Concat(crc32(first), both, bytes), crc32(second));
+  }
+});
+
+test("the checksum of a short range is that of zlib", () => {
+  const bytes = randomBytes(2_000);
+  for (const before of [0, 1, 0xffffffff, crc32("before")]) {
+    for (const to of [4, 5, 48, bytes.length]) {
+      assert.equal(shortCrc32(bytes, 3, to, before), crc32(bytes.subarray(3, to), before));
+    }
+    assert.equal(shortCrc32(bytes, 3, 3, before), before);
   }
 });
 

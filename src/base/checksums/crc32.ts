@@ -40,6 +40,26 @@ export function crc32Concat(first: number, second: number, secondBytes: number):
   return (moved ^ second) >>> 0;
 }
 
+/** The remainder of each byte value. */
+const BYTE_TABLE: Int32Array = Int32Array.from({ length: 256 }, (_, byte) =>
+  times(POWERS[0] as number, byte),
+);
+
+/**
+ * Like zlib's `crc32` for the bytes in `[from, to)`. For a few dozen bytes, such as a header, this is faster than
+ * creating a view and calling native code.
+ */
+export function shortCrc32(bytes: Uint8Array, from: number, to: number, before = 0): number {
+  let register = ~before;
+  for (let at = from; at < to; at++) {
+    register = (BYTE_TABLE[(register ^ (bytes[at] as number)) & 0xff] as number) ^ (register >>> 8);
+  }
+  return ~register >>> 0;
+}
+
+/** The longest input for which `shortCrc32` is the faster choice. */
+export const SHORT_CRC32_BYTES_MAX = 96;
+
 type Crc32 = (bytes: Uint8Array, before?: number) => number;
 
 /** The smallest input for which folding (see `fold.ts`) is used. On shorter input, zlib's CRC alone is just as fast. */

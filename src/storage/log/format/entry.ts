@@ -9,6 +9,8 @@ import {
   getU64,
   putU32,
   putU64,
+  SHORT_CRC32_BYTES_MAX,
+  shortCrc32,
   unsupportedFormat,
   withFolding,
 } from "#base";
@@ -186,7 +188,11 @@ function putHeader(into: Uint8Array, at: number, length: number, header: Header)
 }
 
 function frameChecksum(bytes: Uint8Array, at: number, end: number): number {
-  return crc32(bytes.subarray(at + AFTER_CHECKSUM, end), crc32(bytes.subarray(at, at + 4)));
+  const ofLength = shortCrc32(bytes, at, at + 4);
+  const from = at + AFTER_CHECKSUM;
+  return end - from <= SHORT_CRC32_BYTES_MAX
+    ? shortCrc32(bytes, from, Math.min(end, bytes.length), ofLength)
+    : crc32(bytes.subarray(from, end), ofLength);
 }
 
 /** A complete frame with invalid content. */
