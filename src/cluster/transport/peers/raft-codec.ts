@@ -294,7 +294,8 @@ function headOf(head: Head, entriesBytes = 0, count = 0): Uint8Array {
   const { code, flag = false, small = 0, term = 0, freeBytes = 0, numbers } = head;
   assert(small >= 0 && small <= SMALL_MAX, "a method or status has 16 bits");
   const start = FRAME_HEAD_BYTES;
-  const bytes = new Uint8Array(start + BODY_HEAD_BYTES + 8 * numbers.length + entriesBytes);
+  // Every byte is written later. A socket would have to convert a plain array, and a pooled buffer needs no allocation.
+  const bytes = Buffer.allocUnsafe(start + BODY_HEAD_BYTES + 8 * numbers.length + entriesBytes);
   bytes[start + AT.code] = code;
   bytes[start + AT.flags] = flag ? 1 : 0;
   bytes[start + AT.small] = small;
