@@ -274,21 +274,26 @@ export class ProducerPartitions {
   add({ id, epoch, owner }: OwnedProducer, partition: PartitionId, batch: ProducerBatch): boolean {
     const key = keyOf(id, epoch, partition);
     const before = this.#rows.get(key);
-    const batches = before && this.#epochOf(before) === epoch ? this.#batchesIn(before) : [];
+    const continued = before && this.#epochOf(before) === epoch ? before : undefined;
     // The first batch of a row can have any sequence: see `ProducerTable.decide`.
-    if (batches.length > 0 && batch.baseSequence !== nextSequence(batches)) return false;
-    batches.push(batch);
-    if (batches.length > baseLimits.producerBatchesMax) batches.shift();
+    const last = continued && this.#lastBatchIn(continued);
+    if (last !== undefined && batch.baseSequence !== nextSequence([last])) return false;
+    const length = Math.min(ROW_BYTES_MAX, (continued?.length ?? ROW_BYTES) + BATCH_BYTES);
+    const count = (length - ROW_BYTES) / BATCH_BYTES;
     if (before === undefined) this.#dropped.delete(key);
     else this.#remove(before);
-    const allocation = this.#arena.add(ROW_BYTES + batches.length * BATCH_BYTES);
+    const allocation = this.#arena.add(length);
     const { bytes } = this.#arena;
     putU64(bytes, allocation.at, id);
     putU64(bytes, allocation.at + 8, partition.topicId);
     putU32(bytes, allocation.at + 16, partition.partition);
-    putU32(bytes, allocation.at + COUNTS_AT, epoch + batches.length * 65_536);
-    let at = allocation.at + ROW_BYTES;
-    for (const each of batches) at = writeBatch(bytes, at, each);
+    putU32(bytes, allocation.at + COUNTS_AT, epoch + count * 65_536);
+    if (continued !== undefined) {
+      // The removed row keeps its bytes until the arena is packed.
+      const end = continued.at + continued.length;
+      bytes.copyWithin(allocation.at + ROW_BYTES, end - (count - 1) * BATCH_BYTES, end);
+    }
+    writeBatch(bytes, allocation.at + length - BATCH_BYTES, batch);
     this.#insert(key, owner, allocation);
     while (this.#oldest !== undefined && this.bytes > this.#capacityBytes) {
       if (this.#oldest.isTransient) this.onTransientEvicted(this.#producerOf(this.#oldest));
