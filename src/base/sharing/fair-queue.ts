@@ -7,6 +7,8 @@ const LANE_COSTS_MAX = [1 / 8, 1] as const;
 /** Each quantum that is served behind an express lane lets that lane pass with this many quanta, up to `CREDIT_MAX`. */
 const CREDIT_PER_QUANTUM = 1 / 4;
 const CREDIT_MAX = 2;
+/** The most empty lines that each level keeps for reuse. */
+const SPARE_LINES_MAX = 128;
 
 /**
  * A queue in which principals take turns, the client ids of one principal share its turns, and the connections of one
@@ -26,7 +28,11 @@ export class FairQueue<T> {
 
   /** `costOf` returns an item's size in quanta. */
   constructor(costOf: (item: T) => number) {
-    this.#root = new Branch(0, costOf);
+    this.#root = new Branch<T>(
+      0,
+      costOf,
+      Array.from({ length: SENDER_LEVELS }, () => []),
+    );
   }
 
   get length(): number {
@@ -87,12 +93,16 @@ class Branch<T> {
     credit: CREDIT_MAX,
   }));
   readonly #rotation = new RoundRobinQueue<Line<T>>();
-  /** An empty line, kept for reuse, because a lone client's line drains many times per second. */
-  #spare: Line<T> | undefined;
+  /**
+   * The empty lines of the whole queue, by level. A client that waits for each response drains its line with every
+   * item, and a new line costs a dozen objects.
+   */
+  readonly #spares: readonly Line<T>[][];
 
-  constructor(level: number, costOf: (item: T) => number) {
+  constructor(level: number, costOf: (item: T) => number, spares: readonly Line<T>[][]) {
     this.#level = level;
     this.#costOf = costOf;
+    this.#spares = spares;
   }
 
   /** Counts one more item, and returns the connection's queue, to which the caller must add it. */
@@ -125,7 +135,8 @@ class Branch<T> {
     }
     if (isDrained) {
       this.#lines.delete(line.name);
-      this.#spare = line;
+      const spares = this.#spares[this.#level] as Line<T>[];
+      if (spares.length < SPARE_LINES_MAX) spares.push(line);
     }
     if (this.length === 0) for (const each of this.#lanes) each.credit = CREDIT_MAX;
     return item;
@@ -168,12 +179,11 @@ class Branch<T> {
 
   #open(name: string): Line<T> {
     const below = this.#level + 1;
-    const line = this.#spare ?? {
+    const line = this.#spares[this.#level]?.pop() ?? {
       name,
-      items: below < SENDER_LEVELS ? new Branch(below, this.#costOf) : new Deque<T>(),
+      items: below < SENDER_LEVELS ? new Branch(below, this.#costOf, this.#spares) : new Deque<T>(),
       spent: 0,
     };
-    this.#spare = undefined;
     line.name = name;
     line.spent = 0;
     this.#lines.set(name, line);
