@@ -183,6 +183,7 @@ export class KafkaConnection {
       unwatch();
       this.#account.close();
       this.#state.pace.close();
+      this.#state.timeouts.close();
       this.#ending.abort();
       this.#releaseMemory();
     });

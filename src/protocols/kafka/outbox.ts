@@ -59,7 +59,9 @@ export class ResponseOutbox {
   flush(): void {
     const socket = this.#socket;
     if (this.#queued.length === 0 || !socket.writable) return;
-    socket.cork();
+    // Corking combines several chunks into one write, and only adds work for a single chunk.
+    const isCorked = this.#queued.length > 1 || (this.#queued.peek()?.chunks.length ?? 0) > 1;
+    if (isCorked) socket.cork();
     let left = limits.kafkaProgressBytes - socket.writableLength;
     let bytes = 0;
     for (let first = this.#queued.peek(); first && left > 0; first = this.#queued.peek()) {
@@ -75,7 +77,7 @@ export class ResponseOutbox {
         socket.write(chunk);
       }
     }
-    socket.uncork();
+    if (isCorked) socket.uncork();
     this.#wasBehind ||= this.isBehind;
   }
 

@@ -36,10 +36,10 @@ const HALF_OF_SEQUENCES = 0x4000_0000;
 export class ProducerOrder {
   readonly #rows = new Map<string, Row>();
 
-  begin(partition: string, header: BatchHeader): BatchOrder {
+  /** `key` is the result of `orderKeyOf`. */
+  begin(key: string, header: BatchHeader): BatchOrder {
     const { producerId, producerEpoch: epoch, baseSequence } = header;
     if (producerId < 0) return { stream: undefined, rejection: undefined };
-    const key = keyOf(partition, header);
     let row = this.#rows.get(key);
     const isNew =
       row === undefined || row.epoch !== epoch || row.rejected?.sequence === baseSequence;
@@ -56,12 +56,11 @@ export class ProducerOrder {
 
   /** Records the outcome of a batch. No `error` means that it was appended. */
   end(
-    partition: string,
+    key: string,
     header: BatchHeader,
     stream: AppendStream | undefined,
     error?: ProglogError,
   ): void {
-    const key = keyOf(partition, header);
     const row = this.#rows.get(key);
     if (row === undefined || row.stream !== stream) return;
     row.inFlight -= 1;
@@ -111,6 +110,7 @@ function isAfter(sequence: number, other: number): boolean {
   return sequence !== other && ((sequence - other) & SEQUENCE_MASK) < HALF_OF_SEQUENCES;
 }
 
-function keyOf(partition: string, { producerId }: BatchHeader): string {
-  return `${producerId}/${partition}`;
+/** Identifies a producer's batches for one partition. Keep it for `end`, because V8 hashes each new string again. */
+export function orderKeyOf(topic: string, index: number, { producerId }: BatchHeader): string {
+  return `${producerId}/${index}/${topic}`;
 }

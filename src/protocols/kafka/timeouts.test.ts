@@ -32,7 +32,7 @@ test("requests share a signal only if it comes neither early nor much too late",
   assert.equal(timeouts.join(10).signal.aborted, false);
 });
 
-test("the timer ends with the last answer, and the next request has its whole time", (t) => {
+test("a timer without requests aborts nothing, and the next request has its whole time", (t) => {
   const pass = stopClock(t);
   const timeouts = new Timeouts();
   const first = timeouts.join(10);
@@ -43,4 +43,44 @@ test("the timer ends with the last answer, and the next request has its whole ti
   assert.equal(first.signal.aborted, false);
   pass(1);
   assert.equal((first.signal.reason as Error).name, "TimeoutError");
+});
+
+test("consecutive requests share a timer, and each times out at its own deadline", (t) => {
+  const pass = stopClock(t);
+  const started = t.mock.method(globalThis, "setTimeout");
+  const timeouts = new Timeouts();
+  for (let n = 0; n < 5; n++) {
+    timeouts.join(10).leave();
+    pass(1);
+  }
+  const { signal } = timeouts.join(10);
+  assert.equal(started.mock.callCount(), 1);
+  pass(5);
+  pass(4);
+  assert.equal(signal.aborted, false);
+  pass(1);
+  assert.equal(signal.aborted, true);
+
+  timeouts.join(30_000).leave();
+  const shorter = timeouts.join(10);
+  pass(10);
+  assert.equal(shorter.signal.aborted, true);
+});
+
+test("no timer outlives the requests of a closed connection, or those of a replaced timeout", (t) => {
+  stopClock(t);
+  const started = t.mock.method(globalThis, "setTimeout");
+  const cleared = t.mock.method(globalThis, "clearTimeout");
+  const running = (): number =>
+    started.mock.calls.filter(({ result }) =>
+      cleared.mock.calls.every((call) => call.arguments[0] !== result),
+    ).length;
+  const timeouts = new Timeouts();
+  const replaced = timeouts.join(30_000);
+  timeouts.join(10).leave();
+  assert.equal(running(), 2);
+  replaced.leave();
+  assert.equal(running(), 1);
+  timeouts.close();
+  assert.equal(running(), 0);
 });

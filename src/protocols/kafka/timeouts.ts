@@ -10,8 +10,11 @@ export class Timeout {
   readonly #controller = new AbortController();
   readonly signal: AbortSignal = this.#controller.signal;
   #timer: NodeJS.Timeout | undefined;
+  /** When the timer fires. If that is before `#atMs`, it is started again for the rest of the time. */
+  #timerAtMs = Infinity;
   #atMs = 0;
   #requests = 0;
+  #isRetired = false;
 
   constructor() {
     // Remove the listener limit, because every append that waits for a leader listens to this signal.
@@ -28,8 +31,7 @@ export class Timeout {
     const lateMs = Math.min(Math.floor(LATE_FRACTION * timeoutMs), limits.kafkaTimeoutLateMsMax);
     if (this.#requests === 0) {
       this.#atMs = dueMs + lateMs;
-      const delayMs = Math.min(timeoutMs + lateMs, baseLimits.timerMsMax);
-      this.#timer = setTimeout(() => this.#controller.abort(timedOut()), delayMs).unref();
+      if (this.#timerAtMs > this.#atMs) this.#startTimer(timeoutMs + lateMs);
     } else if (this.#atMs < dueMs || this.#atMs > dueMs + lateMs) {
       return false;
     }
@@ -37,10 +39,33 @@ export class Timeout {
     return true;
   }
 
-  /** Removes a request that has completed. */
+  /** Removes a request that has completed. The timer keeps running, so that the next request need not start one. */
   leave(): void {
     this.#requests -= 1;
-    if (this.#requests === 0) clearTimeout(this.#timer);
+    if (this.#isRetired && this.#requests === 0) this.#stopTimer();
+  }
+
+  /** Stops the timer once the last request has left. Call it when no more requests will join. */
+  retire(): void {
+    this.#isRetired = true;
+    if (this.#requests === 0) this.#stopTimer();
+  }
+
+  #startTimer(ms: number): void {
+    clearTimeout(this.#timer);
+    this.#timerAtMs = this.#atMs;
+    this.#timer = setTimeout(() => this.#expire(), Math.min(ms, baseLimits.timerMsMax)).unref();
+  }
+
+  #stopTimer(): void {
+    clearTimeout(this.#timer);
+    this.#timerAtMs = Infinity;
+  }
+
+  #expire(): void {
+    if (this.#requests === 0) this.#stopTimer();
+    else if (this.#timerAtMs === this.#atMs) this.#controller.abort(timedOut());
+    else this.#startTimer(Math.max(1, Math.ceil(this.#atMs - performance.now())));
   }
 }
 
@@ -54,10 +79,16 @@ export class Timeouts {
   /** Returns a shared timeout that expires after about `timeoutMs`. Call its `leave` when the request completes. */
   join(timeoutMs: number): Timeout {
     if (this.#newest?.tryToJoin(timeoutMs) !== true) {
+      this.#newest?.retire();
       this.#newest = new Timeout();
       this.#newest.tryToJoin(timeoutMs);
     }
     return this.#newest;
+  }
+
+  /** Call it when the connection closes. Running requests keep their timeouts. */
+  close(): void {
+    this.#newest?.retire();
   }
 }
 

@@ -23,7 +23,7 @@ import type { KafkaCall } from "../call.ts";
 import { batchErrorOf, KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
 import type { INIT_PRODUCER_ID, PRODUCE } from "../messages/index.ts";
-import { blamedOnce, isRejectedRecord } from "../producer-order.ts";
+import { blamedOnce, isRejectedRecord, orderKeyOf } from "../producer-order.ts";
 import { initTransactions } from "./transactions.ts";
 
 type Topics = ResponseOf<typeof PRODUCE>["responses"];
@@ -68,7 +68,8 @@ export async function produce(
   const waitMs = timeoutMs > 0 ? timeoutMs : limits.kafkaWaitMsMax;
   const timeout = call.connection.timeouts.join(waitMs);
   const responses: Topics[number][] = [];
-  const inUse = new Set<Uint8Array | null>();
+  let failed: PartitionResponse | undefined;
+  let batchesInUse = 0;
   try {
     const { appends, client } = call.connection;
     const { signal } = timeout;
@@ -83,7 +84,7 @@ export async function produce(
           const lost = client.isConnected ? undefined : KAFKA_ERROR.requestTimedOut;
           const log = rejection ?? lost ?? partitionOf(call, topic, index, access);
           if (typeof log !== "number") call.session.countTopic(log.topic, records?.length ?? 0, 0);
-          if (!isCopied(records, log)) inUse.add(records);
+          if (!isCopied(records, log)) batchesInUse += 1;
           const sent = { topic: topic ?? topicId, index, records, transaction, timeout: signal };
           return append(call, log, sent);
         }),
@@ -91,17 +92,18 @@ export async function produce(
       return { topicId, name, partitions };
     });
     for (const { topicId, name, partitions } of pendingTopics) {
-      responses.push({ topicId, name, partitionResponses: await Promise.all(partitions) });
+      // `Promise.all` takes several promises and microtasks of its own, and most requests have one partition.
+      const only = partitions.length === 1 ? partitions[0] : undefined;
+      const partitionResponses = only === undefined ? await Promise.all(partitions) : [await only];
+      failed ??= partitionResponses.find(({ errorCode }) => errorCode !== KAFKA_ERROR.none);
+      responses.push({ topicId, name, partitionResponses });
     }
   } finally {
     timeout.leave();
   }
-  const failed = responses
-    .flatMap(({ partitionResponses }) => partitionResponses)
-    .find(({ errorCode }) => errorCode !== KAFKA_ERROR.none);
   // Free the request's buffer only if every append succeeded. After a timeout, the log may still append the batch from
   // that buffer.
-  if (failed === undefined && inUse.size === 0) freeBatches(request, call);
+  if (failed === undefined && batchesInUse === 0) freeBatches(request, call);
   if (acks !== NO_RESPONSE) {
     return { responses, throttleTimeMs: pace.throttleTimeMs(call.session, mark) };
   }
@@ -175,9 +177,9 @@ async function append(
     return { index, errorCode: log as number, baseOffset: -1 };
   }
   const { order } = call.connection;
-  const partition = `${topic}/${index}`;
   const header = readBatchHeader(batch);
-  const { stream, rejection } = order.begin(partition, header);
+  const key = orderKeyOf(topic, index, header);
+  const { stream, rejection } = order.begin(key, header);
   try {
     if (typeof log === "number") throw rejectionWith(log);
     checkSize(batch, settingsOf(call, log));
@@ -192,13 +194,13 @@ async function append(
       signal: timeout,
     };
     const { baseOffset, timestampMs } = await call.topics.appendBatch(batch, options);
-    order.end(partition, header, stream);
+    order.end(key, header, stream);
     const { lowestOffset: logStartOffset } = log;
     const logAppendTimeMs = hasAppendTimes(settingsOf(call, log)) ? timestampMs : -1;
     return { index, errorCode: KAFKA_ERROR.none, baseOffset, logAppendTimeMs, logStartOffset };
   } catch (caught) {
     const own = call.shown(caught);
-    order.end(partition, header, stream, own);
+    order.end(key, header, stream, own);
     // If this batch failed because the producer's previous batch is missing, report the error with which that batch was
     // rejected. The client then resends both.
     const error = blamedOnce(rejection !== undefined && IS_MISSING.has(own.code) ? rejection : own);
