@@ -50,13 +50,15 @@ export const readinessTickMs = 250;
  * waits this long for a follower that is cut off. Servers of different releases must agree on this value.
  */
 export const readLeaseMs = 2_000;
-/** The leader waits this much longer for a lease to expire, because clocks run at different rates. */
-export const readLeaseDriftMs = 200;
+/** How long the leader assumes that a lease lasts. This is longer, because clocks run at different rates. */
+export const grantedLeaseMs = 2_200;
 export const readLeaseRenewalMs = 400;
 /** The leader redirects no consumers to a follower that has not renewed its lease for this long. */
 export const readReplicaSilentMsMax = 1_000;
 /** A follower whose lease has expired holds its consumers for this long, before it sends them back to the leader. */
 export const readLeaseGraceMs = 2_000;
+/** The same limit for a follower that knows no leader but reaches a majority, which suggests a slow election. */
+export const readLeaseElectionMsMax = 8_000;
 /** A follower counts as having consumers for this long after the start of a fetch, which may itself wait for records. */
 export const followerConsumerAgeMs = 60_000;
 /** How long a follower with consumers delays its shutdown, to send them back to the leader. */

@@ -143,7 +143,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
     dataDir: config.dataDir,
     commitLog: new AgentCommitLog(services.topics),
     membership: gossip.membership,
-    replica: new ReleasedReplica(cluster.replica),
+    replica: new ReleasedReplica(cluster.replica, () => services.reads.grants.settle()),
     archiveStatus: () => storage.archiving?.status,
     whenReady,
     whenClosing,

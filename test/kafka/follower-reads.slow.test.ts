@@ -7,6 +7,7 @@ import { Client, credentials } from "@grpc/grpc-js";
 import { ReadGrants } from "../../src/agent/cluster/read-grants.ts";
 import { ReadLease } from "../../src/agent/cluster/read-lease.ts";
 import type { Agent, AgentConfig } from "../../src/agent/index.ts";
+import { Listeners } from "../../src/agent/listeners.ts";
 import { CLUSTER_METHODS, CONTROL_METHODS } from "../../src/api/codecs/index.ts";
 import { encodeBatch } from "../../src/base/index.ts";
 import { ClusterClient } from "../../src/clients/node/index.ts";
@@ -172,6 +173,8 @@ test("the leader redirects a consumer to the follower in its rack", async (t) =>
     ] as const) {
       assert.deepEqual(await (await consumerOf(b, "b")).read(offset, {}, key), redirected(A));
       assert.deepEqual(await (await consumerOf(a, "b")).read(offset, {}, key), failed(errorCode));
+      const rackless = await (await consumerOf(b, "")).read(offset, {}, key);
+      assert.deepEqual(rackless, failed(KAFKA_ERROR.notLeader));
     }
   });
 
@@ -248,6 +251,8 @@ test("a follower serves only committed records, with the rules of transactions",
 test("after an erase command, a follower that is cut off does not send the content", async (t) => {
   const { a, b, cutOff, connect, consumerOf } = await sceneOf(t);
   const other = await connect(b);
+  // The port would close a few seconds later, which a slow machine could reach before the last fetch.
+  t.mock.method(Listeners.prototype, "setOutage", () => undefined);
   const consumer = await consumerOf(b, "b");
   assert.deepEqual(await consumer.read(0), served(1));
   cutOff(b);
@@ -265,14 +270,16 @@ test("after an erase command, a follower that is cut off does not send the conte
     return fetched?.preferredReadReplica === A;
   }, "the follower does not send its consumer back");
   assert.deepEqual([...outcomes], ["0 0"]);
-  // The follower now resets other connections, but keeps responding on this one.
+  // The follower now resets other connections, but responds to fetches, even on a new one.
   const isReset = (): Promise<boolean> =>
     other.ask(METADATA, 12, { topics: [] }).then(
       () => false,
       () => true,
     );
   await until(isReset);
-  assert.deepEqual(await consumer.read(0), redirected(A));
+  using reconnected = new RawConsumer(await KafkaClient.open(b.kafkaAddress ?? ""));
+  const again = await reconnected.fetch({ [FIRST]: 0 }, { rackId: "b" });
+  assert.deepEqual(outcomeOf(again[FIRST]), redirected(A));
   await untilReplicas(a, 1);
   assert.equal((await (await consumerOf(a, "b")).read(0)).replica, NO_REPLICA);
 });

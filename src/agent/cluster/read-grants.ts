@@ -29,9 +29,6 @@ export const READ_LEASES_LEVEL = 8;
 
 const EMPTY = new Uint8Array();
 
-/** How long the leader assumes that a lease lasts. */
-const HONOURED_MS = limits.readLeaseMs + limits.readLeaseDriftMs;
-
 /**
  * The leader's side of the read leases (see `read-lease.ts`). The followers that hold one are also those to which the
  * leader redirects consumers.
@@ -87,7 +84,7 @@ export class ReadGrants {
     const waits = [
       ...[...this.#grants.values()].map(({ member, atMs }) => ({
         member,
-        untilMs: atMs + HONOURED_MS,
+        untilMs: atMs + limits.grantedLeaseMs,
       })),
       // A new leader does not know which servers hold a lease from its predecessor.
       ...others.map((member) => ({ member, untilMs })),
@@ -131,7 +128,7 @@ export class ReadGrants {
     }
     const atMs = clock.monotonic();
     for (const [replicaId, grant] of this.#grants) {
-      if (atMs - grant.atMs > HONOURED_MS) this.#grants.delete(replicaId);
+      if (atMs - grant.atMs > limits.grantedLeaseMs) this.#grants.delete(replicaId);
     }
     this.#grants.set(member.replicaId, { member, request, atMs });
   }
@@ -140,6 +137,6 @@ export class ReadGrants {
     const { replica, clock } = this.#deps;
     const { leader, term } = replica.status;
     if (leader !== replica.replicaId || term === this.#inherited.term) return;
-    this.#inherited = { term, untilMs: clock.monotonic() + HONOURED_MS };
+    this.#inherited = { term, untilMs: clock.monotonic() + limits.grantedLeaseMs };
   }
 }

@@ -14,7 +14,6 @@ import { ReadLease } from "./read-lease.ts";
 type Handler = Parameters<PeerCalls["handle"]>[1];
 
 const STEP_MS = 50;
-const HONOURED_MS = limits.readLeaseMs + limits.readLeaseDriftMs;
 const NEVER = new Promise<never>(() => undefined);
 
 /** A server of this release has `grants`, and one with a rack has `lease` too. */
@@ -123,7 +122,7 @@ async function clusterOf(...kinds: ("old" | "plain" | "rack")[]) {
   world.voters = [...world.servers];
   const [a, b, c] = world.servers as [Server, Server, Server];
   world.elect(a);
-  await world.pass(HONOURED_MS + limits.readLeaseGraceMs);
+  await world.pass(limits.grantedLeaseMs + limits.readLeaseGraceMs);
   return { world, a, b, c };
 }
 
@@ -144,10 +143,12 @@ test("the leader chooses only voters that have a rack and are healthy", async ()
 
   b.readiness.readRejection = new ProglogError("UNAVAILABLE", "behind");
   assert.equal(b.lease?.state, "unavailable");
-  await world.pass(limits.readLeaseRenewalMs);
-  assert.deepEqual(chosenBy(a), []);
+  b.barrier = () => NEVER;
+  await world.pass(limits.grantedLeaseMs);
+  assert.deepEqual([chosenBy(a), await world.msOf(a.grants?.settle())], [[], 0]);
   b.readiness.readRejection = undefined;
-  await world.pass(limits.readLeaseRenewalMs);
+  b.barrier = () => Promise.resolve();
+  await world.pass(2 * limits.readLeaseRenewalMs);
   assert.ok((a.grants?.followers()[0]?.servingMs ?? Infinity) <= limits.readLeaseRenewalMs);
 
   b.isReachable = false;
@@ -176,7 +177,7 @@ test("settle outlasts the lease of a follower that is cut off, or behind", async
     const { world, a, b } = await clusterOf("rack", "rack", "rack");
     Object.assign(b, fault);
     assert.equal(b.lease?.state, "serving");
-    assert.ok((await world.msOf(a.grants?.settle())) <= HONOURED_MS);
+    assert.ok((await world.msOf(a.grants?.settle())) <= limits.grantedLeaseMs);
     assert.equal(b.lease.state, "paused");
   }
 });
@@ -205,7 +206,7 @@ test("without racks, a new leader waits only for the members that do not respond
   world.elect(c);
   assert.equal(await world.msOf(c.grants?.settle()), 0);
   a.isReachable = false;
-  await world.pass(HONOURED_MS);
+  await world.pass(limits.grantedLeaseMs);
   assert.equal(await world.msOf(c.grants?.settle()), 0);
 });
 
@@ -221,8 +222,8 @@ test("a barrier of a later term does not complete a renewal", async () => {
   assert.equal(b.lease.state, "paused");
 });
 
-test("a follower holds its consumers while the leader is dead, until it is cut off", async () => {
-  const { world, a, b } = await clusterOf("rack", "rack", "rack");
+test("a follower holds its consumers during an election, but not if it is cut off", async () => {
+  const { world, a, b, c } = await clusterOf("rack", "rack", "rack");
   a.isReachable = false;
   world.closed.add(a.replicaId);
   await world.pass(limits.readLeaseMs + limits.readLeaseGraceMs + STEP_MS);
@@ -230,7 +231,12 @@ test("a follower holds its consumers while the leader is dead, until it is cut o
   b.follow(undefined, 1);
   assert.equal(b.lease.state, "paused");
   b.readiness.isCutOff = true;
+  assert.equal(b.lease.state, "paused");
+  world.closed.add(c.replicaId);
   assert.deepEqual([b.lease.state, b.lease.leaderName], ["unavailable", "s1"]);
+  world.closed.delete(c.replicaId);
+  await world.pass(limits.readLeaseElectionMsMax);
+  assert.equal(b.lease.state, "unavailable");
 });
 
 test("a shutdown returns the lease, and waits only if the follower has consumers", async () => {

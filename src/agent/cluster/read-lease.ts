@@ -24,7 +24,10 @@ export interface LeaseRequest extends ReadOffer {
 }
 
 export interface ReadLeaseDeps {
-  readonly replica: Pick<Replica, "replicaId" | "leader" | "onChange" | "readBarrier"> & {
+  readonly replica: Pick<
+    Replica,
+    "replicaId" | "leader" | "status" | "onChange" | "readBarrier"
+  > & {
     readonly consensus: { readonly term: number };
   };
   readonly calls: Pick<PeerCalls, "call">;
@@ -60,13 +63,26 @@ export class ReadLease implements OwnReadLease {
     const { replica, readiness, clock, isConnected } = this.#deps;
     const { leader } = replica;
     const expiredMs = clock.monotonic() - this.#untilMs;
-    if (readiness.isCutOff || readiness.readRejection !== undefined) return "unavailable";
+    if (readiness.readRejection !== undefined) return "unavailable";
     if (leader?.replicaId === replica.replicaId) return expiredMs < 0 ? "serving" : "paused";
     if (this.#isEnding) return "unavailable";
     if (expiredMs < 0) return "serving";
-    // Consumers must not be sent to a leader that may be dead. Without a new leader, `isCutOff` ends the pause.
-    const hasLeader = leader !== undefined && isConnected(leader.replicaId);
-    return hasLeader && expiredMs >= limits.readLeaseGraceMs ? "unavailable" : "paused";
+    // Consumers must not be sent to a leader that may be dead, so they are held while an election is likely.
+    const isPaused = readiness.isCutOff
+      ? this.#reachesMajority && expiredMs < limits.readLeaseElectionMsMax
+      : leader === undefined ||
+        !isConnected(leader.replicaId) ||
+        expiredMs < limits.readLeaseGraceMs;
+    return isPaused ? "paused" : "unavailable";
+  }
+
+  get #reachesMajority(): boolean {
+    const { replica, isConnected } = this.#deps;
+    const { voters } = replica.status.configuration;
+    const reached = voters.filter(
+      ({ replicaId: id }) => id === replica.replicaId || isConnected(id),
+    );
+    return 2 * reached.length > voters.length;
   }
 
   get leaderName(): string | undefined {
@@ -103,13 +119,15 @@ export class ReadLease implements OwnReadLease {
 
   /** Renewals may overlap, so that one that waits for a frozen leader does not delay the one for its successor. */
   #renewNow(): void {
-    const { replica, clock } = this.#deps;
+    const { replica, readiness, clock } = this.#deps;
     this.#cancelRenewal?.();
     this.#cancelRenewal = clock.after(limits.readLeaseRenewalMs, () => this.#renewNow());
     if (this.state === "unavailable") this.#servingSinceMs = undefined;
     const { leader } = replica;
     if (leader === undefined) return;
     this.#lastLeader = leader;
+    // A server that is behind could not use a lease, and erasures would have to wait for it.
+    if (readiness.readRejection !== undefined) return;
     this.#renew(leader).catch((error: unknown) => {
       // The lease simply expires, and the next renewal tries again.
       if (!(error instanceof ProglogError)) throw error;

@@ -137,8 +137,11 @@ export class ReleasedReplica implements AsyncDisposable {
   /** Membership changes; only the leader can make them. */
   readonly members: Members;
   readonly #replica: Replica;
+  readonly #settle: () => Promise<void>;
 
-  constructor(replica: Replica) {
+  /** `settle` resolves when no follower can send removed records to a Kafka consumer. */
+  constructor(replica: Replica, settle: () => Promise<void> = () => Promise.resolve()) {
+    this.#settle = settle;
     this.replicaId = replica.replicaId;
     this.appends = replica.appends;
     this.transactions = replica.transactions;
@@ -395,12 +398,14 @@ export class ReleasedReplica implements AsyncDisposable {
 
   /** Removes the records of a partition below `offset`, which must not exceed the high watermark. */
   removeBefore(of: TopicPartition, offset: number): Promise<void> {
-    return this.#replica.retention.removeBefore(of, offset);
+    return this.#replica.retention.removeBefore(of, offset).then(this.#settle);
   }
 
   /** Removes all records of a topic. Resolves with the end offset of each partition. */
-  truncateTopic(name: string, signal?: AbortSignal): Promise<number[]> {
-    return this.#replica.retention.truncateTopic(name, signal);
+  async truncateTopic(name: string, signal?: AbortSignal): Promise<number[]> {
+    const ends = await this.#replica.retention.truncateTopic(name, signal);
+    await this.#settle();
+    return ends;
   }
 
   // --- erasure -----------------------------------------------------------------------------------
@@ -430,7 +435,7 @@ export class ReleasedReplica implements AsyncDisposable {
     range: OffsetRange,
     prepare?: () => Promise<void>,
   ): Promise<void> {
-    return this.#replica.eraser.eraseRecords(of, range, prepare);
+    return this.#replica.eraser.eraseRecords(of, range, prepare).then(this.#settle);
   }
 
   /**
@@ -438,7 +443,7 @@ export class ReleasedReplica implements AsyncDisposable {
    * their batches can be rewritten. Rejects with `RESOURCE_EXHAUSTED` if the log cannot track that many more ranges.
    */
   eraseAll(erasures: readonly Erasure[]): Promise<void> {
-    return this.#replica.eraser.eraseAll(erasures);
+    return this.#replica.eraser.eraseAll(erasures).then(this.#settle);
   }
 
   /**

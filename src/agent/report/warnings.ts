@@ -495,7 +495,7 @@ function* fetchWarnings(
   yield warning(
     "leader-busy-fetching",
     `The main thread of the leader ${answeredBy} was ${percent}% busy in the last few minutes, and Kafka fetches were a large part of its work.`,
-    "Set --kafka-spread-reads on all servers, so that the followers serve Kafka consumers without client.rack.",
+    "Set --kafka-spread-reads on all servers, so that the followers serve recent Java, librdkafka and franz-go consumers. Other clients need a rack.",
   );
 }
 

@@ -247,8 +247,10 @@ export class KafkaCall {
   ): PartitionReader | number {
     if (!isAllowed(access, topic)) return KAFKA_ERROR.topicDenied;
     const log = this.topics.partition({ topic, partition: index });
-    if (log === undefined) return KAFKA_ERROR.unknownTopicOrPartition;
-    return isServed ? log : KAFKA_ERROR.notLeader;
+    if (log !== undefined) return isServed ? log : KAFKA_ERROR.notLeader;
+    // Consumers are sent to a read replica on purpose, so it must not mistake its own lag for a missing topic.
+    const isCertain = isServed || this.services.readReplicas?.lease === undefined;
+    return isCertain ? KAFKA_ERROR.unknownTopicOrPartition : KAFKA_ERROR.notLeader;
   }
 
   /** The id of a topic for clients; `NO_TOPIC_ID` if this server does not know the topic. */

@@ -9,6 +9,7 @@ import type { ConnectionState, KafkaServices } from "./call.ts";
 import { KAFKA_ERROR } from "./errors.ts";
 import { ReadAhead } from "./fetch/read-ahead.ts";
 import { Redirects } from "./fetch/redirects.ts";
+import { leadsToRedirect } from "./fetch/route.ts";
 import { FetchSession } from "./fetch/session.ts";
 import { Frames } from "./frames.ts";
 import type { KnownClients } from "./known-clients.ts";
@@ -17,7 +18,6 @@ import * as limits from "./limits.ts";
 import { KafkaLogin } from "./login.ts";
 import {
   API_VERSIONS,
-  FETCH,
   HEARTBEAT,
   PRODUCE,
   SASL_AUTHENTICATE,
@@ -544,9 +544,7 @@ export class KafkaConnection {
   #rejectionOf(header: RequestHeader | undefined): string | undefined {
     const { topics, availability, connectionLimit } = this.#options.services;
     if (connectionLimit?.identify(this.#socket, this.#clientId) === false) return TOO_MANY;
-    // A follower sends its consumers back in the response. After a reset, some would keep retrying this server.
-    const isFollower = this.#state.redirects.hasFollowed && !topics.isLeading;
-    if (isFollower && header?.apiKey === FETCH.key) return undefined;
+    if (header !== undefined && leadsToRedirect(header, this.#options.services)) return undefined;
     if (availability?.isCutOff() === true) return NO_LEADER;
     const needsLeader =
       header?.apiKey === API_VERSIONS.key &&

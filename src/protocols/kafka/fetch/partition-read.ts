@@ -63,6 +63,8 @@ export class PartitionRead {
   readonly #bytesMax: number;
   readonly #batches: Uint8Array[] = [];
   readonly #from: number;
+  /** Where reading begins. This is above `#from` after an uncovered gap. */
+  readonly #start: number;
   #next: number;
   /** True if the most recent read missed the log's in-memory cache, and so needed the disk. */
   #isFromDisk = false;
@@ -93,7 +95,7 @@ export class PartitionRead {
     this.#log = partition.log;
     const gap = uncoveredGaps.get(partition);
     const resumes = gap?.from === this.#from && gap.topicId === this.#log?.topicId;
-    this.#next = resumes ? gap.to : this.#from;
+    this.#next = this.#start = resumes ? gap.to : this.#from;
     this.#bytesMax = partition.partitionMaxBytes;
     this.errorCode = errorCode;
     this.#isOver = errorCode !== KAFKA_ERROR.none;
@@ -417,7 +419,7 @@ export class PartitionRead {
   /** Whether records in `batches` have been erased or deleted since they were read. */
   get isStale(): boolean {
     const lowestOffset = this.#ends?.lowestOffset ?? Infinity;
-    if (lowestOffset > this.#from) return true;
+    if (lowestOffset > this.#start) return true;
     const log = this.#log as PartitionReader;
     if (log.erasures === this.#erasures) return false;
     const last = this.#batches.at(-1) as Uint8Array;

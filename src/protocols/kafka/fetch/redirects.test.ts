@@ -56,3 +56,12 @@ test("old samples make room for new partitions", () => {
   const added = { highWatermark: 1 };
   assert.deepEqual([redirects(added, 0, stayMs), redirects(added, 0, stayMs)], [true, false]);
 });
+
+test("a partition that keeps returning is noticed while the samples are full", () => {
+  const redirects = leader();
+  for (let count = 0; count < kafkaRedirectSamplesMax; count++) {
+    redirects({ highWatermark: 1 }, 0, 0);
+  }
+  const damaged = { highWatermark: 1 };
+  assert.deepEqual([redirects(damaged, 0, 1), redirects(damaged, 0, 2)], [true, false]);
+});

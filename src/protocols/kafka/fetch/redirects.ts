@@ -20,14 +20,13 @@ interface Redirect {
  */
 export class Redirects {
   /** Selects this connection's follower among several. Assigned at the first redirect. */
-  ticket: number | undefined;
-  /** Whether this server has served the connection as a follower. */
-  hasFollowed = false;
-  /** Whether this follower has rejected a fetch from another rack, since the connection was last served. */
+  followerIndex: number | undefined;
+  /** Whether this server has rejected the connection's latest fetch, because it is a follower. */
   wasRejected = false;
   readonly #openedAtMs: number;
   /** The oldest is the first. */
   readonly #samples = new Map<Partition, Redirect>();
+  #newest: Partition | undefined;
   #staysUntilMs = 0;
 
   constructor(nowMs: number) {
@@ -56,10 +55,12 @@ export class Redirects {
     samples.delete(partition);
     const [oldest] = samples.size < limits.kafkaRedirectSamplesMax ? [] : samples;
     if (oldest !== undefined) {
-      // Keep recent samples. Otherwise a client with many partitions would displace each one before it returns to it.
-      if (nowMs - oldest[1].atMs < limits.kafkaLeaderStayMs) return;
-      samples.delete(oldest[0]);
+      // While all samples are recent, only the newest is replaced. Otherwise a client with many partitions would
+      // displace each one before it returns to it.
+      const isRecent = nowMs - oldest[1].atMs < limits.kafkaLeaderStayMs;
+      samples.delete(isRecent ? (this.#newest as Partition) : oldest[0]);
     }
+    this.#newest = partition;
     samples.set(partition, { offset, atMs: nowMs });
   }
 }

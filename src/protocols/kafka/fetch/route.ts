@@ -10,9 +10,11 @@ import { WORKAROUNDS } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import { brokerId } from "../brokers.ts";
 import type { Brokers } from "../brokers.ts";
-import type { KafkaCall } from "../call.ts";
+import type { KafkaCall, KafkaServices } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
+import { FETCH, SASL_AUTHENTICATE, SASL_HANDSHAKE } from "../messages/index.ts";
+import type { RequestHeader } from "../messages/index.ts";
 import { replicasOf, statedFactors } from "../replicas.ts";
 import type { OwnReadLease, ReadOffer, ReadReplica, ReadReplicas } from "./read-replicas.ts";
 import type { PartitionResponse } from "./watched-partitions.ts";
@@ -21,22 +23,35 @@ import type { PartitionResponse } from "./watched-partitions.ts";
 const PREFERRED_REPLICA_SINCE = 11;
 
 /** The errors that a follower passes on, because the leader would report them too. */
-const FINAL_ERRORS: ReadonlySet<number> = new Set([
+const PASSED_ON_ERRORS: ReadonlySet<number> = new Set([
   KAFKA_ERROR.topicDenied,
   KAFKA_ERROR.fencedLeaderEpoch,
 ]);
 
 /** For each server, the number of connections that it has redirected. */
-const tickets = new WeakMap<ReadReplicas, number>();
+const redirectedCounts = new WeakMap<ReadReplicas, number>();
 
 /**
  * What this server is to the client.
  *
- * - `stranger`: a follower that does not serve this client, and responds with `NOT_LEADER_OR_FOLLOWER`.
- * - `guide`: a stranger whose client keeps asking, and is now told the leader. kafkajs keeps a preferred replica even
- *   after that error, so it cannot leave a former leader to which it was sent back.
+ * - `rejecting`: a follower that does not serve this client, and responds with `NOT_LEADER_OR_FOLLOWER`.
+ * - `redirecting`: such a follower names the leader if the client asks again. kafkajs keeps a preferred replica even
+ *   after that error, so it could not otherwise leave a former leader to which it was sent back.
  */
-export type FetchRole = "leader" | "follower" | "stranger" | "guide";
+export type FetchRole = "leader" | "follower" | "rejecting" | "redirecting";
+
+/**
+ * Whether a follower that is out of service must still accept this request, so that it can send a consumer back. After
+ * a reset, kafkajs would keep retrying this server. ApiVersions is still reset, so that clients bootstrap elsewhere.
+ */
+export function leadsToRedirect(
+  { apiKey, apiVersion }: RequestHeader,
+  { readReplicas, topics }: Pick<KafkaServices, "readReplicas" | "topics">,
+): boolean {
+  if (readReplicas?.lease?.leaderName === undefined || topics.isLeading) return false;
+  if (apiKey === FETCH.key) return apiVersion >= PREFERRED_REPLICA_SINCE;
+  return apiKey === SASL_HANDSHAKE.key || apiKey === SASL_AUTHENTICATE.key;
+}
 
 export class FetchRoute {
   readonly role: FetchRole;
@@ -54,21 +69,19 @@ export class FetchRoute {
     this.#lease = call.services.readReplicas?.lease;
     this.role = this.#roleNow();
     const { redirects } = call.connection;
-    redirects.wasRejected = this.role === "stranger" || this.role === "guide";
-    if (this.role !== "follower") return;
-    redirects.hasFollowed = true;
-    this.#lease?.noteFetch();
+    redirects.wasRejected = this.role === "rejecting" || this.role === "redirecting";
+    if (this.role === "follower") this.#lease?.noteFetch();
   }
 
   #roleNow(): FetchRole {
     const { topics, version, connection } = this.#call;
     const lease = this.#lease;
     if (topics.isLeading) return "leader";
-    if (lease === undefined || version < PREFERRED_REPLICA_SINCE) return "stranger";
+    if (lease === undefined || version < PREFERRED_REPLICA_SINCE) return "rejecting";
     if (this.#matches(lease)) return "follower";
     const hasRacks = this.#rack !== "" && lease.rack !== "";
-    const isLost = hasRacks && connection.redirects.wasRejected && lease.state === "serving";
-    return isLost ? "guide" : "stranger";
+    const isStuck = hasRacks && connection.redirects.wasRejected && lease.state === "serving";
+    return isStuck ? "redirecting" : "rejecting";
   }
 
   /** Whether a server with these settings serves this client as a follower. */
@@ -135,8 +148,8 @@ export class FetchRoute {
     if (ids.length === 0) return undefined;
     redirects.add(log, offset, nowMs);
     // All partitions of a connection go to one follower, which keeps its fetches few and large.
-    redirects.ticket ??= nextTicket(this.#call.services.readReplicas as ReadReplicas);
-    return ids[redirects.ticket % ids.length];
+    redirects.followerIndex ??= nextFollowerIndex(this.#call.services.readReplicas as ReadReplicas);
+    return ids[redirects.followerIndex % ids.length];
   }
 
   #findCandidates(): readonly ReadReplica[] {
@@ -168,8 +181,8 @@ export class FetchRoute {
 
   /** On a follower, replaces the error of a partition with a redirect to the leader. */
   sentBack(response: PartitionResponse): PartitionResponse {
-    const isOwn = this.role === "follower" || this.role === "guide";
-    if (!isOwn || FINAL_ERRORS.has(response.errorCode)) return response;
+    const namesLeader = this.role === "follower" || this.role === "redirecting";
+    if (!namesLeader || PASSED_ON_ERRORS.has(response.errorCode)) return response;
     const { state, leaderName } = this.#lease as OwnReadLease;
     if (state === "paused") return { ...response, errorCode: KAFKA_ERROR.none };
     if (leaderName === undefined) return { ...response, errorCode: KAFKA_ERROR.notLeader };
@@ -177,8 +190,8 @@ export class FetchRoute {
   }
 }
 
-function nextTicket(server: ReadReplicas): number {
-  const ticket = tickets.get(server) ?? 0;
-  tickets.set(server, ticket + 1);
-  return ticket;
+function nextFollowerIndex(server: ReadReplicas): number {
+  const count = redirectedCounts.get(server) ?? 0;
+  redirectedCounts.set(server, count + 1);
+  return count;
 }
