@@ -23,9 +23,33 @@ export interface KafkaClientTraits {
 
 const PLATFORMATIC = "platformatic-kafka";
 
-/** The first version of each library whose consumers are spread over the followers. */
-const SPREAD_SINCE: ReadonlyMap<string, { readonly major: number; readonly minor: number }> =
-  new Map([["apache-kafka-java", { major: 3, minor: 4 }]]);
+/**
+ * The first version of each library whose consumers are spread over the followers: the oldest that the client matrix
+ * runs. `kgo` is franz-go, whose version 1.18 stays with a dead follower.
+ *
+ * Three libraries recover quickly, but are left out. kafka-python 3.0 returns to the leader after each response of a
+ * follower. sarama can wait for a frozen follower for more than 90 s. `@platformatic/kafka` names itself only on its
+ * first connection.
+ */
+const SPREAD_SINCE: ReadonlyMap<string, readonly number[]> = new Map([
+  ["apache-kafka-java", [3, 4, 0]],
+  ["librdkafka", [2, 6, 0]],
+  ["kgo", [1, 22, 5]],
+]);
+
+/** A binding of librdkafka can report its own name, with a version such as `2.16.2-rdkafka-2.16.0`. */
+function libraryOf(software: ClientSoftware): ClientSoftware {
+  const version = /rdkafka-(.*)/.exec(software.version)?.[1];
+  return version === undefined ? software : { name: "librdkafka", version };
+}
+
+/** Returns false for a version that does not begin with three numbers. */
+function isAtLeast(version: string, since: readonly number[]): boolean {
+  const numbers = /^v?(\d+)\.(\d+)\.(\d+)/.exec(version)?.slice(1).map(Number);
+  if (numbers === undefined) return false;
+  const differences = numbers.map((number, at) => number - (since[at] ?? 0));
+  return (differences.find((difference) => difference !== 0) ?? 0) >= 0;
+}
 
 export const WORKAROUNDS = {
   /**
@@ -101,10 +125,10 @@ export const WORKAROUNDS = {
    * to leave a dead follower within 30 s with its default settings. kafkajs and librdkafka 2.0 take five minutes.
    */
   spreadReads({ software }: KafkaClientTraits): boolean {
-    const since = software && SPREAD_SINCE.get(software.name);
-    if (software === undefined || since === undefined) return false;
-    const [major = NaN, minor = NaN] = software.version.split(".", 2).map(Number);
-    return major > since.major || (major === since.major && minor >= since.minor);
+    if (software === undefined) return false;
+    const { name, version } = libraryOf(software);
+    const since = SPREAD_SINCE.get(name);
+    return since !== undefined && isAtLeast(version, since);
   },
 
   /**
