@@ -15,6 +15,8 @@ export interface ClusterOptions {
   readonly count?: number;
   /** Additional command line arguments for every server. */
   readonly flags?: readonly string[];
+  /** Additional command line arguments for each single server. */
+  readonly ownFlags?: readonly (readonly string[])[];
   /** The compiled command line of another version. Default: that of this checkout. */
   readonly main?: string;
   /** One front for each server, whose address the server announces instead of its own. */
@@ -44,7 +46,7 @@ const LOOPBACK: NetworkHost = { address: "127.0.0.1", under: [] };
 /** The ports on a simulated host, where no other program listens. */
 export const OWN_PORT = 8400;
 const OWN_GOSSIP_PORT = 8401;
-const OWN_KAFKA_PORT = 9092;
+export const OWN_KAFKA_PORT = 9092;
 /** The interval for requests of the leader while there is none. */
 const LOOK_MS = 20;
 const PATIENCE_MS = 60_000;
@@ -80,6 +82,7 @@ export class ClusterProcesses implements AsyncDisposable {
     const cluster = new ClusterProcesses(options);
     for (let at = 0; at < count; at++) {
       cluster.addPlace(folder, network ? (network.hosts[at] ?? assert.fail()) : LOOPBACK, main);
+      cluster.install(at, main, options.ownFlags?.[at]);
     }
     if (network === undefined) await cluster.move();
     try {

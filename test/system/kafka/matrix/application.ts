@@ -19,10 +19,13 @@ export class Application implements AsyncDisposable {
   readonly #child: ChildProcessWithoutNullStreams;
   readonly #closed: Promise<unknown>;
 
-  constructor([program, ...args]: CommandLine, servers: string) {
+  constructor([program, ...args]: CommandLine, servers: string, onLine?: (line: string) => void) {
     this.#child = spawn(program, [...args, servers], { env: cleanEnvironment() });
     this.#closed = once(this.#child, "close");
-    createInterface(this.#child.stdout).on("line", (line) => this.lines.push(line));
+    createInterface(this.#child.stdout).on("line", (line) => {
+      this.lines.push(line);
+      onLine?.(line);
+    });
     this.#child.stderr.setEncoding("utf8").on("data", (text: string) => (this.stderr += text));
   }
 

@@ -14,7 +14,7 @@ import { ClusterProcesses } from "../../support/cluster.ts";
 import { freePort } from "../../support/ports.ts";
 import type { CommandLine } from "../clients/install.ts";
 import { Application } from "./application.ts";
-import { tapFetches } from "./fetch-tap.ts";
+import { FetchTap } from "./fetch-tap.ts";
 
 export type Scenario = (command: CommandLine, folder: string) => Promise<void>;
 
@@ -38,7 +38,8 @@ const ALL_ERASED = 3;
 export function erasedTail({ passesEmptyPartition = true } = {}): Scenario {
   return async (command, dataDir) => {
     const port = await freePort();
-    using tap = await tapFetches(port);
+    using tap = new FetchTap(await freePort(), "127.0.0.1", port);
+    await tap.listen();
     const flags = ["--kafka-port", `${port}`, "--advertise-kafka-addr", tap.address];
     await using server = new AgentProcess({ dataDir, flags: [...flags, ...NO_GROUP_DELAY] });
     await using client = connect(await server.ready);
