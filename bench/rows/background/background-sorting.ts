@@ -137,7 +137,10 @@ async function read(directory: string, records: number): Promise<Read> {
   await using java = await BacklogDriver.start(records);
   const address = await server.kafkaAddress();
   const rates: number[] = [];
-  for (let n = 0; n < 5; n++) rates.push(await java.read(address, TOPIC_PARTITIONS));
+  for (let n = 0; n < 5; n++) {
+    const timed = await java.read(address, TOPIC_PARTITIONS);
+    rates.push(timed.records / timed.seconds);
+  }
   return { usPerRecord: 1e6 / median(rates), peakMB: peakResidentMB(server.pid) };
 }
 

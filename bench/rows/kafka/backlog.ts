@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { segmentBytesMax } from "../../../src/base/limits.ts";
 import { windowIdleMs } from "../../../src/storage/log/limits.ts";
 import { ALL_PARTITIONS, BacklogDriver, TOPIC_PARTITIONS } from "../../peers/backlog-driver.ts";
+import type { TimedRead } from "../../peers/backlog-driver.ts";
 import { KAFKA_SETTINGS, KafkaSetup } from "../../peers/kafka.ts";
 import { PeerAbsent } from "../../peers/programs.ts";
 import { PageCache } from "../../support/page-cache.ts";
@@ -13,16 +14,22 @@ import type { RowResult } from "../../support/result.ts";
 import { pairsOf } from "../../support/row.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 import { AgentServer } from "../../support/servers.ts";
-import { inPairs } from "../../support/statistics.ts";
+import { inPairs, paired } from "../../support/statistics.ts";
+import type { Paired } from "../../support/statistics.ts";
 
 const NAME = "Java client, single-record backlog";
 const UNIT = "records/s";
 const GOAL = { is: ">=", bound: 0.7 } as const;
 /** Java compiles a path only after much use, and so does Node. */
 const WARM_UP_READS = 3;
+/** The records of each partition in a log of about 5 GB. */
+const LONG_RECORDS = 70_000;
+/** How long each system reads in each row. A single read can take as little as 0.1 s. */
+const READ_SECONDS = 5;
+const QUICK_READ_SECONDS = 1;
 
-/** Resolves with the records per second. */
-type Read = (java: BacklogDriver, address: string) => Promise<number>;
+type Read = (java: BacklogDriver, address: string) => Promise<TimedRead>;
+type Side = () => Promise<TimedRead>;
 
 const readPartition: Read = (java, address) => java.read(address, 1);
 const READERS: Readonly<Record<string, Read>> = {
@@ -60,13 +67,14 @@ async function compare(context: RowContext): Promise<RowResult[]> {
     { address: setup.address, directory: join(context.directory, "kafka") },
   ] as const;
   for (const { address } of sides) await java.fill(address);
-  const note = `both sides: Kafka's Java client with its defaults; ${java.description}; ${KAFKA_SETTINGS}`;
-  const measure = (read: Read, before?: (directory: string) => Promise<void>) => {
-    const sideAt = (at: 0 | 1) => async (): Promise<number> => {
+  const note = (): string =>
+    `both sides: Kafka's Java client with its defaults; ${java.description}; ${KAFKA_SETTINGS}`;
+  const sidesOf = (read: Read, before?: (directory: string) => Promise<void>): [Side, Side] => {
+    const sideAt = (at: 0 | 1) => async (): Promise<TimedRead> => {
       await before?.(sides[at].directory);
       return read(java, sides[at].address);
     };
-    return inPairs(pairsOf(context), sideAt(0), sideAt(1));
+    return [sideAt(0), sideAt(1)];
   };
   const settle = async (): Promise<void> => {
     await agent.untilSorted();
@@ -80,22 +88,52 @@ async function compare(context: RowContext): Promise<RowResult[]> {
   };
 
   await settle();
-  // The active segment is never sorted. The pause frees the batches that the previous read has found in it.
-  const active = await measure(readPartition, () => sleep(2.5 * windowIdleMs));
-  const worst = { row: `${NAME}, one partition, with the active segment`, unit: UNIT, note };
-  const results = [told(worst, active.value, active.limit)];
+  // The active segment is never sorted, and in a long log it would be too small a part to matter. The pause frees the
+  // batches that the previous read has found in it.
+  const [ourRead, theirRead] = sidesOf(readPartition, () => sleep(2.5 * windowIdleMs));
+  const active = await inPairs(
+    pairsOf(context),
+    async () => rateOf(await ourRead()),
+    async () => rateOf(await theirRead()),
+  );
+  const worst = { row: `${NAME}, one partition, with the active segment`, unit: UNIT };
+  const results = [told({ ...worst, note: note() }, active.value, active.limit)];
 
+  if (!context.quick) await java.extend([ours, setup.address], LONG_RECORDS);
   await java.pad(ours, segmentBytesMax);
   await settle();
+  const seconds = context.quick ? QUICK_READ_SECONDS : READ_SECONDS;
+  const method = `each side repeats its read for ${seconds} s in all; our segments are sorted`;
   for (const isEvicted of [false, true]) {
     for (const [reader, read] of Object.entries(READERS)) {
       const row = `${NAME}, ${reader}${isEvicted ? ", not in the page cache" : ""}`;
-      const measured = await measure(read, isEvicted ? (path) => cache.drop(path) : undefined);
-      results.push(ratedAgainst({ row, unit: UNIT, note }, measured, GOAL));
+      const both = sidesOf(read, isEvicted ? (path) => cache.drop(path) : undefined);
+      // The kernel may have reclaimed some of the pages since they were last read.
+      if (!isEvicted) for (const side of both) await side();
+      const named = { row, unit: UNIT, note: `${method}; ${note()}` };
+      results.push(ratedAgainst(named, await alternate(seconds, ...both), GOAL));
     }
   }
   if (kafka.hasEnded) throw new Error("Kafka has exited");
   return results;
+}
+
+/** Alternates between the sides until each has read for `seconds` in all. Returns their average rates. */
+async function alternate(seconds: number, ours: Side, theirs: Side): Promise<Paired> {
+  const our = { read: ours, records: 0, seconds: 0 };
+  const their = { read: theirs, records: 0, seconds: 0 };
+  while (Math.min(our.seconds, their.seconds) < seconds) {
+    for (const total of [our, their]) {
+      const timed = await total.read();
+      total.records += timed.records;
+      total.seconds += timed.seconds;
+    }
+  }
+  return paired(rateOf(our), rateOf(their));
+}
+
+function rateOf({ records, seconds }: TimedRead): number {
+  return records / seconds;
 }
 
 export const row: Row = { run };
