@@ -1,6 +1,7 @@
 /** When segments are sorted, and what that costs and saves. The damage matrix and the explorer have the faults. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { Folder } from "../../src/base/checksums/fold.ts";
 import { ENTRY_TYPE, heldEntries, SORTED_LEVEL } from "../../src/base/index.ts";
 import { ENTRY_HEADER_BYTES, frameOf } from "../../src/storage/log/format/entry.ts";
 import type { LogOptions } from "../../src/storage/log/index.ts";
@@ -91,6 +92,27 @@ describe("a sorted segment", () => {
     await services.rig.log.close();
   });
 
+  test("has the runs of one chunk verified while those of the next are loaded", async (t) => {
+    // With so few partitions, runs are long enough for `Folder`, whose calls show the verification.
+    const services = await Services.start({ ...SIZES, sortedChunkBytes: 180_000 }, SORTED_LEVEL);
+    while (services.rig.log.entries.segmentCount < 2) {
+      services.append(PLACES.slice(0, 4), { bytes: VALUE_BYTES });
+      await services.rig.commit();
+    }
+    assert.equal(await sortedCountOf(services), 1);
+    await restart(services);
+    await services.readAll(["a/1"], 1e6);
+    const folds = t.mock.method(Folder.prototype, "fold").mock;
+    const path = services.sortedFiles[0] as string;
+    const secondLoad = services.disk.hold({ kind: "read", path, nth: 2 });
+    const reading = services.read("a/1", 0, 1e6);
+    await secondLoad.arrived;
+    await untilTurn(() => folds.callCount() > 0);
+    secondLoad.release();
+    assert.equal(await reading, services.recordsOf("a/1").length);
+    await services.rig.log.close();
+  });
+
   test("has its lost index rebuilt once for concurrent readers", async (t) => {
     const services = await sortedBacklog();
     await services.disk.unlink((services.sortedFiles[0] as string).replace(/log$/, "parts"));
@@ -145,6 +167,16 @@ describe("a sorted segment", () => {
     services.lost.clear();
     services.lost.add("<a/0 5>");
     await services.readAll(PLACES, 1e6);
+    await services.rig.log.close();
+  });
+
+  test("ends a read before a damaged run in a later chunk", async () => {
+    const services = await sortedBacklog();
+    await restart(services);
+    const offset = 20;
+    assert.ok(offset * PLACES.length * VALUE_BYTES > SIZES.sortedChunkBytes);
+    assert.ok(services.damage("a/0", offset));
+    assert.equal(await services.read("a/0", 0, 1e6), offset);
     await services.rig.log.close();
   });
 

@@ -415,8 +415,13 @@ interface SparseRead {
  */
 function isKnownToBeDense(segment: Segment, id: PartitionId): boolean {
   const sorted = segment.knownSortedFile;
-  const runs = sorted?.frames.chunks.flatMap((chunk) => sorted.cachedRunsOf(chunk, id) ?? []);
-  return runs !== undefined && runs.length > GROUPS_MAX;
+  if (sorted === undefined) return false;
+  let runs = 0;
+  for (const chunk of sorted.frames.chunks) {
+    runs += sorted.cachedRunsOf(chunk, id)?.length ?? 0;
+    if (runs > GROUPS_MAX) return true;
+  }
+  return false;
 }
 
 /**

@@ -41,6 +41,12 @@ interface Plan {
   damaged?: SortedChunk;
 }
 
+/** The bytes of a plan's runs, in the order of the plan. */
+interface Loaded {
+  readonly bytes: Buffer;
+  readonly damagedRuns: ReadonlySet<Run>;
+}
+
 /** Adds the batches of an intact run. Returns false if no further batch is wanted. */
 export function takeRun(found: FoundBatches, run: Run, bytes: Uint8Array): boolean {
   const { topicId, partition, from, to, batchBytes } = run;
@@ -129,7 +135,7 @@ export class RunReads {
    */
   async #readChunks(first: number): Promise<number> {
     const found = this.#found;
-    const load = async (file: DiskFile): Promise<[Plan, Buffer]> => {
+    const load = async (file: DiskFile): Promise<[Plan, Loaded]> => {
       const plan = await this.#plan(file, first);
       return [plan, await this.#load(file, plan.loads)];
     };
@@ -190,34 +196,39 @@ export class RunReads {
     return isNeeded ? this.#sorted.loadRunsOf(file, chunk, this.#id) : [];
   }
 
-  /** Reads the runs of all loads into one buffer. Bytes beyond the end of a truncated file are filled with zeros. */
-  async #load(file: DiskFile, loads: readonly Load[]): Promise<Buffer> {
+  /**
+   * Reads the runs of all loads into one buffer. Each load is verified when it arrives, while the disk works on the
+   * later ones. Bytes beyond the end of a truncated file are filled with zeros.
+   */
+  async #load(file: DiskFile, loads: readonly Load[]): Promise<Loaded> {
     const bytes = Buffer.allocUnsafeSlow(loads.reduce((sum, load) => sum + load.sizeBytes, 0));
     if (this.#found.joinsBatches) handOver(bytes);
     if (bytes.length > 0) this.#found.onRead?.(bytes.length);
     const stored = storedBytesOf(file);
+    const damagedRuns = new Set<Run>();
     let end = 0;
     const reads = loads.map(async ({ chunk, runs, sizeBytes }) => {
       const into = bytes.subarray(end, (end += sizeBytes));
       const count = await stored.read(into, chunk.position + (runs[0] as Run).position);
       if (count < sizeBytes) into.fill(0, count);
+      let at = 0;
+      for (const run of runs) {
+        if (!isIntactRun(run, into.subarray(at, (at += run.sizeBytes)))) damagedRuns.add(run);
+      }
     });
     // Wait for all reads even if one fails, because the caller then closes the file.
     await Promise.allSettled(reads);
     await Promise.all(reads);
-    return bytes;
+    return { bytes, damagedRuns };
   }
 
-  /**
-   * Verifies the loaded runs and adds their batches. Returns the first chunk with a damaged run or directory, if any.
-   */
-  #take(plan: Plan, loaded: Buffer): SortedChunk | undefined {
+  /** Adds the batches of the loaded runs. Returns the first chunk with a damaged run or directory, if any. */
+  #take(plan: Plan, { bytes, damagedRuns }: Loaded): SortedChunk | undefined {
     let at = 0;
     for (const { chunk, runs } of plan.loads) {
       for (const run of runs) {
-        const bytes = loaded.subarray(at, (at += run.sizeBytes));
-        if (!isIntactRun(run, bytes)) return chunk;
-        if (!takeRun(this.#found, run, bytes)) return undefined;
+        if (damagedRuns.has(run)) return chunk;
+        if (!takeRun(this.#found, run, bytes.subarray(at, (at += run.sizeBytes)))) return undefined;
       }
     }
     return plan.damaged;
