@@ -3,7 +3,14 @@ import type { Proof } from "../prove/proof.ts";
 import { runInFolder } from "./chaos-proof.ts";
 
 /** A planted bug, the faults that reveal it, and the violation that shows it. */
-const SEARCHES = [
+interface Search {
+  readonly bug: string;
+  readonly only: readonly string[];
+  readonly replicas?: number;
+  readonly found: RegExp;
+}
+
+const SEARCHES: readonly Search[] = [
   {
     bug: "empty-server-answers",
     only: ["replace"],
@@ -19,7 +26,20 @@ const SEARCHES = [
   { bug: "fixed-election-timeout", only: ["slow-network"], found: /^no-progress:/ },
   { bug: "resigns-among-slow-disks", only: ["slow-disks"], found: /^no-progress:/ },
   { bug: "stalled-leader-stays", only: ["wrong-mtu"], found: /^no-progress:/ },
-] as const;
+  // Of three servers, the leader and one follower are a majority, so a follower's records are hardly ever truncated.
+  {
+    bug: "follower-serves-uncommitted",
+    only: ["partition"],
+    replicas: 5,
+    found: /^follower-uncommitted:/,
+  },
+  {
+    bug: "follower-serves-open-transactions",
+    only: ["kill"],
+    found: /^uncommitted-read:.*Kafka consumer/,
+  },
+  { bug: "follower-outlives-lease", only: ["partition"], found: /^follower-erased:/ },
+];
 
 /** A run ends when it finds the bug. A busy machine can need several repairs for that. */
 const MINUTES = 5;
@@ -30,9 +50,9 @@ export const proof: Proof = {
     "the chaos run finds planted bugs that give wrong answers or long waits during repairs and spells",
   parts: SEARCHES.length,
   async run(part) {
-    const { bug, only, found } = SEARCHES[part] ?? assert.fail();
+    const { bug, only, replicas = 3, found } = SEARCHES[part] ?? assert.fail();
     const { figures } = await runInFolder(
-      { seed: 1, minutes: MINUTES, replicas: 3, bug, only },
+      { seed: 1, minutes: MINUTES, replicas, bug, only },
       (all) => all.some(({ rule, message }) => found.test(`${rule}: ${message}`)),
     );
     return { seconds: figures.stormSeconds };

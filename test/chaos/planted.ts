@@ -51,6 +51,28 @@ const OWN: readonly Mistake[] = [
     why: "a server that is far behind passes health checks and answers reads",
   },
   {
+    name: "follower-serves-uncommitted",
+    file: "src/cluster/replica/replica.ts",
+    find: "new Partitions(log, () => this.#highWatermark)",
+    replace:
+      "new Partitions(log, () => this.leader?.replicaId === replicaId ? this.#highWatermark : Math.max(this.#highWatermark, log.entries.syncedOffset))",
+    why: "a follower serves records that it has stored, but that a majority may never have",
+  },
+  {
+    name: "follower-serves-open-transactions",
+    file: "src/protocols/kafka/fetch/reads.ts",
+    find: "isolation: isolationOf(isolationLevel),",
+    replace: 'isolation: topics.isLeading ? isolationOf(isolationLevel) : "uncommitted",',
+    why: "a follower sends records of open and aborted transactions to a read_committed consumer",
+  },
+  {
+    name: "follower-outlives-lease",
+    file: "src/agent/cluster/read-lease.ts",
+    find: "startMs + limits.readLeaseMs)",
+    replace: "startMs + 10 * limits.readLeaseMs)",
+    why: "a follower that is cut off serves records after an erasure has stopped waiting for it",
+  },
+  {
     name: "pause-restarts-absence",
     file: "src/cluster/replica/consensus/absences.ts",
     find: "this.#listenedMs += wasPaused ? this.#tickMs : gapMs;",

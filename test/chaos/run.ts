@@ -99,7 +99,7 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
   setMaxListeners(0, faultsOver.signal, loadOver.signal);
   const hasFault = (kind: string): boolean => only?.includes(kind) ?? true;
   const scene = sceneOf(
-    { lab, histories, journal, waits, hasFault, signal: loadOver.signal },
+    { lab, histories, journal, waits, watch, hasFault, signal: loadOver.signal },
     seed,
   );
   const runMs = minutes * 60_000;

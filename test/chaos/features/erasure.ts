@@ -47,6 +47,7 @@ async function erase(scene: Scene): Promise<void> {
       () => false,
     );
     if (!isAcknowledged) continue;
+    ledger.acknowledgeErasure(erased);
     try {
       const topic = client.topic(PAYMENTS, { partition });
       ledger.checkErased(erased, textIn(await topic.read(offset, { consistency: "linearizable" })));

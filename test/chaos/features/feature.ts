@@ -6,6 +6,7 @@ import type { Journal } from "../load/journal.ts";
 import type { Load } from "../load/writers.ts";
 import type { Minimum } from "../minimums.ts";
 import type { Waits } from "../waits.ts";
+import type { Watch } from "../watch.ts";
 
 /** What the features of a run share. */
 export interface Scene {
@@ -15,6 +16,7 @@ export interface Scene {
   /** Gets the violations and the counts. */
   readonly journal: Journal;
   readonly waits: Waits;
+  readonly watch: Watch;
   /** Aborted when the faults are over and all servers are healthy. */
   readonly signal: AbortSignal;
   /** Whether the run was asked to include this kind of fault. */

@@ -6,6 +6,7 @@ import { consumers } from "./consumers.ts";
 import { delays } from "./delays.ts";
 import { erasure } from "./erasure.ts";
 import type { Feature } from "./feature.ts";
+import { followerReads } from "./follower-reads.ts";
 import { freshness } from "./freshness.ts";
 import { kafkaGroups } from "./kafka-groups.ts";
 import { largeRecords } from "./large-records.ts";
@@ -32,6 +33,7 @@ export const FEATURES: readonly Feature[] = [
   schemas,
   answers,
   freshness,
+  followerReads,
   largeRecords,
   merges,
   tiering,

@@ -1,12 +1,13 @@
 /**
- * A Kafka group whose members come and go reads `payments` with `read_committed`. Besides the rules of
- * `load/ledger.ts`:
+ * A Kafka group whose members come and go reads `payments` with `read_committed`. One of its two members names the rack
+ * of a random server. Besides the rules of `load/ledger.ts`:
  *
  * - group-offset: the group's offset is not below an acknowledged commit, nor above all requested ones.
  */
 import { once } from "node:events";
 import { below } from "../../../src/base/index.ts";
 import { until } from "../../system/kafka/tools/until.ts";
+import { rackOf } from "../lab.ts";
 import type { Journal } from "../load/journal.ts";
 import { openKafka } from "../load/kafka.ts";
 import { PAYMENT_PARTITIONS, PAYMENTS, TRANSACTION_TIMEOUT_MS } from "../load/ledger.ts";
@@ -18,6 +19,8 @@ const GROUP = "audit";
 const READER = "a Kafka group";
 const TIMING = { sessionTimeout: 6_000, rebalanceTimeout: 6_000, heartbeatInterval: 500 };
 const FETCH = { maxWaitTimeInMs: 200 };
+/** kafkajs stays with a dead follower for this long. */
+const REPLICA_AGE_MS = 2_000;
 const MEMBERSHIP_MS_MIN = 5_000;
 const MEMBERSHIP_MS_MAX = 30_000;
 const LEAVE_PATIENCE_MS = 2_000;
@@ -60,7 +63,9 @@ export function kafkaGroups(scene: Scene): Part {
   return {
     needs: { [COMMITS]: perMinute(5) },
     run() {
-      members = Promise.all([0, 1].map(() => takePart(scene, commits, done.signal)));
+      members = Promise.all(
+        [false, true].map((hasRack) => takePart(scene, commits, hasRack, done.signal)),
+      );
       const watching = Promise.all([
         watchOffsets(scene, commits, needed),
         waits.watchProgress(COMMIT, `${READER} waits`, () => journal.countOf(COMMITS), signal),
@@ -95,13 +100,16 @@ export function kafkaGroups(scene: Scene): Part {
 async function takePart(
   scene: Scene,
   commits: readonly Commits[],
+  hasRack: boolean,
   done: AbortSignal,
 ): Promise<void> {
   const random = scene.random();
   while (!done.aborted) {
     using session = openKafka(scene.lab);
     const retry = { restartOnFailure: () => Promise.resolve(false) };
-    const options = { groupId: GROUP, retry, ...FETCH, ...TIMING };
+    const rackId = rackOf(scene.lab.place(below(random, scene.lab.replicas)));
+    const rack = hasRack ? { rackId, metadataMaxAge: REPLICA_AGE_MS } : {};
+    const options = { groupId: GROUP, retry, ...FETCH, ...TIMING, ...rack };
     const member = session.kafka.consumer(options);
     const failed = new AbortController();
     member.on(member.events.CRASH, () => failed.abort());

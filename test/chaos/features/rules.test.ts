@@ -3,13 +3,16 @@ import assert from "node:assert/strict";
 import { Readable as Stream } from "node:stream";
 import { test } from "node:test";
 import { ProglogError } from "../../../src/base/index.ts";
+import { KAFKA_ERROR } from "../../../src/protocols/kafka/errors.ts";
 import { Histories } from "../load/histories.ts";
+import { textOf as recordText } from "../load/history.ts";
 import { keyOf } from "../load/ledger.ts";
 import { checkRestored } from "./archive.ts";
 import { ask, checkTopics, Floor, PROBES, STORED_AFTER_MS } from "./answers.ts";
 import type { Readable } from "./answers.ts";
 import { hasRecentStop } from "./compaction.ts";
 import { mustArrive, type Reminder, violationsOf } from "./delays.ts";
+import { FetchJudge } from "./follower-reads.ts";
 import { Commits } from "./kafka-groups.ts";
 import { checkLast } from "./transactions.ts";
 
@@ -101,6 +104,38 @@ test("readers get all of a transaction or nothing, each record at one place, and
     { right: "a/1", ahead: "a/2", empty: undefined },
   );
   assert.deepEqual(rules(), ["last-transaction", "last-transaction"]);
+});
+
+test("a follower sends consecutive committed records, no erased content, and no error for a kept offset", () => {
+  const { histories, rules } = setUp();
+  const { default: history, journal } = histories;
+  const judge = new FetchJudge(histories);
+  judge.upgradedAt = journal.moment();
+  const fetch = (
+    from: number,
+    offsets: number[],
+    errorCode = 0,
+    sentAt = journal.moment(),
+  ): string => {
+    const records = offsets.map((offset) => ({ offset, text: recordText("a", offset) }));
+    judge.check("reader", judge.sources[0] ?? assert.fail(), from, sentAt, { errorCode, records });
+    judge.confirm();
+    return rules().join();
+  };
+  history.end(history.begin("plain", recordText("a", 0)), 0);
+  assert.equal(fetch(0, [0, 1]), "");
+  history.end(history.begin("plain", recordText("b", 1)), 1);
+  assert.equal(fetch(2, []), "follower-uncommitted");
+  assert.equal(fetch(2, [3]), "follower-gap");
+  const acknowledge = history.erasing(0, 1);
+  const sentAt = journal.moment();
+  acknowledge();
+  assert.equal(fetch(0, [0], 0, sentAt), "");
+  assert.equal(fetch(0, [0]), "follower-erased");
+  history.deletedBefore(1);
+  assert.equal(fetch(0, [], KAFKA_ERROR.offsetOutOfRange), "");
+  assert.equal(fetch(1, [], KAFKA_ERROR.offsetOutOfRange), "follower-error");
+  assert.equal(fetch(1, [], KAFKA_ERROR.unknownTopicOrPartition), "follower-error");
 });
 
 test("a delayed record arrives as the answers for it have said", () => {

@@ -57,6 +57,8 @@ export class History implements Target {
   next = 0;
   /** The highest offset at which the partition may begin. */
   deletedTo = 0;
+  /** The first offset of the erasure that was acknowledged last. */
+  lastErased: number | undefined;
   readonly #attempts: AppendAttempt[] = [];
   readonly #reads: Operation[] = [];
   readonly #absent = new Map<number, Operation>();
@@ -132,6 +134,7 @@ export class History implements Target {
     }
     return () => {
       const at = this.moment();
+      this.lastErased = from;
       for (let offset = from; offset < to; offset++) {
         this.#erased.set(offset, Math.min(at, this.#erased.get(offset) ?? at));
       }
@@ -141,6 +144,11 @@ export class History implements Target {
   /** The number of records whose erasure was acknowledged. */
   get erasedCount(): number {
     return [...this.#erased.values()].filter((at) => at < Infinity).length;
+  }
+
+  /** The moment at which the erasure of a record was acknowledged, or Infinity. */
+  erasedAt(offset: number): number {
+    return this.#erased.get(offset) ?? Infinity;
   }
 
   mayBeErased(offset: number): boolean {

@@ -34,6 +34,8 @@ const nameOf = ({ key, number }: Pick<Payment, "key" | "number">): string => `${
 export class Ledger {
   /** The offset below which a reader needs no record any more: by reader and partition. */
   readonly needed: Map<string, number[]> = new Map();
+  /** For each partition, the offset of the record whose erasure was acknowledged last. */
+  readonly lastErased: number[] = [];
   readonly #journal: Journal;
   readonly #states = new Map<string, State>();
   /** The number of acknowledged payments of each key outside of transactions. */
@@ -42,7 +44,8 @@ export class Ledger {
   readonly #got = new Map<string, Set<string>>();
   readonly #erasable: Erasable[] = [];
   readonly #erasedKeys = new Set<string>();
-  readonly #erasedPlaces = new Set<string>();
+  /** When the erasure of a record was acknowledged; Infinity: it was requested. */
+  readonly #erasedPlaces = new Map<string, number>();
 
   constructor(journal: Journal) {
     this.#journal = journal;
@@ -111,8 +114,18 @@ export class Ledger {
     const record = this.#erasable.pop();
     if (record === undefined) return undefined;
     this.#erasedKeys.add(record.key);
-    this.#erasedPlaces.add(`${record.partition}:${record.offset}`);
+    this.#erasedPlaces.set(`${record.partition}:${record.offset}`, Infinity);
     return record;
+  }
+
+  acknowledgeErasure({ partition, offset }: Erasable): void {
+    this.#erasedPlaces.set(`${partition}:${offset}`, this.#journal.moment());
+    this.lastErased[partition] = offset;
+  }
+
+  /** The moment at which the erasure of a record was acknowledged, or Infinity. */
+  erasedAt(partition: number, offset: number): number {
+    return this.#erasedPlaces.get(`${partition}:${offset}`) ?? Infinity;
   }
 
   /** The result of a linearizable read after the acknowledgement of the erasure. */
