@@ -4,14 +4,21 @@ import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import type { Socket } from "node:net";
 import { test } from "node:test";
+import { encodeHello } from "../../src/cluster/transport/peers/hello.ts";
 import { ProxiedLoopback } from "./proxied-loopback.ts";
 
-/** The first bytes of a connection between replicas: magic, frame head, versions, identity. */
+/** The first bytes of a connection between replicas, from the server's own encoder. */
 function hello(name: string): Buffer {
-  const length = Buffer.alloc(2);
-  length.writeUInt16LE(name.length);
-  const magic = Buffer.from("b1504c52", "hex");
-  return Buffer.concat([magic, Buffer.alloc(8 + 5 + 8 + 4 + 1), length, Buffer.from(name)]);
+  const from = { replicaId: 1, featureLevelMax: 1, damaged: false, committedIndex: 0, name };
+  const frame = encodeHello({
+    protocolMin: 1,
+    protocolMax: 1,
+    channel: "control",
+    from: { ...from, clusterName: "", clusterId: "" },
+    to: { replicaId: 2, name: "" },
+    log: "",
+  });
+  return Buffer.concat(frame.parts);
 }
 
 async function answer(socket: Socket): Promise<string> {

@@ -10,9 +10,9 @@ import type { Host, Wires } from "./wires.ts";
 const REPLICA_MAGIC = Buffer.from("b1504c52", "hex");
 /**
  * The position of the name: magic, frame head and three numbers, then the identity with replica id,
- * feature level and damaged.
+ * feature level, damaged and committed index.
  */
-const NAME_AT = 4 + 8 + 5 + 8 + 4 + 1;
+const NAME_AT = 4 + 8 + 5 + 8 + 4 + 1 + 8;
 const PACE_MS = 50;
 
 interface Passing {
