@@ -57,22 +57,32 @@ export const USER_TABLES: Readonly<Record<string, readonly UserRow[]>> = {
     },
     {
       row: "Java client, single-record backlog, one of 10 topics",
-      what: "consume single-record batches, one of 10 topics",
+      what: "backlog, sorted and cached: one of 10 topics",
+      against: KAFKA_DEFAULT,
+    },
+    {
+      row: "Java client, single-record backlog, one topic by 6 consumers",
+      what: "the same, by six consumers",
       against: KAFKA_DEFAULT,
     },
     {
       row: "Java client, single-record backlog, all topics",
-      what: "consume single-record batches, all 10 topics",
+      what: "the same, all 10 topics",
       against: KAFKA_DEFAULT,
     },
     {
       row: "Java client, single-record backlog, one partition of 120",
-      what: "consume single-record batches, one partition of 120",
+      what: "the same, one partition of 120",
+      against: KAFKA_DEFAULT,
+    },
+    {
+      row: "Java client, single-record backlog, one partition of 120, not in the page cache",
+      what: "that partition, sorted but not cached",
       against: KAFKA_DEFAULT,
     },
     {
       row: "Java client, single-record backlog, one partition, with the active segment",
-      what: "the same, with the newest segment unsorted",
+      what: "that partition, cached, newest 6 % unsorted",
       against: KAFKA_DEFAULT,
     },
     {
@@ -81,13 +91,10 @@ export const USER_TABLES: Readonly<Record<string, readonly UserRow[]>> = {
       against: KAFKA_FSYNC,
     },
     { row: "sink, p50", what: "`sink`, end-to-end p50", against: KAFKA_DEFAULT },
-    { row: "sink, p99", what: "`sink`, end-to-end p99", against: KAFKA_DEFAULT },
     { row: "sink, server CPU", what: "`sink`, server load", against: KAFKA_DEFAULT },
     { row: "services, p50", what: "`services`, end-to-end p50", against: KAFKA_DEFAULT },
-    { row: "services, p99", what: "`services`, end-to-end p99", against: KAFKA_DEFAULT },
     { row: "services, server CPU", what: "`services`, server load", against: KAFKA_DEFAULT },
     { row: "stream, p50", what: "`stream`, end-to-end p50", against: KAFKA_DEFAULT },
-    { row: "stream, p99", what: "`stream`, end-to-end p99", against: KAFKA_DEFAULT },
     { row: "stream, server CPU", what: "`stream`, server load", against: KAFKA_DEFAULT },
     {
       row: "Java client, startup to first record, against Kafka",
