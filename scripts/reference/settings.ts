@@ -98,6 +98,13 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "aclAudit",
     "kafkaUsersFile",
     "basicAuth",
+    "jwtIssuer",
+    "jwtAudience",
+    "jwtKeysFile",
+    "jwtCaFile",
+    "jwtDiscoveryTokenFile",
+    "jwtPrincipalPrefix",
+    "jwtPrincipalClaim",
     "insecurePasswords",
   ],
   "Logs, metrics and traces": [

@@ -132,7 +132,8 @@ function announceAccess(terminal: Terminal, config: AgentConfig): void {
   const hasUsers = config.kafkaUsersFile !== "";
   const hasTls = config.serverTlsCertFile !== "";
   const hasAuthority = config.serverTlsCaFile !== "";
-  if (config.basicAuth) {
+  const hasTokens = config.jwtIssuer !== "";
+  if (config.basicAuth || (hasTokens && hasTls)) {
     terminal.say(
       hasPolicy
         ? `client permissions are defined in ${config.aclPolicyFile}`
@@ -141,8 +142,8 @@ function announceAccess(terminal: Terminal, config: AgentConfig): void {
   } else if (hasPolicy && !hasAuthority) {
     const needed = hasTls ? "--server-tls-ca-file" : "TLS";
     terminal.warn(
-      hasUsers
-        ? `${config.aclPolicyFile} defines the permissions of password-authenticated Kafka clients; without ${needed}, gRPC and HTTP clients cannot be identified and their calls are denied`
+      hasUsers || hasTokens
+        ? `${config.aclPolicyFile} defines the permissions of ${hasTokens ? "" : "password-"}authenticated Kafka clients; without ${needed}, gRPC and HTTP clients cannot be identified and their calls are denied`
         : `the ACL needs ${needed}: without it, clients cannot be identified and all calls are denied`,
     );
   } else if (!hasAuthority) {
@@ -155,10 +156,15 @@ function announceAccess(terminal: Terminal, config: AgentConfig): void {
   } else {
     terminal.say(`client permissions are defined in ${config.aclPolicyFile}`);
   }
+  if (hasTokens) {
+    const clients = hasTls ? "clients" : "Kafka clients";
+    terminal.say(`${clients} can authenticate with a token from ${config.jwtIssuer}`);
+  }
   if (!hasUsers) return;
   const certificate = hasAuthority ? "with a certificate or " : "";
   const clients = config.basicAuth ? "all clients" : "Kafka clients";
-  terminal.say(`${clients} authenticate ${certificate}as a user in ${config.kafkaUsersFile}`);
+  const verb = hasTokens ? "can also authenticate" : "authenticate";
+  terminal.say(`${clients} ${verb} ${certificate}as a user in ${config.kafkaUsersFile}`);
 }
 
 function announceInJson({ terminal, pid }: Context, agent: Agent, waitsBecause?: string): void {

@@ -375,6 +375,64 @@ describe("certificates, an access list and --insecure together", () => {
   }
 });
 
+describe("the settings for tokens", () => {
+  const tls = { serverTlsCertFile: "c.pem", serverTlsKeyFile: "k.pem" };
+  const issuer = { jwtIssuer: "https://id.example/realms/a", jwtAudience: "proglog" };
+  const usual = { ...tls, ...issuer, aclPolicyFile: "policy.csv" };
+  const keys = { ...usual, jwtKeysFile: "keys.json" };
+  const noTls = { serverTlsCertFile: "", serverTlsKeyFile: "" };
+
+  test("accept discovery over HTTPS or on loopback, and any issuer with a keys file", () => {
+    const valid: readonly Partial<AgentConfig>[] = [
+      { ...usual, bindAddr: "0.0.0.0:8401" },
+      { ...usual, jwtCaFile: "ca.pem", jwtDiscoveryTokenFile: "token" },
+      { ...usual, jwtIssuer: "http://127.0.0.1:9000" },
+      { ...usual, jwtIssuer: "http://[::1]:9000/" },
+      { ...usual, jwtIssuer: "http://localhost:9000" },
+      { ...usual, ...noTls, kafkaPort: 9092 },
+      { ...usual, jwtPrincipalPrefix: "", jwtPrincipalClaim: "https://example.org/service" },
+      { ...keys, jwtIssuer: "kubernetes/serviceaccount" },
+    ];
+    for (const settings of valid) completeConfig(settings);
+    const { jwtPrincipalPrefix, jwtPrincipalClaim } = completeConfig(usual);
+    assert.deepEqual([jwtPrincipalPrefix, jwtPrincipalClaim], ["jwt:", "sub"]);
+  });
+
+  test("reject combinations that are unsafe or have no effect", () => {
+    const wrong: readonly (readonly [Partial<AgentConfig>, RegExp])[] = [
+      [{ ...usual, jwtAudience: "" }, /^--jwt-issuer was specified without --jwt-audience/],
+      [{ ...usual, aclPolicyFile: "" }, /^--jwt-issuer was specified without --acl-policy-file/],
+      [{ jwtAudience: "a" }, /^--jwt-audience was specified without --jwt-issuer/],
+      [{ jwtKeysFile: "a" }, /^--jwt-keys-file was specified without --jwt-issuer/],
+      [{ jwtCaFile: "a" }, /^--jwt-ca-file was specified without --jwt-issuer/],
+      [{ jwtDiscoveryTokenFile: "a" }, /^--jwt-discovery-token-file was specified without/],
+      [{ jwtPrincipalPrefix: "" }, /^--jwt-principal-prefix was specified without --jwt-issuer/],
+      [{ jwtPrincipalClaim: "azp" }, /^--jwt-principal-claim was specified without --jwt-issuer/],
+      [{ ...usual, ...noTls }, /^--jwt-issuer has no effect/],
+      [{ ...usual, jwtIssuer: "id.example" }, /is not an https URL/],
+      [{ ...usual, jwtIssuer: "http://id.example" }, /is not an https URL/],
+      [{ ...usual, jwtIssuer: "http://127.0.0.1.example" }, /is not an https URL/],
+      [{ ...usual, jwtIssuer: "ftp://127.0.0.1" }, /is not an https URL/],
+      [{ ...usual, jwtIssuer: "https://id.example/?realm=a" }, /a query or a fragment/],
+      [{ ...usual, jwtIssuer: "https://a:secret@id.example" }, /^(?!.*secret).*a password/],
+      [{ ...usual, jwtIssuer: "http://[::1]", jwtDiscoveryTokenFile: "a" }, /only over HTTPS/],
+      [{ ...keys, jwtCaFile: "a" }, /^--jwt-ca-file is for OIDC discovery/],
+      [{ ...keys, jwtDiscoveryTokenFile: "a" }, /^--jwt-discovery-token-file is for OIDC/],
+      [{ ...usual, jwtPrincipalClaim: "" }, /is not the name of a claim/],
+    ];
+    for (const [settings, message] of wrong) {
+      assert.throws(() => completeConfig(settings), { code: "CONFIGURATION", message });
+    }
+  });
+
+  test("reject a prefix that imitates a server or a certificate, or that no principal can have", () => {
+    const prefixes = ["node:", "node:a", "CN=", "a,", 'a"', "a'", "é", "a\n", "a".repeat(255)];
+    for (const jwtPrincipalPrefix of prefixes) {
+      assert.throws(() => completeConfig({ ...usual, jwtPrincipalPrefix }), /is not a prefix/);
+    }
+  });
+});
+
 test("--http-port and --rpc-port cannot be the same", async () => {
   assert.match(await refusal(loadConfig({ flags: { httpPort: "8400" } })), /are both 8400/);
 });

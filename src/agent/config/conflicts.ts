@@ -2,7 +2,7 @@
 import { resolve, sep } from "node:path";
 import { KEEP_UNFINISHED_LEVEL } from "#base";
 import * as limits from "../limits.ts";
-import { keyOf } from "./settings.ts";
+import { keyOf, SETTINGS } from "./settings.ts";
 import type { AgentConfig, SettingName } from "./settings.ts";
 import { isLoopback, parseAddress } from "./values.ts";
 
@@ -18,10 +18,22 @@ const REQUIRED_WITH: readonly (readonly [SettingName, SettingName])[] = [
   ["basicAuth", "kafkaUsersFile"],
   ["basicAuth", "serverTlsCertFile"],
   ["aclModelFile", "aclPolicyFile"],
+  ["jwtIssuer", "jwtAudience"],
   ["archiveEndpoint", "archive"],
   ["archiveRegion", "archive"],
   ["archiveKmsKey", "archive"],
 ];
+
+const DISCOVERY_SETTINGS = ["jwtCaFile", "jwtDiscoveryTokenFile"] as const;
+
+/** The settings that have no effect without `jwtIssuer`. */
+const TOKEN_SETTINGS = [
+  "jwtAudience",
+  "jwtKeysFile",
+  ...DISCOVERY_SETTINGS,
+  "jwtPrincipalPrefix",
+  "jwtPrincipalClaim",
+] as const;
 
 const CLIENT_PORTS = [
   "rpcPort",
@@ -109,6 +121,7 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
       "server cannot find the others"
     );
   }
+  yield* tokenProblems(config);
   yield* advertisedProblems(config);
   yield* sharedWithGossip(config);
   yield* autopilotProblems(config);
@@ -126,6 +139,57 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
     yield (
       `--http-port and --rpc-port are both ${config.rpcPort}: the RPC port also serves HTTP, ` +
       "so remove --http-port or use another port"
+    );
+  }
+}
+
+function* tokenProblems(config: AgentConfig): Generator<string> {
+  if (config.jwtIssuer === "") {
+    for (const name of TOKEN_SETTINGS) {
+      if (config[name] === SETTINGS[name].fallback()) continue;
+      yield `--${keyOf(name)} was specified without --jwt-issuer: set both`;
+    }
+    return;
+  }
+  if (config.aclPolicyFile === "") {
+    yield (
+      "--jwt-issuer was specified without --acl-policy-file: every client that can get a token from the " +
+      "issuer would have all permissions. Set both"
+    );
+  }
+  if (config.serverTlsCertFile === "" && config.kafkaPort === 0) {
+    yield (
+      "--jwt-issuer has no effect, because HTTP and gRPC accept tokens only over TLS: set " +
+      "--server-tls-cert-file or --kafka-port"
+    );
+  }
+  if (config.jwtKeysFile === "") {
+    yield* discoveryProblems(config);
+    return;
+  }
+  for (const name of DISCOVERY_SETTINGS) {
+    if (config[name] === "") continue;
+    yield `--${keyOf(name)} is for OIDC discovery, which --jwt-keys-file replaces: remove one of them`;
+  }
+}
+
+function* discoveryProblems({ jwtIssuer, jwtDiscoveryTokenFile }: AgentConfig): Generator<string> {
+  const url = URL.canParse(jwtIssuer) ? new URL(jwtIssuer) : undefined;
+  if (url !== undefined && (url.username !== "" || url.password !== "" || /[?#]/.test(jwtIssuer))) {
+    // OpenID Connect Discovery 1.0, section 3. The message omits the URL, because these parts may be secret.
+    yield "--jwt-issuer has a user name, a password, a query or a fragment: use the iss claim of the tokens";
+    return;
+  }
+  if (url?.protocol === "https:") return;
+  if (url?.protocol !== "http:" || !isLoopback(url.hostname.replace(/^\[(.*)\]$/, "$1"))) {
+    yield (
+      `--jwt-issuer ${jwtIssuer} is not an https URL, and OIDC discovery allows http only on loopback: ` +
+      "correct it, or set --jwt-keys-file"
+    );
+  } else if (jwtDiscoveryTokenFile !== "") {
+    yield (
+      `--jwt-discovery-token-file is sent only over HTTPS, but --jwt-issuer is ${jwtIssuer}: use an ` +
+      "https URL, or remove the file"
     );
   }
 }

@@ -54,7 +54,19 @@ export interface AgentConfig {
   readonly kafkaUsersFile: string;
   /** Accept the users of `kafkaUsersFile` on the ports for HTTP and gRPC too. */
   readonly basicAuth: boolean;
-  /** Whether to accept passwords on unencrypted connections from non-loopback addresses. */
+  /** The `iss` claim of accepted tokens. If empty, clients cannot authenticate with tokens. */
+  readonly jwtIssuer: string;
+  /** The value that the `aud` claim of a token must contain. */
+  readonly jwtAudience: string;
+  /** A JWKS file with the issuer's public keys. If the path is empty, the keys come from OIDC discovery. */
+  readonly jwtKeysFile: string;
+  /** Files for OIDC discovery: the provider's CAs in PEM, and a bearer token to send to it. Empty: none. */
+  readonly jwtCaFile: string;
+  readonly jwtDiscoveryTokenFile: string;
+  /** A token's principal is this prefix, followed by the value of this claim. */
+  readonly jwtPrincipalPrefix: string;
+  readonly jwtPrincipalClaim: string;
+  /** Whether to accept passwords and tokens on unencrypted connections from non-loopback addresses. */
   readonly insecurePasswords: boolean;
   /** Serve the console under `/console`. */
   readonly console: boolean;
@@ -355,12 +367,42 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     "none: Kafka clients need no password",
   ),
   insecurePasswords: flag(
-    "allow Kafka SASL PLAIN without TLS on non-loopback addresses; anyone on the " +
-      "network path can read and reuse the passwords",
+    "allow Kafka SASL PLAIN and OAUTHBEARER without TLS on non-loopback addresses; anyone on the " +
+      "network path can read and reuse the credentials",
   ),
   basicAuth: flag(
     "accept the users in --kafka-users-file on HTTP and gRPC too, over TLS; every client then needs a password or a certificate",
   ),
+  jwtIssuer: {
+    argument: "<url>",
+    description:
+      "accept tokens (JWTs) from this issuer; every client then needs a token, a password or a certificate",
+    schema: values.optionalText("an issuer"),
+    fallback: () => "",
+    fallbackText: "none",
+  },
+  jwtAudience: {
+    argument: "<name>",
+    description: "audience that tokens must name",
+    schema: values.optionalText("an audience in the form of a string"),
+    fallback: () => "",
+    fallbackText: "none",
+  },
+  jwtKeysFile: file("public keys of the issuer, as a JWKS", "OIDC discovery"),
+  jwtCaFile: file("CAs for OIDC discovery, in PEM", "those of Node.js"),
+  jwtDiscoveryTokenFile: file("bearer token for OIDC discovery"),
+  jwtPrincipalPrefix: {
+    argument: "<text>",
+    description: "prefix of a token's principal",
+    schema: values.principalPrefix,
+    fallback: () => "jwt:",
+  },
+  jwtPrincipalClaim: {
+    argument: "<name>",
+    description: "claim that names a token's principal",
+    schema: values.text("the name of a claim"),
+    fallback: () => "sub",
+  },
   aclAudit: choice(
     "ACL decisions to log: only denied calls, or all calls",
     ["denied", "all"],

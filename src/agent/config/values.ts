@@ -105,6 +105,15 @@ export const dnsLabel: ValueSchema<string> = value(
   },
 );
 
+/**
+ * The prefix of a token's principal, which may be empty. It leaves room for a claim of one character, and cannot begin
+ * like the subject of a server or like a certificate's distinguished name.
+ */
+export const principalPrefix: ValueSchema<string> = text(
+  "a prefix: up to 254 printable ASCII characters without commas or quotes, not beginning with node: or CN=",
+  /^(?!node:|CN=)(?!.*[,"'])[ -~]{0,254}$/,
+);
+
 /** A SPIFFE trust domain (the part after `spiffe://`), or the empty text. */
 export const clusterName: ValueSchema<string> = text(
   "a cluster name: up to 255 lower-case letters, digits, dots, hyphens and underscores",
