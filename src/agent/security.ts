@@ -7,18 +7,19 @@ import {
   allowsRole,
   ANY_PEER,
   Authorizer,
-  BasicLogins,
   chainOrigin,
   DEFAULT_MODEL,
   ExpiryWatch,
+  HeaderLogins,
   identityOf,
   openTlsFiles,
+  openTokens,
   parsePolicy,
   Passwords,
   Reloaded,
   Users,
 } from "#server/auth";
-import type { IdentityRules, Policy, TlsMaterial } from "#server/auth";
+import type { IdentityRules, Policy, TlsMaterial, Tokens } from "#server/auth";
 import { decodeText, ProglogError, systemClock } from "#base";
 import type { Observer } from "#base";
 import type { Authentication } from "#protocols/kafka";
@@ -48,6 +49,7 @@ interface Files {
   peer?: Reloaded<TlsMaterial>;
   policy?: Reloaded<Policy>;
   users?: Reloaded<Users>;
+  tokens?: Tokens;
   /** The watchers that report the certificates' expiry dates. */
   readonly ends: ExpiryWatch[];
 }
@@ -56,8 +58,8 @@ interface Files {
 export class Security implements Disposable {
   /** Authenticates Kafka clients. If undefined, they need no password. */
   readonly kafkaLogin: Authentication | undefined;
-  /** If undefined, HTTP and gRPC do not accept passwords. */
-  readonly logins: BasicLogins | undefined;
+  /** If undefined, HTTP and gRPC accept neither passwords nor tokens. */
+  readonly logins: HeaderLogins | undefined;
   readonly #authorizer: Authorizer;
   /** If undefined, clients are not authenticated. */
   readonly #gateOptions: Omit<GateOptions, "topics"> | undefined;
@@ -85,14 +87,21 @@ export class Security implements Disposable {
     this.#rules = this.#readRules();
     this.#peerContext = this.#readPeerContext();
     const users = config.basicAuth ? files.users : undefined;
-    const authorizer = new Authorizer({ rules: () => this.#rules, policy: files.policy, users });
+    // Like a password, a token is accepted in a header only over TLS.
+    const tokens = files.server && files.tokens;
+    const authorizer = new Authorizer({
+      rules: () => this.#rules,
+      policy: files.policy,
+      users,
+      acceptsTokens: tokens !== undefined,
+    });
     this.#authorizer = authorizer;
     const hasOthers = config.startJoinAddrs.length > 0;
-    if (files.users !== undefined) {
-      const passwords = new Passwords(files.users, observer);
-      this.kafkaLogin = authenticationBy(passwords, authorizer, config);
-      this.logins =
-        users && new BasicLogins({ passwords, authorizer, observer, clock: systemClock });
+    const passwords = files.users && new Passwords(files.users, observer);
+    this.kafkaLogin = passwords && authenticationBy(passwords, authorizer, config);
+    if (users !== undefined || tokens !== undefined) {
+      const accepted = { passwords: users && passwords, tokens };
+      this.logins = new HeaderLogins({ ...accepted, authorizer, observer, clock: systemClock });
     }
     this.#warnIfNotAccepted(options, hasOthers);
     this.onRenewal(() => {
@@ -117,7 +126,7 @@ export class Security implements Disposable {
   static async open(config: AgentConfig, options: SecurityOptions): Promise<Security> {
     const files: Files = { ends: [] };
     // Initialize the gauges to 0 even for files that are not configured, so that alert rules always find a value.
-    for (const name of ["policy", "server_tls", "peer_tls", "kafka_users"]) {
+    for (const name of ["policy", "server_tls", "peer_tls", "kafka_users", "jwt_keys"]) {
       options.observer.gauge(`${name}_reload_failed`, 0);
     }
     try {
@@ -131,6 +140,7 @@ export class Security implements Disposable {
       }
       if (config.aclPolicyFile !== "") files.policy = await openPolicy(config, options);
       if (config.kafkaUsersFile !== "") files.users = await openUsers(config, options);
+      if (config.jwtIssuer !== "") files.tokens = await openIssuer(config, options);
       return new Security(config, options, files);
     } catch (error) {
       closeAll(files);
@@ -320,6 +330,19 @@ function openUsers(config: AgentConfig, options: SecurityOptions): Promise<Reloa
   });
 }
 
+function openIssuer(config: AgentConfig, { observer }: SecurityOptions): Promise<Tokens> {
+  const settings = {
+    issuer: config.jwtIssuer,
+    audience: config.jwtAudience,
+    principalPrefix: config.jwtPrincipalPrefix,
+    principalClaim: config.jwtPrincipalClaim,
+    keysFile: config.jwtKeysFile,
+    caFile: config.jwtCaFile,
+    tokenFile: config.jwtDiscoveryTokenFile,
+  };
+  return openTokens(settings, observer);
+}
+
 function authenticationBy(
   passwords: Passwords,
   authorizer: Authorizer,
@@ -369,6 +392,7 @@ const FILE_SETTINGS = [
   ...(["serverTlsCertFile", "serverTlsKeyFile", "serverTlsCaFile"] as const),
   ...(["peerTlsCertFile", "peerTlsKeyFile", "peerTlsCaFile"] as const),
   ...(["aclModelFile", "aclPolicyFile", "kafkaUsersFile"] as const),
+  ...(["jwtKeysFile", "jwtCaFile", "jwtDiscoveryTokenFile"] as const),
 ];
 
 /** If an error message begins with the path of a configured file, prefixes it with that setting's flag. */
@@ -382,6 +406,6 @@ function namingSetting(config: AgentConfig, caught: unknown): unknown {
   return new ProglogError(code, `--${keyOf(setting)} ${message}`, { cause: caught });
 }
 
-function closeAll({ server, peer, policy, users, ends }: Files): void {
-  for (const files of [...ends, server, peer, policy, users]) files?.close();
+function closeAll({ server, peer, policy, users, tokens, ends }: Files): void {
+  for (const files of [...ends, server, peer, policy, users, tokens]) files?.close();
 }

@@ -18,6 +18,7 @@ const REMEDIES = {
   call_memory: "Make the client read its responses faster, or give the server more memory.",
   read_memory: "Make clients read their responses faster, or give the server more memory.",
   password_checks: "Fix clients that log in repeatedly, or switch them to SCRAM.",
+  token_checks: "Fix clients that send invalid tokens, or that get a new token for each request.",
   pending_appends: "Reduce the client's append rate, or use faster disks.",
   compressed_appends: "Reduce the number of compressed batches that the client has in flight.",
   schema_checks: "Make the client send fewer, larger batches, or simplify its schemas.",

@@ -1,14 +1,23 @@
 import { constants } from "node:http2";
 import { status } from "@grpc/grpc-js";
-import { toServiceError } from "#api/codecs";
+import { CLUSTER_METHODS, LOG_METHODS, toServiceError } from "#api/codecs";
+import { METHOD_NAMES, METHODS } from "#api/methods";
 import { ProglogError, withFields } from "#base";
-import { permissionOfMethod } from "#server/service";
+import { isAboutToken, permissionOfMethod, withUnknownOutcome } from "#server/service";
 import type { CallAccess, Gate } from "#server/service";
 import type { GrpcConnections } from "./connections.ts";
 import { InterceptedCall } from "./intercepted-call.ts";
 import type { Interceptor, Next, Status } from "./intercepted-call.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
 import type { OpenCall } from "./open-call.ts";
+
+/** The unary methods that change something. Once begun, they get their response even if their token ends. */
+const CHANGING: ReadonlySet<string> = new Set([
+  ...(["Produce", "ProduceAll", "Schedule", "CreateProducer", "Work"] as const).map(
+    (name) => LOG_METHODS[name].path,
+  ),
+  ...METHOD_NAMES.filter((name) => METHODS[name].changes).map((name) => CLUSTER_METHODS[name].path),
+]);
 
 /**
  * Returns an interceptor that checks each call's permission, and fails an open call if the client loses that
@@ -28,9 +37,11 @@ export function authorizing(gate: Gate, connections: GrpcConnections): Intercept
       return call;
     }
     if (requestStream || responseStream) {
-      return new RevocableStream(call, beginning.stream, (revoke) => gate.watch(access, revoke));
+      return new RevocableStream(call, beginning, (revoke) => gate.watch(access, revoke));
     }
-    return new RecheckedCall(call, access, !permission.actions.includes("produce"));
+    const rechecked = new RecheckedCall(call, access, !permission.actions.includes("produce"));
+    if (access.caller.onEnd !== undefined && !CHANGING.has(path)) rechecked.endWithToken();
+    return rechecked;
   };
 }
 
@@ -68,11 +79,22 @@ class RecheckedCall extends InterceptedCall {
   /** True if the method appends no records. That includes admin methods, even though they change state. */
   readonly #appendsNothing: boolean;
   #isRejected = false;
+  #unsubscribe: (() => void) | undefined;
 
   constructor(next: Next, access: CallAccess, appendsNothing: boolean) {
     super(next);
     this.#access = access;
     this.#appendsNothing = appendsNothing;
+  }
+
+  /** Ends the call as soon as the caller's token ends, instead of letting it wait. */
+  endWithToken(): void {
+    this.#unsubscribe = this.#access.caller.onEnd?.((error) => this.#reject(error));
+  }
+
+  override onCancel(): void {
+    this.#unsubscribe?.();
+    super.onCancel();
   }
 
   override onReceiveMessage(message: unknown): void {
@@ -84,39 +106,43 @@ class RecheckedCall extends InterceptedCall {
   }
 
   override sendMessage(message: Buffer, callback: () => void): void {
-    if (this.#appendsNothing && this.#rejectIfRevoked("answered")) return;
+    if (this.#isRejected || (this.#appendsNothing && this.#rejectIfRevoked("answered"))) return;
+    this.#unsubscribe?.();
     super.sendMessage(message, callback);
   }
 
   override sendStatus(sent: Status): void {
+    this.#unsubscribe?.();
     if (!this.#isRejected) super.sendStatus(sent);
   }
 
   #rejectIfRevoked(stage: Stage): boolean {
+    if (this.#isRejected) return true;
     const rejection = this.#access.rejectionAfterWait();
-    if (rejection === undefined) return false;
-    this.#isRejected = true;
-    // If the response is ready, the handler has already run, and an admin request may have changed state. Drop
-    // `notAppended` from the error in that case, because it would tell the client that nothing happened.
-    const { code, message } = rejection;
-    const reported = stage === "asked" ? rejection : new ProglogError(code, message);
-    super.sendStatus(statusOf(reported));
+    if (rejection === undefined || (stage === "answered" && isAboutToken(rejection))) return false;
+    // If the response is ready, the handler has already run, and an admin request may have changed state.
+    this.#reject(stage === "asked" ? rejection : withUnknownOutcome(rejection));
     return true;
+  }
+
+  #reject(error: ProglogError): void {
+    this.sendStatus(statusOf(error));
+    this.#isRejected = true;
   }
 }
 
-/** A stream that is ended when its permission is revoked. */
+/** A stream that is ended when its permission is revoked, or its token ends. */
 class RevocableStream extends InterceptedCall {
-  readonly #stream: OpenCall["stream"];
+  readonly #open: OpenCall;
   readonly #leave: () => void;
 
   constructor(
     next: Next,
-    stream: OpenCall["stream"],
+    open: OpenCall,
     receive: (revoke: (error: ProglogError) => void) => () => void,
   ) {
     super(next);
-    this.#stream = stream;
+    this.#open = open;
     this.#leave = receive((error) => this.#revoke(error));
   }
 
@@ -135,7 +161,12 @@ class RevocableStream extends InterceptedCall {
    * keep the stream open. The stream is therefore reset after `revokedLingerMs`.
    */
   #revoke(error: ProglogError): void {
-    const stream = this.#stream;
+    const { stream, stopReading } = this.#open;
+    if (stopReading !== undefined && isAboutToken(error)) {
+      const { code, message, details } = error;
+      stopReading(new ProglogError(code, message, { details, notAppended: true }));
+      return;
+    }
     super.sendStatus(statusOf(error));
     const timer = setTimeout(
       () => stream.close(constants.NGHTTP2_CANCEL),

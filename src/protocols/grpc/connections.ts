@@ -201,7 +201,7 @@ export class GrpcConnections {
   }
 
   /**
-   * Waits for the password check (`login`), and then passes the call to grpc-js. An interceptor cannot do this waiting,
+   * Waits for the check of the credentials (`login`), and then passes the call to grpc-js. An interceptor cannot do this waiting,
    * because interceptors run synchronously.
    */
   #afterLogin(call: OpenCall, login: Caller | Promise<Caller>, dispatch: () => void): void {

@@ -100,7 +100,7 @@ export class LogService {
     const onClose = (stream: RequestStream): void => void this.#requestStreams.delete(stream);
     const inFlight = inFlightAppendsOf(topics);
     const producing = (appends: AppendMethod) => (call: DuplexCall) =>
-      this.#track(new ProduceStream(call, { appends, inFlight, statusOf, onClose }));
+      this.#track(call, new ProduceStream(call, { appends, inFlight, statusOf, onClose }));
     const consuming = (format: TailFormat) => (call: ReadCall) =>
       consumeStream(this.#tails, call, { format, statusOf });
     return {
@@ -120,7 +120,7 @@ export class LogService {
       ProduceStream: producing(records),
       ProduceBatches: producing(batches),
       ProduceGroups: (call: DuplexCall) =>
-        this.#track(new ProduceGroupsCall(call, { topics, inFlight, statusOf, onClose })),
+        this.#track(call, new ProduceGroupsCall(call, { topics, inFlight, statusOf, onClose })),
       Consume: unaryCounted(statusOf, (request, call) => {
         this.#checkOpen();
         const signal = lazySignalOf(call);
@@ -154,11 +154,15 @@ export class LogService {
       Schedule: unary(statusOf, (request, call) => handleSchedule(this.#work, request, call)),
       ScheduleStream: (call: DuplexCall) =>
         this.#track(
+          call,
           new WorkStream(call, { method: "Schedule", work: this.#work, statusOf, onClose }),
         ),
       Work: unaryCounted(statusOf, (request, call) => handleWork(this.#work, request, call)),
       WorkStream: (call: DuplexCall) =>
-        this.#track(new WorkStream(call, { method: "Work", work: this.#work, statusOf, onClose })),
+        this.#track(
+          call,
+          new WorkStream(call, { method: "Work", work: this.#work, statusOf, onClose }),
+        ),
     };
   }
 
@@ -177,7 +181,9 @@ export class LogService {
   }
 
   /** Registers a stream so that `stop` can end it. The stream's `onClose` callback unregisters it. */
-  #track(stream: RequestStream): void {
+  #track(call: DuplexCall, stream: RequestStream): void {
+    const open = openCallOf(call);
+    if (open !== undefined) open.stopReading = (error) => stream.stop(error);
     this.#requestStreams.add(stream);
     if (this.#stopped !== undefined) stream.stop(this.#stopped);
   }

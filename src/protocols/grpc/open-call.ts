@@ -2,6 +2,7 @@ import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
 import type { Socket } from "node:net";
 import { LOG_METHODS } from "#api/codecs";
 import { CLIENT_ID_HEADER, decodeClientId, THROTTLE_HEADER } from "#base";
+import type { ProglogError } from "#base";
 import { headersCost, Holding } from "#server/service";
 import type { CallAccess, Caller, ClientSession, ClientTable } from "#server/service";
 import { isUnrepeatable } from "./connection.ts";
@@ -19,7 +20,7 @@ export class OpenCall extends Holding {
   readonly stream: ServerHttp2Stream;
   /** Whether a graceful close of the connection waits for this call to finish. See `GrpcConnection.begin`. */
   readonly isAwaited: boolean;
-  /** The connection's caller, unless the call authenticates with its own password. */
+  /** The connection's caller, unless the call authenticates with a password or a token. */
   caller: Caller | undefined;
   /**
    * Checks the client's permissions on the topics and consumer groups in this call's requests. Undefined if access
@@ -30,6 +31,8 @@ export class OpenCall extends Holding {
   client: ClientSession | undefined;
   /** Sends the throttle notices of a stream. */
   metered: { setThrottled(isThrottled: boolean): void } | undefined;
+  /** Set by a stream of requests. Ends it with the error, once the requests that have begun have their responses. */
+  stopReading: ((error: ProglogError) => void) | undefined;
   /** Whether the client has sent `THROTTLE_HEADER`. */
   wantsNotices = false;
   readonly #requests: RequestMeter;

@@ -56,7 +56,7 @@ export async function consumeRecords(
   const minOffset = readMinOffset(query);
   const freshness = withFields(readTopic(query), { minOffset });
   if (minOffset !== undefined && isBehind(log, freshness)) {
-    await tails.waitFor(minOffset, exchange.signal, exchange.subject);
+    await exchange.unlessRevoked(tails.waitFor(minOffset, exchange.signal, exchange.subject));
   }
   // When a client resumes, the records that it has already received count toward `limit`. With `from=end` they cannot
   // be counted, because the offset at which the first request started is unknown.

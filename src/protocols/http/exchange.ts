@@ -34,6 +34,7 @@ export interface ExchangeHost {
   readonly observer: Observer;
   readonly calls: CallObserver;
   readonly acceptsPasswords: boolean;
+  readonly acceptsTokens: boolean;
   readonly clients: ClientTable;
   /** The responses and waits that a shutdown must end. */
   readonly streams: Set<OpenStream>;
@@ -86,6 +87,8 @@ export class HttpExchange {
   #stream: OpenStream | undefined;
   /** Set if the caller's permission was revoked. */
   #revoked: ProglogError | undefined;
+  /** Ends the wait in `unlessRevoked`. */
+  #endWait: ((error: ProglogError) => void) | undefined;
 
   constructor(
     host: ExchangeHost,
@@ -268,12 +271,22 @@ export class HttpExchange {
     if (this.#revoked !== undefined) throw this.#revoked;
   }
 
+  /** Awaits work that changes nothing, but rejects as soon as the client's permission is revoked or its token ends. */
+  unlessRevoked<T>(work: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.#endWait = reject;
+      work.then(resolve, reject);
+      this.throwIfRevoked();
+    });
+  }
+
   /**
    * Marks the client's permission as revoked. If the response is a stream, ends it with `error`, and closes the
    * connection unless the client reads the rest within `revokedLingerMs`.
    */
   revoke(error: ProglogError): void {
     this.#revoked = error;
+    this.#endWait?.(error);
     if (this.#stream === undefined) return;
     this.#stream.stop(error);
     const timer = setTimeout(() => this.response.destroy(), serviceLimits.revokedLingerMs);
@@ -337,10 +350,16 @@ export class HttpExchange {
  * no standard authentication scheme, so they get a custom one. Browsers get a custom scheme instead of `Basic`, because
  * they would cache the password and attach it to requests that other web pages make to this server.
  */
-function challengeOf({ headers }: IncomingMessage, { acceptsPasswords }: ExchangeHost): string {
-  if (!acceptsPasswords) return 'ClientCertificate realm="proglog"';
+function challengeOf({ headers }: IncomingMessage, host: ExchangeHost): string {
   const isBrowser = "sec-fetch-site" in headers || /^Mozilla\//.test(headers["user-agent"] ?? "");
-  return isBrowser ? 'Password realm="proglog"' : 'Basic realm="proglog", charset="UTF-8"';
+  const password = isBrowser
+    ? 'Password realm="proglog"'
+    : 'Basic realm="proglog", charset="UTF-8"';
+  const challenges = [
+    ...(host.acceptsPasswords ? [password] : []),
+    ...(host.acceptsTokens ? ['Bearer realm="proglog"'] : []),
+  ];
+  return challenges.join(", ") || 'ClientCertificate realm="proglog"';
 }
 
 const signals = new WeakMap<Socket, AbortSignal>();

@@ -95,6 +95,7 @@ export class HttpGateway implements ExchangeHost {
   readonly observer: Observer;
   readonly calls: CallObserver;
   readonly acceptsPasswords: boolean;
+  readonly acceptsTokens: boolean;
   readonly clients: ClientTable;
   readonly streams: Set<OpenStream> = new Set();
   readonly kindOf: ExchangeHost["kindOf"] = kindOf;
@@ -124,7 +125,9 @@ export class HttpGateway implements ExchangeHost {
     this.clients = options.clients ?? new ClientTable();
     this.#gate = options.gate;
     this.#routes = options.isRegistryOnly === true ? new Map() : ROUTES;
-    const acceptsPasswords = (this.acceptsPasswords = options.gate?.logins !== undefined);
+    const { acceptsPasswords = false, acceptsTokens = false } = options.gate?.logins ?? {};
+    this.acceptsPasswords = acceptsPasswords;
+    this.acceptsTokens = acceptsTokens;
     this.#originCheck = new OriginCheck({
       allowedOrigins,
       allowedHosts,

@@ -44,7 +44,8 @@ export async function call<Name extends ControlMethodName>(
   // The call may take effect even if it fails, so stop marking every failure as `proglog-not-appended`.
   exchange.proposed = true;
   const signal = METHODS[name].longPoll && exchange.signal;
-  const response = await callMethod(context, name, request, exchange.access, signal);
+  const called = callMethod(context, name, request, exchange.access, signal);
+  const response = await (METHODS[name].changes ? called : exchange.unlessRevoked(called));
   const { topics } = context;
   // On a follower, wait until the topic change has been applied locally, so that the client's next request sees it.
   // Ignore a failed read barrier, because the change is already committed.

@@ -7,6 +7,8 @@ import type { Identity, IdentityRules } from "./identity.ts";
 import { ANY_LOG, namesOf } from "./policy/policy.ts";
 import type { Action, Policy } from "./policy/policy.ts";
 import type { Current } from "./reloaded.ts";
+import { endedToken } from "./tokens/errors.ts";
+import type { VerifiedToken } from "./tokens/verified-token.ts";
 import * as limits from "./limits.ts";
 
 const ANONYMOUS = "anonymous";
@@ -23,6 +25,8 @@ export interface AuthorizerOptions {
    * until they log in.
    */
   readonly users?: Current<unknown> | undefined;
+  /** Set if all ports accept tokens, with the same effect on TLS. */
+  readonly acceptsTokens?: boolean | undefined;
 }
 
 /** Returns an error if the caller is not validly logged in. That error overrides the policy. */
@@ -36,6 +40,8 @@ export class AuthorizedCaller {
   readonly identity: Identity;
   /** The client's address: `address:port`. */
   readonly peer: string;
+  /** See `Caller.onEnd`. */
+  onEnd: ((listener: (error: ProglogError) => void) => () => void) | undefined;
   readonly #policy: Current<Policy> | undefined;
   /** Cached access decisions, keyed by the list of actions. The cache is cleared when the policy changes. */
   readonly #decisions = new Map<readonly Action[], Decisions>();
@@ -204,9 +210,15 @@ export class Authorizer {
     const known = this.#callers.get(socket);
     if (known !== undefined) return known;
     const peer = addressOf(socket);
-    const { policy, users } = this.#options;
+    const { policy, users, acceptsTokens = false } = this.#options;
     const identity = this.#identify(socket);
-    const needsLogin = users !== undefined && identity.kind === "anonymous";
+    const logins = [...(acceptsTokens ? ["a token"] : []), ...(users ? ["a password"] : [])];
+    const needsLogin = logins.length > 0 && identity.kind === "anonymous";
+    const noLogin = (): ProglogError =>
+      accessError(
+        "UNAUTHENTICATED",
+        `the client has sent neither ${logins.join(" nor ")} nor a certificate`,
+      );
     const caller = new AuthorizedCaller(identity, peer, policy, needsLogin ? noLogin : undefined);
     this.#callers.set(socket, caller);
     return caller;
@@ -232,7 +244,19 @@ export class Authorizer {
     );
   }
 
-  /** A client whose password was not accepted. */
+  /** Returns the caller for HTTP and gRPC requests with a token. It loses all permissions when the token ends. */
+  callerWithToken(socket: Duplex, token: VerifiedToken): AuthorizedCaller {
+    const caller = new AuthorizedCaller(
+      { kind: "client", subject: token.subject },
+      addressOf(socket),
+      this.#options.policy,
+      () => (token.hasEnded ? endedToken() : undefined),
+    );
+    caller.onEnd = (listener) => token.onEnd(() => listener(endedToken()));
+    return caller;
+  }
+
+  /** A client whose password or token was not accepted. */
   callerRejected(socket: Duplex, error: ProglogError): AuthorizedCaller {
     return new AuthorizedCaller(
       anonymous(error.message),
@@ -268,10 +292,6 @@ export class Authorizer {
 function addressOf(socket: Duplex): string {
   const { remoteAddress = "unknown", remotePort = 0 } = socket as Partial<Socket>;
   return formatAddress(remoteAddress, remotePort);
-}
-
-function noLogin(): ProglogError {
-  return accessError("UNAUTHENTICATED", "the client has sent neither a password nor a certificate");
 }
 
 function anonymous(reason: string): Identity {

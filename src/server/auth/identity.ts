@@ -43,6 +43,15 @@ export function isClientName(name: string): boolean {
   return COMMON_NAME.test(name) && !name.startsWith(PEER_PREFIX);
 }
 
+/**
+ * Whether a token must not have this principal, because it is the subject of another kind of caller. `CN=` marks a
+ * certificate's name (see `AuthorizedCaller.subject`), and servers remove it from the subject of a forwarded call.
+ */
+export function isReservedName(name: string): boolean {
+  const isUnknown = name === "anonymous" || name === "unidentified?";
+  return isUnknown || name.startsWith(PEER_PREFIX) || name.startsWith("CN=");
+}
+
 /** Whether `name` is valid as the cluster name in the SPIFFE URI of a server's certificate. */
 export function isClusterName(name: string): boolean {
   return PEER_URI.test(peerUri(name, "a"));

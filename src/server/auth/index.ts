@@ -1,7 +1,7 @@
 /**
  * # server/auth: identity and permissions
  *
- * A caller is identified by its certificate, or by a password (SASL, or Basic). A Casbin model and its policy decide
+ * A caller is identified by its certificate, a password (SASL, or Basic) or a token (`tokens`). A Casbin model and its policy decide
  * what it may do. Certificates, users and the policy are read again when their files change. Clusters without a CA of
  * their own can issue certificates here.
  *
@@ -13,10 +13,10 @@
  * - Without client certificates and a policy, this folder adds no per-call overhead.
  *
  * Not in this folder: which call needs which permission (one table in `service`), revocation lists (issue short-lived
- * certificates, and remove the name from the policy), and tokens.
+ * certificates, and remove the name from the policy), and issuing tokens.
  */
 export { Authorizer } from "./authorizer.ts";
-export { BasicLogins } from "./basic-logins.ts";
+export { HeaderLogins } from "./header-logins.ts";
 export {
   createAuthority,
   issueCertificate,
@@ -39,5 +39,8 @@ export { parsePolicy, type Policy } from "./policy/policy.ts";
 export { Reloaded } from "./reloaded.ts";
 export { Passwords } from "./sasl.ts";
 export { allowsRole, isClientCertificate, openTlsFiles, type TlsMaterial } from "./tls.ts";
+export { openTokens } from "./tokens/open.ts";
+export type { Tokens } from "./tokens/tokens.ts";
+export type { VerifiedToken } from "./tokens/verified-token.ts";
 export { userLine, Users } from "./users.ts";
 export { createPkcs12 } from "./pkcs12.ts";

@@ -41,3 +41,30 @@ export const chainCertificatesMax = 8;
 
 /** The maximum number of topics whose access decisions are cached for one caller. */
 export const cachedDecisionTopicsMax = 1_000;
+
+/** The maximum length of a token. It leaves half of the limit for HTTP headers to the other headers. */
+export const tokenCharsMax = 8_192;
+/** A token is accepted this long before its `nbf` and after its `exp`, because clocks differ. */
+export const tokenClockToleranceMs = 10_000;
+/** The maximum length of a principal. Forwarded calls store the length in one byte. */
+export const principalCharsMax = 255;
+/** How many signature checks may run concurrently. They use threads of libuv's pool, which the log needs too. */
+export const tokenChecksMax = 1;
+/** How many tokens may wait for a signature check, and how many more for a refresh of the keys. */
+export const tokenChecksWaitingMax = 1_000;
+/** The total length of the verified tokens that are cached. That is enough for about 4,000 typical tokens. */
+export const cachedTokenCharsMax: number = 4 * MiB;
+/** How many rejected tokens are logged in each interval. */
+export const tokenRejectionsLoggedMax = 10;
+export const tokenRejectionsIntervalMs = 10_000;
+
+/** The maximum number of keys in a key set. A token without a key id is checked against each. */
+export const tokenKeysMax = 100;
+/** The interval at which keys are fetched from the provider. A withdrawn key keeps working for up to this long. */
+export const keysRefreshMs = 60_000;
+/** The minimum pause between two fetches of the keys, after a failure or for an unknown key id. */
+export const keysRefreshMsMin = 3_000;
+/** The time limit for one fetch of the keys, including the discovery document. */
+export const keysFetchTimeoutMs = 10_000;
+/** How long a token with an unknown key id waits for the next fetch. This is shorter than the login timeout. */
+export const keysWaitMsMax = 4_500;

@@ -143,7 +143,7 @@ function readAll(paths: readonly string[]): Promise<Buffer[]> {
   return Promise.all(paths.map(readBounded));
 }
 
-async function readBounded(path: string): Promise<Buffer> {
+export async function readBounded(path: string): Promise<Buffer> {
   try {
     const { size } = await stat(path);
     if (size <= limits.configFileBytesMax) return await readFile(path);

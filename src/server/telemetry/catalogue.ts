@@ -283,7 +283,7 @@ export const DEFINITIONS: readonly Definition[] = [
     ["server"],
   ),
   counter("connections_cut_total", "Connections that were closed because they exceeded a limit."),
-  ...["policy", "server_tls", "peer_tls", "kafka_users"].flatMap((name) => [
+  ...["policy", "server_tls", "peer_tls", "kafka_users", "jwt_keys"].flatMap((name) => [
     counter(`${name}_reloads_total`, "Reloads of changed files."),
     counter(`${name}_reload_failures_total`, "Reloads that failed because of invalid files."),
     gauge(

@@ -1,10 +1,10 @@
 import type { Duplex } from "node:stream";
-import { PendingMap, ProglogError, silentObserver, sourcesOf } from "#base";
-import type { Observer, TopicLookup } from "#base";
+import { PendingMap, silentObserver, sourcesOf } from "#base";
+import type { Observer, ProglogError, TopicLookup } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import type { Account } from "../memory/meter.ts";
 import type { Topics } from "../topics.ts";
-import { CallAccess } from "./call-access.ts";
+import { CallAccess, isAboutToken, withUnknownOutcome } from "./call-access.ts";
 import type { AccessContext, Caller, Decision } from "./call-access.ts";
 import { HiddenTopics } from "./hidden-topics.ts";
 import { OPERATIONS } from "./permissions.ts";
@@ -24,9 +24,11 @@ export interface Authorizer {
 
 /** Maps requests to callers by their `Authorization` header. Implemented by `auth`. */
 export interface Logins {
+  readonly acceptsPasswords: boolean;
+  readonly acceptsTokens: boolean;
   /**
-   * Identifies the client that sent a request. The result is a promise only if the password still has to be verified,
-   * and that promise never rejects. `account` is the connection's memory account.
+   * Identifies the client that sent a request. The result is a promise only if its credentials still have to be
+   * verified, and that promise never rejects. `account` is the connection's memory account.
    */
   callerOf(
     socket: Duplex,
@@ -52,7 +54,7 @@ export interface GateOptions {
  * calls that are no longer allowed.
  */
 export class Gate {
-  /** Undefined if HTTP and gRPC accept no passwords. All requests on a connection then have the same caller. */
+  /** Undefined if HTTP and gRPC accept neither passwords nor tokens. All requests on a connection then have the same caller. */
   readonly logins: Logins | undefined;
   readonly #authorizer: Authorizer;
   readonly #observer: Observer;
@@ -123,11 +125,17 @@ export class Gate {
     return new CallAccess(this.#context, caller, permission, method);
   }
 
-  /** Calls `revoke` once if the call loses its permission. Returns a function that stops watching. */
+  /** Calls `revoke` once if the call loses its permission, or its token ends. Returns a function that stops watching. */
   watch(access: CallAccess, revoke: (error: ProglogError) => void): () => void {
     const id = ++this.#lastId;
     this.#open.set(id, { access, revoke });
-    return () => void this.#open.take(id);
+    const unsubscribe = access.caller.onEnd?.((error) => {
+      this.#open.take(id)?.revoke(withUnknownOutcome(error));
+    });
+    return () => {
+      this.#open.take(id);
+      unsubscribe?.();
+    };
   }
 
   #sourcesOf(topic: string): readonly string[] {
@@ -161,12 +169,16 @@ export class Gate {
       const error = open.access.rejectionAfterWait();
       if (error === undefined) continue;
       this.#open.take(id);
-      // Copy the error without its `notAppended` flag, because the stream may already have appended some records.
-      open.revoke(new ProglogError(error.code, error.message));
+      open.revoke(withUnknownOutcome(error));
     }
   }
 
   #report({ outcome, caller, method, topic, group, error }: Decision): void {
+    if (error !== undefined && isAboutToken(error)) {
+      // The check of the token has logged the reason, at a limited rate. A retriable error is not a denial.
+      if (!error.retryable) this.#observer.count("access_denied_total");
+      return;
+    }
     if (error !== undefined) this.#observer.count(`access_${outcome}_total`);
     this.#observer.log(error === undefined ? "info" : "warn", `access.${outcome}`, {
       subject: caller?.subject,

@@ -1,3 +1,4 @@
+import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { ESCAPED_COLON, isBasic, ProglogError, sleep } from "#base";
 import type { Clock, Observer } from "#base";
@@ -5,9 +6,13 @@ import type { AuthorizedCaller, Authorizer } from "./authorizer.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Passwords } from "./sasl.ts";
+import type { Tokens } from "./tokens/tokens.ts";
+import type { VerifiedToken } from "./tokens/verified-token.ts";
 
-export interface BasicLoginsOptions {
-  readonly passwords: Passwords;
+export interface HeaderLoginsOptions {
+  /** A header whose scheme is not configured is ignored. */
+  readonly passwords?: Passwords | undefined;
+  readonly tokens?: Tokens | undefined;
   readonly authorizer: Authorizer;
   readonly observer: Observer;
   readonly clock: Clock;
@@ -21,9 +26,19 @@ interface Attempt {
   isCurrent(): boolean;
 }
 
+interface Bearer {
+  readonly authorization: string;
+  readonly token: VerifiedToken;
+  readonly caller: AuthorizedCaller;
+}
+
+const BEARER = /^bearer(?: +|$)/i;
+
 interface Connection {
   readonly socket: Duplex;
   readonly attempts: Map<string, Attempt>;
+  /** The latest valid token. A connection usually has only one at a time, and `Tokens` caches the others. */
+  bearer: Bearer | undefined;
   /**
    * Called with the first user who logs in on this connection, so that the connection counts as that user's. If it
    * returns false, the connection is closed. Undefined once the connection belongs to a client.
@@ -37,29 +52,42 @@ interface Account {
 }
 
 /**
- * Authenticates HTTP and gRPC requests by their `Authorization` header, using the same check as SASL PLAIN. Each
- * request has its own caller, because pools and proxies use one connection for several users.
+ * Authenticates HTTP and gRPC requests by their `Authorization` header, with the same checks as SASL PLAIN and
+ * OAUTHBEARER. Each request has its own caller, because pools and proxies use one connection for several users.
  *
- * Results are cached per connection. A server-wide cache would let password guesses bypass the limits of `Passwords`.
+ * Passwords are cached per connection. A server-wide cache would let guesses bypass the limits of `Passwords`.
  */
-export class BasicLogins {
-  readonly #options: BasicLoginsOptions;
+export class HeaderLogins {
+  readonly #options: HeaderLoginsOptions;
   readonly #connections = new WeakMap<Duplex, Connection>();
   #usersVersion = 0;
 
-  constructor(options: BasicLoginsOptions) {
+  constructor(options: HeaderLoginsOptions) {
     this.#options = options;
-    options.passwords.onChange(() => (this.#usersVersion += 1));
+    options.passwords?.onChange(() => (this.#usersVersion += 1));
+  }
+
+  get acceptsPasswords(): boolean {
+    return this.#options.passwords !== undefined;
+  }
+
+  get acceptsTokens(): boolean {
+    return this.#options.tokens !== undefined;
   }
 
   /**
-   * Registers a new connection. Returns true if it has no client certificate, and so needs a password login. In that
+   * Registers a new connection. Returns true if it has no client certificate, and so needs to log in. In that
    * case, `admit` is called for the first user who logs in, and the connection is attributed to that user. The
    * connection is closed if `admit` returns false, or if no user logs in before the timeout.
    */
   accept(socket: Duplex, admit: (subject: string) => boolean): boolean {
     const { authorizer, clock } = this.#options;
-    const connection: Connection = { socket, attempts: new Map(), admit: undefined };
+    const connection: Connection = {
+      socket,
+      attempts: new Map(),
+      bearer: undefined,
+      admit: undefined,
+    };
     this.#connections.set(socket, connection);
     if (authorizer.callerOf(socket).identity.kind === "client") return false;
     const cancel = clock.after(baseLimits.loginTimeoutMs, () => socket.destroy());
@@ -72,16 +100,20 @@ export class BasicLogins {
   }
 
   /**
-   * Returns the caller of a request. A wrong password yields a caller without permissions; the promise never rejects.
+   * Returns the caller of a request. Wrong credentials yield a caller without permissions; the promise never rejects.
    */
   callerOf(
     socket: Duplex,
     authorization: string | undefined,
     account: Account,
   ): AuthorizedCaller | Promise<AuthorizedCaller> {
-    const { authorizer } = this.#options;
+    const { authorizer, passwords, tokens } = this.#options;
     const connection = this.#connections.get(socket);
-    if (connection === undefined || !isBasic(authorization)) return authorizer.callerOf(socket);
+    if (connection === undefined || authorization === undefined) return authorizer.callerOf(socket);
+    if (tokens !== undefined && BEARER.test(authorization)) {
+      return this.#bearerOf(connection, tokens, authorization, account);
+    }
+    if (passwords === undefined || !isBasic(authorization)) return authorizer.callerOf(socket);
     if (authorization.length > limits.authorizationCharsMax) {
       return authorizer.callerRejected(socket, wrongPassword());
     }
@@ -89,11 +121,10 @@ export class BasicLogins {
     const known = attempts.get(authorization);
     if (known?.isCurrent() === true) return known.caller;
     if (known === undefined && !ensureCapacity(attempts)) {
-      // Deferred, because this can run inside an HTTP/2 callback that still uses the state that `destroy` would free.
-      setImmediate(() => socket.destroy());
+      closeSoon(socket);
       return authorizer.callerRejected(socket, busy());
     }
-    const caller = this.#check(connection, authorization, account).then((attempt) => {
+    const caller = this.#check(connection, passwords, authorization, account).then((attempt) => {
       attempts.set(authorization, attempt);
       return attempt.caller;
     });
@@ -101,8 +132,36 @@ export class BasicLogins {
     return caller;
   }
 
-  async #check(connection: Connection, authorization: string, account: Account): Promise<Attempt> {
-    const { passwords, authorizer, observer, clock } = this.#options;
+  #bearerOf(
+    connection: Connection,
+    tokens: Tokens,
+    authorization: string,
+    account: Account,
+  ): AuthorizedCaller | Promise<AuthorizedCaller> {
+    const { authorizer } = this.#options;
+    const { socket, bearer } = connection;
+    if (bearer?.authorization === authorization && bearer.token.isCurrent()) return bearer.caller;
+    const accept = (token: VerifiedToken): AuthorizedCaller => {
+      const caller = authorizer.callerWithToken(socket, token);
+      if (!admits(connection, caller, account)) return authorizer.callerRejected(socket, busy());
+      connection.bearer = { authorization, token, caller };
+      return caller;
+    };
+    const { remoteAddress = "" } = socket as Partial<Socket>;
+    const token = tokens.verify(authorization.replace(BEARER, ""), remoteAddress);
+    if (!(token instanceof Promise)) return accept(token);
+    return token.then(accept, (error: unknown) =>
+      authorizer.callerRejected(socket, ProglogError.from(error)),
+    );
+  }
+
+  async #check(
+    connection: Connection,
+    passwords: Passwords,
+    authorization: string,
+    account: Account,
+  ): Promise<Attempt> {
+    const { authorizer, observer, clock } = this.#options;
     const { socket } = connection;
     const version = this.#usersVersion;
     const exchange = passwords.begin("PLAIN");
@@ -120,15 +179,27 @@ export class BasicLogins {
     }
     const isCurrent = (): boolean => exchange.isCurrent();
     const caller = authorizer.callerNamed(socket, exchange.claimed, isCurrent);
-    const { admit } = connection;
-    connection.admit = undefined;
-    if (admit?.(caller.subject) === false) {
-      socket.destroy();
-      return { caller: authorizer.callerRejected(socket, busy()), isAccepted: false, isCurrent };
-    }
-    if (admit !== undefined) account.subject = caller.subject;
-    return { caller, isAccepted: true, isCurrent };
+    if (admits(connection, caller, account)) return { caller, isAccepted: true, isCurrent };
+    return { caller: authorizer.callerRejected(socket, busy()), isAccepted: false, isCurrent };
   }
+}
+
+/** Attributes the connection to its first user. If that user has too many, closes it and returns false. */
+function admits(connection: Connection, { subject }: AuthorizedCaller, account: Account): boolean {
+  const { admit, socket } = connection;
+  if (admit === undefined) return true;
+  connection.admit = undefined;
+  if (!admit(subject)) {
+    closeSoon(socket);
+    return false;
+  }
+  account.subject = subject;
+  return true;
+}
+
+/** Deferred, because this can run inside an HTTP/2 callback that still uses the state that `destroy` would free. */
+function closeSoon(socket: Duplex): void {
+  setImmediate(() => socket.destroy());
 }
 
 /**

@@ -4,7 +4,7 @@ import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { basicAuthorization, type Clock, silentObserver, systemClock } from "#base";
 import { Authorizer } from "./authorizer.ts";
-import { BasicLogins } from "./basic-logins.ts";
+import { HeaderLogins } from "./header-logins.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { Passwords } from "./sasl.ts";
@@ -21,7 +21,7 @@ function connection(isAdmitted = true) {
     else setImmediate(callback);
     return () => void timeouts.delete(callback);
   };
-  const logins = new BasicLogins({
+  const logins = new HeaderLogins({
     passwords: new Passwords(users),
     authorizer: new Authorizer({ rules, users }),
     observer: silentObserver,
@@ -50,7 +50,8 @@ test("a connection is closed without a user, or beyond the share of its user", a
   assert.equal(await late.login("wrong"), late.login("wrong"));
   late.timeOut();
   assert.ok((await surplus.login("secret")).rejection(["produce"], "orders"));
-  assert.deepEqual([late.socket.destroyed, surplus.socket.destroyed], [true, true]);
+  await once(surplus.socket, "close");
+  assert.equal(late.socket.destroyed, true);
 });
 
 test("a connection has a limited number of wrong passwords", async () => {

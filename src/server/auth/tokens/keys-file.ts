@@ -1,0 +1,26 @@
+import { decodeText, sleep, systemClock } from "#base";
+import type { Observer } from "#base";
+import * as limits from "../limits.ts";
+import { Reloaded } from "../reloaded.ts";
+import { parseKeySet } from "./key-set.ts";
+import type { KeySource } from "./key-set.ts";
+
+/** Reads the keys from a JWKS file, and again when it changes. Rejects with `CONFIGURATION` if it is unusable. */
+export async function openKeysFile(path: string, observer: Observer): Promise<KeySource> {
+  const file = await Reloaded.open({
+    observer,
+    name: "jwt_keys",
+    paths: [path],
+    load: ([bytes = Buffer.alloc(0)]) =>
+      parseKeySet(decodeText(bytes, path, "CONFIGURATION"), path),
+  });
+  return {
+    get keys() {
+      return file.value;
+    },
+    onChange: (listener) => void file.onChange(listener),
+    // A change takes effect after two checks of the file, the second of which may have just begun.
+    refreshed: () => sleep(systemClock, 3 * limits.fileCheckIntervalMs).then(() => true),
+    close: () => file.close(),
+  };
+}

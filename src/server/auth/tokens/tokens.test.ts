@@ -1,0 +1,180 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { TestContext } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { ManualClock } from "../../../../test/log/manual-clock.ts";
+import { AUDIENCE, createKey, TestIssuer } from "../../../../test/support/issuer.ts";
+import { until } from "../../../../test/support/until.ts";
+import { silentObserver } from "#base";
+import type { Fields, ProglogError } from "#base";
+import * as limits from "../limits.ts";
+import type { TokenRules } from "./claims.ts";
+import { parseKeySet } from "./key-set.ts";
+import { ProviderKeys } from "./provider-keys.ts";
+import { Tokens } from "./tokens.ts";
+
+/** The keys come from the issuer's memory, and only the test moves the clock. */
+async function sceneOf(t: TestContext, rules: Partial<TokenRules> = {}) {
+  const issuer = new TestIssuer();
+  issuer.url = "https://issuer.test";
+  await issuer.rotate();
+  const clock = new ManualClock();
+  const logged: Fields[] = [];
+  const log = (_level: string, event: string, fields?: Fields) =>
+    void logged.push({ event, ...fields });
+  const observer = { ...silentObserver, log };
+  const fetches = { count: 0 };
+  const fetchKeys = () => {
+    fetches.count += 1;
+    return issuer.isDown ? Promise.reject(new Error("down")) : parseKeySet(issuer.jwks, "keys");
+  };
+  const keys = new ProviderKeys({ fetchKeys, clock, observer });
+  const defaults = { audience: AUDIENCE, principalPrefix: "jwt:", principalClaim: "sub" };
+  const tokens = new Tokens({
+    rules: { issuer: issuer.url, ...defaults, ...rules },
+    keys,
+    clock,
+    observer,
+  });
+  t.after(() => tokens.close());
+  await until(() => keys.keys.length > 0);
+  const pass = async (ms: number): Promise<void> => {
+    await nextTurn();
+    clock.advance(ms);
+    await nextTurn();
+  };
+  /** The principal, or the reason for the rejection. */
+  const outcomeOf = (token: string, source = "a"): Promise<string> =>
+    Promise.resolve(tokens.verify(token, source)).then(
+      ({ subject }) => subject,
+      (error: unknown) => String((error as ProglogError).details["reason"]),
+    );
+  const inSeconds = (seconds: number): number => clock.now() / 1_000 + seconds;
+  return { issuer, clock, keys, tokens, logged, fetches, pass, outcomeOf, inSeconds };
+}
+
+test("real subjects and the asymmetric algorithms are accepted", async (t) => {
+  const { issuer, pass, outcomeOf } = await sceneOf(t);
+  const longest = "s".repeat(limits.principalCharsMax - "jwt:".length);
+  for (const subject of ["system:serviceaccount:shop:orders", "auth0|abc", "a b", longest]) {
+    assert.equal(await outcomeOf(await issuer.sign(subject)), `jwt:${subject}`);
+  }
+  for (const alg of ["RS256", "ES384", "EdDSA"]) {
+    await issuer.rotate(alg);
+    await pass(limits.keysRefreshMsMin);
+    assert.equal(await outcomeOf(await issuer.sign(alg, { aud: ["x", AUDIENCE] })), `jwt:${alg}`);
+  }
+  const unnamed = await issuer.sign("shop", {}, { header: { kid: undefined } });
+  assert.equal(await outcomeOf(unnamed), "jwt:shop");
+});
+
+test("the prefix and the claim can be changed, but cannot form a reserved name", async (t) => {
+  const { issuer, outcomeOf } = await sceneOf(t, { principalPrefix: "no", principalClaim: "azp" });
+  assert.equal(await outcomeOf(await issuer.sign("other", { azp: "va" })), "nova");
+  assert.equal(await outcomeOf(await issuer.sign("other", { azp: "de:a" })), "token-invalid");
+  assert.equal(await outcomeOf(await issuer.sign("other")), "token-invalid");
+});
+
+test("a token is verified once, and ends after its expiry and the tolerance", async (t) => {
+  const { issuer, tokens, pass, outcomeOf, inSeconds } = await sceneOf(t);
+  const token = await issuer.sign("shop", { exp: inSeconds(100), nbf: inSeconds(10) });
+  const pending = tokens.verify(token, "a");
+  assert.equal(tokens.verify(token, "b"), pending);
+  const verified = await pending;
+  assert.equal(tokens.verify(token, "c"), verified);
+  let ends = 0;
+  verified.onEnd(() => (ends += 1));
+  verified.onEnd(() => assert.fail())();
+  await pass(100_000 + limits.tokenClockToleranceMs - 1);
+  assert.deepEqual([ends, verified.isCurrent()], [0, true]);
+  await pass(1);
+  assert.deepEqual([ends, verified.hasEnded], [1, true]);
+  assert.equal(await outcomeOf(token), "token-expired");
+});
+
+test("a key that is withdrawn, or replaced under its id, ends its tokens", async (t) => {
+  const { issuer, tokens, pass, outcomeOf } = await sceneOf(t);
+  const token = await issuer.sign("shop");
+  const verified = await tokens.verify(token, "a");
+  let ends = 0;
+  verified.onEnd(() => (ends += 1));
+  const other = await createKey();
+  issuer.keys = [{ ...other, jwk: { ...other.jwk, kid: issuer.keys[0]?.jwk.kid ?? "" } }];
+  await pass(limits.keysRefreshMs - 1);
+  assert.equal(ends, 0);
+  await pass(1);
+  await until(() => ends === 1);
+  assert.equal(await outcomeOf(token), "token-invalid");
+});
+
+test("unknown key ids share one refresh, at a limited rate, and wait for it", async (t) => {
+  const { issuer, fetches, pass, outcomeOf } = await sceneOf(t);
+  const known = await issuer.sign("known");
+  const forged = await issuer.sign("forged", {}, { key: await createKey() });
+  await issuer.rotate();
+  const outcomes = [forged, await issuer.sign("one"), await issuer.sign("two")].map((token) =>
+    outcomeOf(token),
+  );
+  assert.equal(await outcomeOf(known), "jwt:known");
+  await pass(limits.keysRefreshMsMin - 1);
+  assert.equal(fetches.count, 1);
+  await pass(1);
+  assert.deepEqual(await Promise.all(outcomes), ["token-invalid", "jwt:one", "jwt:two"]);
+  assert.equal(fetches.count, 2);
+});
+
+test("while the provider is down, cached keys work, and unknown ones fail retriably", async (t) => {
+  const { issuer, logged, fetches, pass, outcomeOf } = await sceneOf(t);
+  issuer.isDown = true;
+  await pass(limits.keysRefreshMs);
+  await pass(limits.keysRefreshMsMin);
+  assert.equal(fetches.count, 3);
+  assert.equal(await outcomeOf(await issuer.sign("shop")), "jwt:shop");
+  await issuer.rotate();
+  const outcome = outcomeOf(await issuer.sign("shop"));
+  await pass(limits.keysRefreshMsMin);
+  assert.equal(await outcome, "token-unchecked");
+  assert.equal(logged.filter(({ event }) => event === "jwt_keys.refused").length, 1);
+});
+
+test("rejections are logged at a limited rate, with a count of the omitted ones", async (t) => {
+  const { logged, pass, outcomeOf } = await sceneOf(t);
+  for (let count = 0; count < limits.tokenRejectionsLoggedMax + 5; count++) await outcomeOf("x");
+  await pass(limits.tokenRejectionsIntervalMs);
+  await outcomeOf("x");
+  const lines = logged.filter(({ event }) => event === "token.rejected");
+  assert.equal(lines.length, limits.tokenRejectionsLoggedMax + 1);
+  assert.equal(lines.at(-1)?.["omitted"], 5);
+});
+
+test("the cache is limited, and drops the least recently used token", async (t) => {
+  const { issuer, tokens } = await sceneOf(t);
+  const pad = "x".repeat(5_500);
+  const first = await issuer.sign("first", { pad });
+  const second = await issuer.sign("second", { pad });
+  for (const token of [first, second]) await tokens.verify(token, "a");
+  for (let count = 0; count < limits.cachedTokenCharsMax / first.length; count++) {
+    assert.ok(!(tokens.verify(first, "a") instanceof Promise));
+    await tokens.verify(await issuer.sign(`s${count}`, { pad }), "a");
+  }
+  assert.ok(tokens.verify(second, "a") instanceof Promise);
+});
+
+test("one address cannot use up the checks, or the places that wait for keys", async (t) => {
+  const { issuer, pass, outcomeOf } = await sceneOf(t);
+  const good = await issuer.sign("shop");
+  const stranger = await issuer.sign("shop", {}, { key: await createKey() });
+  const flood = (token: string) =>
+    Array.from({ length: limits.tokenChecksWaitingMax + 2 }, (_, at) => outcomeOf(`${token}${at}`));
+  await issuer.rotate();
+  const rotated = await issuer.sign("new");
+  const floods = [flood(good), flood(stranger)];
+  const others = [outcomeOf(good, "b"), outcomeOf(rotated, "b")];
+  assert.equal(await others[0], "jwt:shop");
+  await pass(limits.keysRefreshMsMin);
+  assert.equal(await others[1], "jwt:new");
+  for (const outcomes of floods) {
+    const expected = new Set(["token-invalid", "token-unchecked"]);
+    assert.deepEqual(new Set(await Promise.all(outcomes)), expected);
+  }
+});

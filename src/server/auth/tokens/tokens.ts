@@ -1,0 +1,152 @@
+import { ProglogError, Quota, reportLimit, Semaphore } from "#base";
+import type { Clock, Observer } from "#base";
+import * as limits from "../limits.ts";
+import { checkToken, keyIdOf } from "./claims.ts";
+import type { CheckedClaims, TokenRules } from "./claims.ts";
+import { expiredToken, invalidToken, uncheckedToken } from "./errors.ts";
+import type { KeySource } from "./key-set.ts";
+import { VerifiedToken } from "./verified-token.ts";
+import type { TokenScope } from "./verified-token.ts";
+
+export interface TokensOptions {
+  readonly rules: TokenRules;
+  readonly keys: KeySource;
+  readonly clock: Clock;
+  readonly observer: Observer;
+}
+
+/** Verifies the tokens of all protocols, and caches the valid ones. */
+export class Tokens {
+  readonly #options: TokensOptions;
+  readonly #scope: TokenScope;
+  /** The least recently used token is the first. */
+  readonly #verified = new Map<string, VerifiedToken>();
+  #verifiedChars = 0;
+  readonly #pending = new Map<string, Promise<VerifiedToken>>();
+  /** Limits the CPU time that clients can use before they are authenticated. */
+  readonly #slots = new Semaphore(limits.tokenChecksMax);
+  /** The tokens that wait for new keys hold no slot, so that unknown key ids cannot delay valid tokens. */
+  readonly #awaitingKeys = new Quota(limits.tokenChecksWaitingMax);
+  readonly #logged = { sinceMs: -Infinity, count: 0, omitted: 0 };
+
+  constructor(options: TokensOptions) {
+    this.#options = options;
+    this.#scope = { clock: options.clock, keys: new Set(), watched: new Set() };
+    options.keys.onChange(() => this.#keysChanged());
+    this.#keysChanged();
+  }
+
+  /**
+   * Returns a cached token synchronously, and otherwise a promise. That rejects with one of the errors in `errors.ts`,
+   * which never contain the token. `source` is the client's IP address, by which pending checks take turns.
+   */
+  verify(token: string, source: string): VerifiedToken | Promise<VerifiedToken> {
+    if (token.length > limits.tokenCharsMax) {
+      const error = invalidToken(`it is longer than ${limits.tokenCharsMax} characters`);
+      return Promise.reject(this.#reported(error, source));
+    }
+    const known = this.#verified.get(token);
+    if (known !== undefined) this.#forget(token);
+    if (known?.isCurrent() === true) return this.#remember(token, known);
+    let pending = this.#pending.get(token);
+    if (pending === undefined) {
+      pending = this.#verify(token, source)
+        .catch((error: unknown) => Promise.reject(this.#reported(error, source)))
+        .finally(() => this.#pending.delete(token));
+      this.#pending.set(token, pending);
+    }
+    return pending;
+  }
+
+  close(): void {
+    this.#options.keys.close();
+  }
+
+  async #verify(token: string, source: string): Promise<VerifiedToken> {
+    const kid = keyIdOf(token);
+    const claims =
+      (await this.#check(token, kid, source)) ?? (await this.#retry(token, kid, source));
+    const verified = new VerifiedToken(claims, this.#scope);
+    if (verified.isCurrent()) return this.#remember(token, verified);
+    throw this.#scope.keys.has(claims.key.fingerprint) ? expiredToken() : unknownKey();
+  }
+
+  /** Resolves with undefined if no current key has signed the token. */
+  async #check(
+    token: string,
+    kid: string | undefined,
+    source: string,
+  ): Promise<CheckedClaims | undefined> {
+    const { keys, rules, clock } = this.#options;
+    const candidates = keys.keys.filter((key) => kid === undefined || key.kid === kid);
+    if (candidates.length === 0) return undefined;
+    if (!this.#slots.mayWait(source, limits.tokenChecksWaitingMax)) throw this.#busy();
+    const check = () => checkToken(token, candidates, rules, clock.now());
+    const claims = await this.#slots.run(check, source);
+    // Without a key id, a wrong signature cannot be told apart from a new key.
+    if (claims === undefined && kid !== undefined) throw invalidToken("its signature is wrong");
+    return claims;
+  }
+
+  /** Checks the token again with new keys, because the provider may have just rotated them. */
+  async #retry(token: string, kid: string | undefined, source: string): Promise<CheckedClaims> {
+    const { keys } = this.#options;
+    if (!this.#awaitingKeys.admits(source, 1)) throw this.#busy();
+    this.#awaitingKeys.add(source, 1);
+    const isRefreshed = await keys.refreshed();
+    this.#awaitingKeys.add(source, -1);
+    const claims = await this.#check(token, kid, source);
+    if (claims !== undefined) return claims;
+    if (keys.keys.length === 0) throw uncheckedToken("the server has no keys of the issuer");
+    throw isRefreshed ? unknownKey() : uncheckedToken("the issuer's keys cannot be refreshed");
+  }
+
+  #busy(): ProglogError {
+    reportLimit(this.#options.observer, "token_checks", undefined);
+    return uncheckedToken("too many tokens are waiting for a check");
+  }
+
+  #remember(token: string, verified: VerifiedToken): VerifiedToken {
+    this.#verified.set(token, verified);
+    this.#verifiedChars += token.length;
+    for (const oldest of this.#verified.keys()) {
+      if (this.#verifiedChars <= limits.cachedTokenCharsMax) break;
+      this.#forget(oldest);
+    }
+    return verified;
+  }
+
+  #forget(token: string): void {
+    if (this.#verified.delete(token)) this.#verifiedChars -= token.length;
+  }
+
+  #keysChanged(): void {
+    const scope = this.#scope;
+    scope.keys = new Set(this.#options.keys.keys.map(({ fingerprint }) => fingerprint));
+    for (const token of scope.watched) token.isCurrent();
+  }
+
+  /** Logs the reason for a rejection, at a limited rate. Any other error is a bug, and is returned unchanged. */
+  #reported(error: unknown, source: string): Error {
+    if (!(error instanceof ProglogError)) return error as Error;
+    const { clock, observer } = this.#options;
+    const nowMs = clock.monotonic();
+    const logged = this.#logged;
+    if (nowMs - logged.sinceMs >= limits.tokenRejectionsIntervalMs) {
+      logged.sinceMs = nowMs;
+      logged.count = 0;
+    }
+    if (++logged.count > limits.tokenRejectionsLoggedMax) {
+      logged.omitted += 1;
+      return error;
+    }
+    const omitted = logged.omitted || undefined;
+    logged.omitted = 0;
+    observer.log("warn", "token.rejected", { peer: source, reason: error.message, omitted });
+    return error;
+  }
+}
+
+function unknownKey(): ProglogError {
+  return invalidToken("none of the issuer's current keys has signed it");
+}
