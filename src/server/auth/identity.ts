@@ -44,11 +44,11 @@ export function isClientName(name: string): boolean {
 }
 
 /**
- * Whether a token must not have this principal, because it is the subject of another kind of caller. `CN=` marks a
+ * Whether a token must not have this principal, because it stands for other callers. `CN=` marks a
  * certificate's name (see `AuthorizedCaller.subject`), and servers remove it from the subject of a forwarded call.
  */
 export function isReservedName(name: string): boolean {
-  const isUnknown = name === "anonymous" || name === "unidentified?";
+  const isUnknown = ["anonymous", "unidentified?", "*"].includes(name);
   return isUnknown || name.startsWith(PEER_PREFIX) || name.startsWith("CN=");
 }
 
