@@ -329,6 +329,13 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} failed to reload its certificates, Kafka users or ACL, and is still using the previous ones"
+      - alert: ProglogJwtKeysStale
+        expr: proglog_jwt_keys_reload_failed == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot refresh its JWT keys, so it misses new and withdrawn keys"
       - alert: ProglogCertificateEndsSoon
         expr: proglog_tls_certificate_not_after_timestamp_seconds - time() < 14 * 86400
         for: 1h

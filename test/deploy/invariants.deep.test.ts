@@ -11,7 +11,7 @@ import type { IPodSpec } from "kubernetes-models/v1/PodSpec";
 import type { IPodDisruptionBudget } from "kubernetes-models/policy/v1/PodDisruptionBudget";
 import type { IService } from "kubernetes-models/v1/Service";
 import { servicesOf, type StatefulSet } from "../../deploy/metacontroller/hook.ts";
-import { loadConfig } from "../../src/agent/index.ts";
+import { type AgentConfig, loadConfig } from "../../src/agent/index.ts";
 import { EXIT } from "../../src/cli/exit-codes.ts";
 import { makeFolder } from "../support/program.ts";
 import { runCli } from "../support/server.ts";
@@ -69,6 +69,17 @@ function environmentOf(set: IStatefulSet, pod: string): Map<string, string> {
   const filled = (value: string): string =>
     value.replaceAll("$(POD_NAME)", pod).replaceAll("$(POD_INDEX)", index);
   return new Map((container.env ?? []).map(({ name, value = "" }) => [name, filled(value)]));
+}
+
+/** The settings that the agent of `proglog-1` reads from its file and its variables. */
+function configOf(objects: readonly KubeObject[], folder: string): Promise<AgentConfig> {
+  const configFile = join(folder, "proglog.yaml");
+  const config = all(objects, "ConfigMap").find(({ data }) => data?.["proglog.yaml"] !== undefined);
+  writeFileSync(configFile, config?.data?.["proglog.yaml"] ?? "");
+  const env = environmentOf(setOf(objects), "proglog-1");
+  env.delete("PROGLOG_CONFIG_FILE");
+  env.set("PROGLOG_GOSSIP_KEY", Buffer.alloc(32, 1).toString("base64"));
+  return loadConfig({ configFile, env: Object.fromEntries(env) });
 }
 
 function isPartOf(part: Labels, whole: Labels): boolean {
@@ -392,14 +403,8 @@ describe("for all values", needsHelm, () => {
 
   test("the agent accepts the settings of each pod", async (t) => {
     for (const { objects, set, name } of await cases()) {
-      const configFile = join(makeFolder(t), "proglog.yaml");
-      const maps = all(objects, "ConfigMap");
-      const config = maps.find(({ data }) => data?.["proglog.yaml"] !== undefined);
-      writeFileSync(configFile, config?.data?.["proglog.yaml"] ?? "");
       const env = environmentOf(set, "proglog-1");
-      env.delete("PROGLOG_CONFIG_FILE");
-      env.set("PROGLOG_GOSSIP_KEY", Buffer.alloc(32, name).toString("base64"));
-      const read = await loadConfig({ configFile, env: Object.fromEntries(env) });
+      const read = await configOf(objects, makeFolder(t));
       assert.equal(read.nodeName, "proglog-1");
       assert.equal(read.fsync, "always");
       assert.ok(read.bootstrapExpect >= 1);
@@ -438,5 +443,32 @@ test(
     ]);
     assert.equal(code, EXIT.configuration);
     assert.match(stderr, /--rack is empty: .* has the label topology\.kubernetes\.io\/zone/);
+  },
+);
+
+test(
+  "kubernetesDiscovery gives the servers the cluster's CA and a token for the API server",
+  needsHelm,
+  async (t) => {
+    const issuer = "https://kubernetes.default.svc.cluster.local";
+    const tokens = [`config.jwt-issuer=${issuer}`, "config.jwt-audience=proglog"];
+    const withoutIt = await render({ values: "default", set: tokens });
+    assert.doesNotMatch(JSON.stringify(withoutIt), /serviceAccountToken"/);
+
+    const set = [...tokens, "config.jwt-principal-prefix=", "kubernetesDiscovery=true"];
+    const objects = await render({ values: "default", set });
+    assert.deepEqual(typeErrors(objects.map((object) => ({ from: "discovery", object }))), []);
+    const { spec, container } = podOf(setOf(objects));
+    assert.equal(spec.automountServiceAccountToken, false);
+    assert.deepEqual(spec.volumes?.find(({ name }) => name === "discovery")?.projected?.sources, [
+      { serviceAccountToken: { path: "token", expirationSeconds: 3_600 } },
+      { configMap: { name: "kube-root-ca.crt", items: [{ key: "ca.crt", path: "ca.crt" }] } },
+    ]);
+    const folder = container.volumeMounts?.find(({ name }) => name === "discovery")?.mountPath;
+    const config = await configOf(objects, makeFolder(t));
+    assert.equal(config.jwtIssuer, issuer);
+    assert.equal(config.jwtPrincipalPrefix, "");
+    assert.equal(config.jwtCaFile, `${folder}/ca.crt`);
+    assert.equal(config.jwtDiscoveryTokenFile, `${folder}/token`);
   },
 );

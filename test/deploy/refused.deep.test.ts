@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { needsHelm, template } from "./support/helm.ts";
 
+const TOKENS = "config.jwt-issuer=https://a,config.jwt-audience=proglog";
+
 /** The base values, the change, and the expected message. */
 const REFUSED: readonly (readonly [values: string, set: string, said: RegExp])[] = [
   // A single invalid value.
@@ -57,6 +59,28 @@ const REFUSED: readonly (readonly [values: string, set: string, said: RegExp])[]
   ["default", "kafka.existingSecret=x", /no port for Kafka clients: set ports\.kafka=9092/],
   ["default", "config.basic-auth=true", /there are no users: set kafka\.existingSecret/],
   ["nodeport", "config.basic-auth=true,kafka.existingSecret=x", /plaintext: use another tls\.mode/],
+  ["default", "config.jwt-audience=a", /jwt-audience has no effect without config\.jwt-issuer/],
+  ["default", "kubernetesDiscovery=true", /needs config\.jwt-issuer: set it .* kubectl get --raw/],
+  ["default", "config.jwt-issuer=https://a", /config\.jwt-audience is missing: set it/],
+  ["certificates", TOKENS, /config\.jwt-issuer needs an ACL, .*: set acl\.policy/],
+  ["default", `${TOKENS},config.jwt-issuer=http://a`, /http:\/\/a is not an https URL/],
+  [
+    "default",
+    `${TOKENS},config.jwt-issuer=http://localhost:1,kubernetesDiscovery=true`,
+    /the discovery token is sent only over HTTPS, .*: use an https URL/,
+  ],
+  [
+    "default",
+    `${TOKENS},config.jwt-keys-file=/a,kubernetesDiscovery=true`,
+    /kubernetesDiscovery and config\.jwt-keys-file are both set: remove one/,
+  ],
+  [
+    "default",
+    `${TOKENS},config.jwt-keys-file=/a,config.jwt-ca-file=/b`,
+    /config\.jwt-ca-file is for discovery, .*: remove one/,
+  ],
+  ["default", `${TOKENS},config.jwt-principal-prefix=node:`, /cannot begin with node: or CN=/],
+  ["default", `${TOKENS},config.jwt-principal-prefix=a'`, /'\/config\/jwt-principal-prefix'/],
   ["default", "ports.kafka=8400", /ports\.kafka and ports\.rpc are both 8400/],
   ["nodeport", "tls.insecure=false", /tls\.mode: with disabled, .*: set tls\.insecure=true/],
   ["default", "tls.insecure=true", /tls\.insecure: true contradicts tls\.mode csi: remove it/],

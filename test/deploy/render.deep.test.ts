@@ -119,6 +119,7 @@ describe("the chart, rendered", needsHelm, () => {
         "acl.model",
       ],
       ...["externalAccess.nodePort.kafkaBasePort", "cluster.dnsCacheSeconds", "rackFromZone"],
+      "kubernetesDiscovery",
     ].map((value) => `${value}=null`);
     for (const [values, set] of [
       ["default", [...newer, "ports.kafkaExternal=null"]],

@@ -49,9 +49,16 @@ config:
   # console: true
   # Accepts the users of kafka.existingSecret on HTTP and gRPC too, and in the console.
   # basic-auth: true
+  # Accepts tokens from an OIDC provider or of service accounts, and needs an ACL: docs/security.md#tokens.
+  # jwt-issuer: https://kubernetes.default.svc.cluster.local
+  # jwt-audience: proglog
   log-level: info
   log-format: json
   access-log: "off"
+
+# Set this if config.jwt-issuer is the Kubernetes API server. The servers then fetch its keys with the cluster's CA and
+# their own service account token. Never set it for another issuer, which would receive that token.
+kubernetesDiscovery: false
 
 gossip:
   # A Secret that you create: head -c 32 /dev/urandom | base64 |

@@ -52,6 +52,8 @@ const OTHER_VARIABLES = new Set([
   "PROGLOG_TLS_SERVER_NAME",
   "PROGLOG_USERNAME",
   "PROGLOG_PASSWORD",
+  "PROGLOG_TOKEN",
+  "PROGLOG_TOKEN_FILE",
   "PROGLOG_REGISTRY_USER_INFO",
   // Makes tests fail if optional programs are missing.
   "PROGLOG_REQUIRE_ALL",

@@ -7,6 +7,7 @@ solution.
 {{- include "proglog.guardNames" . -}}
 {{- include "proglog.guardPorts" . -}}
 {{- include "proglog.guardSecrets" . -}}
+{{- include "proglog.guardTokens" . -}}
 {{- include "proglog.guardArchive" . -}}
 {{- include "proglog.guardExternal" . -}}
 {{- include "proglog.guardKafkaExternal" . -}}
@@ -115,6 +116,37 @@ solution.
 {{- end -}}
 {{- if and .Values.acl.policy .Values.acl.existingConfigMap -}}
 {{- fail "acl: policy and existingConfigMap are both set: remove one of them" -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "proglog.guardTokens" -}}
+{{- $config := .Values.config | default dict -}}
+{{- $issuer := get $config "jwt-issuer" -}}
+{{- $keysFile := get $config "jwt-keys-file" -}}
+{{- $discovery := pick $config "jwt-ca-file" "jwt-discovery-token-file" | keys | sortAlpha -}}
+{{- if not $issuer -}}
+{{- range keys $config | sortAlpha -}}
+{{- if hasPrefix "jwt-" . -}}
+{{- fail (printf "config.%s has no effect without config.jwt-issuer: set both" .) -}}
+{{- end -}}
+{{- end -}}
+{{- if .Values.kubernetesDiscovery -}}
+{{- fail "kubernetesDiscovery needs config.jwt-issuer: set it to the issuer that kubectl get --raw /.well-known/openid-configuration prints" -}}
+{{- end -}}
+{{- else if not (get $config "jwt-audience") -}}
+{{- fail "config.jwt-audience is missing: set it to the audience of the clients' tokens, such as proglog" -}}
+{{- else if not (include "proglog.hasPolicy" .) -}}
+{{- fail "config.jwt-issuer needs an ACL, because any pod can request a token for any audience: set acl.policy or acl.existingConfigMap" -}}
+{{- else if not (or $keysFile (regexMatch "^(https://|http://(localhost|127(\\.[0-9]+){3}|\\[::1\\])([:/]|$))" $issuer)) -}}
+{{- fail (printf "config.jwt-issuer: %s is not an https URL, which discovery needs: correct it, or set config.jwt-keys-file" $issuer) -}}
+{{- else if and .Values.kubernetesDiscovery (or $keysFile $discovery) -}}
+{{- fail (printf "kubernetesDiscovery and config.%s are both set: remove one of them" (first $discovery | default "jwt-keys-file")) -}}
+{{- else if and $keysFile $discovery -}}
+{{- fail (printf "config.%s is for discovery, which config.jwt-keys-file replaces: remove one of them" (first $discovery)) -}}
+{{- else if and (or .Values.kubernetesDiscovery (has "jwt-discovery-token-file" $discovery)) (hasPrefix "http:" $issuer) -}}
+{{- fail (printf "config.jwt-issuer: the discovery token is sent only over HTTPS, but the issuer is %s: use an https URL" $issuer) -}}
+{{- else if regexMatch "^(node:|CN=)" (get $config "jwt-principal-prefix") -}}
+{{- fail "config.jwt-principal-prefix cannot begin with node: or CN=, which identify servers and certificates: use another prefix" -}}
 {{- end -}}
 {{- end -}}
 

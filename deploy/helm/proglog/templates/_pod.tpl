@@ -162,6 +162,11 @@ spec:
           mountPath: /etc/proglog/kafka
           readOnly: true
         {{- end }}
+        {{- if .Values.kubernetesDiscovery }}
+        - name: discovery
+          mountPath: /etc/proglog/discovery
+          readOnly: true
+        {{- end }}
         {{- with .Values.extraVolumeMounts }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -205,6 +210,22 @@ spec:
         items:
           - key: {{ $.Values.kafka.secretKey | default "kafka-users" | quote }}
             path: users
+    {{- end }}
+    {{- if .Values.kubernetesDiscovery }}
+    # Without an audience, the token is for the API server. Kubernetes lets every service account read the issuer's
+    # keys (system:service-account-issuer-discovery), so the chart needs no role.
+    - name: discovery
+      projected:
+        defaultMode: 0440
+        sources:
+          - serviceAccountToken:
+              path: token
+              expirationSeconds: 3600
+          - configMap:
+              name: kube-root-ca.crt
+              items:
+                - key: ca.crt
+                  path: ca.crt
     {{- end }}
     {{- with .Values.extraVolumes }}
     {{- toYaml . | nindent 4 }}

@@ -68,6 +68,12 @@
 - name: PROGLOG_KAFKA_USERS_FILE
   value: /etc/proglog/kafka/users
 {{- end }}
+{{- if .Values.kubernetesDiscovery }}
+- name: PROGLOG_JWT_CA_FILE
+  value: /etc/proglog/discovery/ca.crt
+- name: PROGLOG_JWT_DISCOVERY_TOKEN_FILE
+  value: /etc/proglog/discovery/token
+{{- end }}
 {{- with include "proglog.externalAddress" . }}
 - name: PROGLOG_ADVERTISE_EXTERNAL_ADDR
   value: {{ . }}

@@ -7,6 +7,6 @@ metadata:
   {{- with .Values.serviceAccount.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
-# Servers do not use the API of Kubernetes.
+# Servers use the API of Kubernetes only with kubernetesDiscovery, which mounts its own token.
 automountServiceAccountToken: false
 {{- end }}
