@@ -1,11 +1,12 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { Adapter, Enforcer, Model } from "casbin";
+import type { Adapter, Enforcer } from "casbin";
 import { DEFAULT_TOPIC, isTopicName, misconfigured, ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { Action } from "./fields.ts";
 import { LineIndex } from "./line-index.ts";
 import type { Line, Request } from "./line-index.ts";
 import type { PolicyLine } from "./lines.ts";
+import { LITERAL_SUBJECT, literalSubject, withLiteralSubject } from "./literal-subject.ts";
 import type { PolicyModel } from "./model.ts";
 import { samplesOf } from "./pattern-samples.ts";
 
@@ -59,7 +60,7 @@ export class PolicyEnforcer {
   /** Rejects with `CONFIGURATION` if Casbin cannot load the lines. */
   static async load(model: PolicyModel, lines: readonly PolicyLine[]): Promise<PolicyEnforcer> {
     try {
-      const enforcer = await load(model.casbin, lines);
+      const enforcer = await load(model, lines);
       const ordered = model.casbin.model.get("p")?.get("p")?.policy ?? [];
       const index = await LineIndex.build(ordered, model);
       return new PolicyEnforcer(
@@ -222,14 +223,26 @@ function standingFor(object: string, sample: string): MatchRule {
  * Loads the lines through an adapter, so that Casbin sorts them by priority itself. Role links are built over several
  * event loop turns.
  */
-async function load(model: Model, lines: readonly PolicyLine[]): Promise<Enforcer> {
+async function load(
+  { casbin: model, request: [subject], fields: columns, matcher }: PolicyModel,
+  lines: readonly PolicyLine[],
+): Promise<Enforcer> {
   const { newEnforcer, PolicyOp } = await import("casbin");
   const enforcer = await newEnforcer(model);
+  await enforcer.addFunction(LITERAL_SUBJECT, literalSubject);
+  const expression = model.model.get("m")?.get("m");
+  if (expression !== undefined) expression.value = withLiteralSubject(expression.value, subject);
+  const isRule = columns.map((column) => matcher.includes(`eval(${column})`));
+  const guarded = (field: string, at: number): string =>
+    isRule[at] === true ? withLiteralSubject(field, subject) : field;
   enforcer.enableAutoBuildRoleLinks(false);
   enforcer.setAdapter({
     loadPolicy: () => {
       for (const { section, fields } of lines) {
-        model.model.get(section.charAt(0))?.get(section)?.policy.push(fields);
+        model.model
+          .get(section.charAt(0))
+          ?.get(section)
+          ?.policy.push(section === "p" ? fields.map(guarded) : fields);
       }
       return Promise.resolve();
     },

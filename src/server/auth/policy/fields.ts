@@ -48,7 +48,13 @@ function checkOfField(model: PolicyModel, field: string): FieldCheck {
   if (field === "p_eft") return oneOf("effect", EFFECTS);
   if (field === "p_priority" && order !== "none") return checkPriority;
   if (isOnlyUsedIn(matcher, field, equations(request[2], field))) return oneOf("action", ACTIONS);
-  if (matcher.includes(`eval(${field})`)) return (rule) => problemOfExpression(rule, functions);
+  if (matcher.includes(`eval(${field})`)) {
+    // The checks of expressions do not understand escapes in string literals.
+    return (rule) =>
+      rule.includes("\\")
+        ? "has a backslash in a rule for eval"
+        : problemOfExpression(rule, functions);
+  }
   return (pattern) => problemOfPattern(matcher, pattern);
 }
 

@@ -52,10 +52,8 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
         `has ${fields.length} fields after the rule type, but the model requires ${checks.length}`,
       );
     }
-    if (!fields.every((field) => /^[ -~]+$/.test(field) && !/["\\]/.test(field))) {
-      reject(
-        "has a field that is empty or invalid: use printable ASCII without double quotes or backslashes",
-      );
+    if (!fields.every((field) => /^[ -~]+$/.test(field) && !field.includes('"'))) {
+      reject("has a field that is empty or invalid: use printable ASCII without double quotes");
     }
     for (const [at, field] of fields.entries()) {
       const problem = checks[at]?.(field);

@@ -50,7 +50,7 @@ export interface Policy {
   /** Requests that were decided recently. */
   readonly decided: Iterable<Request>;
   /** Finds policy lines that can never match a request, and so are probably mistakes. See `findUnmatchedLines`. */
-  unmatchedLines(log: string): Promise<readonly UnmatchedLine[]>;
+  unmatchedLines(log: string, tokenPrefix?: string): Promise<readonly UnmatchedLine[]>;
 }
 
 /** The object name that means "all topics" in a policy line, as in `p, root, *, produce`. */
@@ -179,7 +179,8 @@ class CasbinPolicy implements Policy {
 
   constructor(enforcer: PolicyEnforcer, model: PolicyModel, lines: readonly PolicyLine[]) {
     const { isAllowOnly, matcher, request } = model;
-    this.unmatchedLines = (log) => findUnmatchedLines(model, lines, namesOf(log, this));
+    this.unmatchedLines = (log, tokenPrefix) =>
+      findUnmatchedLines(model, lines, namesOf(log, this), tokenPrefix);
     this.namesMonitor = isMonitorNamed(model, lines);
     this.isAllowOnly = isAllowOnly;
     this.plainLines = isDefaultModel(model)

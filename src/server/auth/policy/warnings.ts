@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { isTopicName } from "#base";
-import { isClientName } from "../identity.ts";
+import { isClientName, isReservedName } from "../identity.ts";
 import * as limits from "../limits.ts";
 import { shown } from "../untrusted-text.ts";
 import { ACTIONS } from "./fields.ts";
@@ -25,16 +25,20 @@ type Match = (requested: string, value: string) => unknown;
 /**
  * Finds policy lines that no request can match. Examples are a line with an unknown action, and a line that uses `*`
  * although the matcher compares names literally. `objects` lists the names that requests can use besides topic names.
+ * `tokenPrefix` begins the principals of tokens, if the server accepts any.
  *
- * A matcher condition that this function cannot analyze is assumed to be true, so a line that can match is never
- * reported. Yields to the event loop periodically.
+ * A matcher condition that this function cannot analyze is assumed to be true, so a line that can match is not
+ * reported. The exception is a principal that ends in `*`, which is almost certainly meant as a wildcard. Yields to the event loop periodically.
  */
 export async function findUnmatchedLines(
   model: PolicyModel,
   lines: readonly PolicyLine[],
   objects: readonly string[],
+  tokenPrefix?: string,
 ): Promise<UnmatchedLine[]> {
-  const alternatives = await conditionsOf(model, lines, objects);
+  const isSubject = (name: string): boolean =>
+    isClientName(name) || (tokenPrefix !== undefined && isTokenPrincipal(name, tokenPrefix));
+  const alternatives = await conditionsOf(model, lines, objects, isSubject);
   const found: UnmatchedLine[] = [];
   for (const [at, { section, fields, number }] of lines.entries()) {
     if ((at + 1) % limits.policyLinesPerTurn === 0) await nextTurn();
@@ -44,7 +48,7 @@ export async function findUnmatchedLines(
     );
     const [first] = failed;
     if (first === undefined || failed.includes(undefined)) continue;
-    const reason = reasonOf(first.part, fields[first.field] ?? "", objects);
+    const reason = reasonOf(first.part, fields[first.field] ?? "", objects, tokenPrefix);
     found.push({ line: number, reason });
   }
   return found;
@@ -58,6 +62,7 @@ async function conditionsOf(
   model: PolicyModel,
   lines: readonly PolicyLine[],
   objects: readonly string[],
+  isSubject: (name: string) => boolean,
 ): Promise<Condition[][]> {
   const { FunctionMap } = await import("casbin");
   const functions = FunctionMap.loadFunctionMap().getFunctions() as ReadonlyMap<string, Match>;
@@ -71,7 +76,7 @@ async function conditionsOf(
     const names = requested[part];
     if (names === undefined) {
       const roles = new Set(assignments.map(({ fields }) => fields[1]));
-      const canHold = (value: string): boolean => roles.has(value) || isClientName(value);
+      const canHold = (value: string): boolean => roles.has(value) || isSubject(value);
       return by === "==" || isRole ? { part, field, canHold } : undefined;
     }
     if (part === 1 && !isRole) {
@@ -102,6 +107,12 @@ async function conditionsOf(
   return (sidesUsingLines.length === 0 ? [[]] : sidesUsingLines).map((side) =>
     side.map(conditionOf).filter((condition) => condition !== undefined),
   );
+}
+
+/** `name` is a field of a line, so it is printable ASCII without double quotes. */
+function isTokenPrincipal(name: string, prefix: string): boolean {
+  const fits = name.length > prefix.length && name.length <= limits.principalCharsMax;
+  return fits && name.startsWith(prefix) && !/[,']|^ |[ *]$/.test(name) && !isReservedName(name);
 }
 
 const equals: Match = (requested, value) => requested === value;
@@ -135,7 +146,12 @@ function reachableFrom(assignments: readonly PolicyLine[], names: readonly strin
   return found;
 }
 
-function reasonOf(part: number, value: string, objects: readonly string[]): string {
+function reasonOf(
+  part: number,
+  value: string,
+  objects: readonly string[],
+  tokenPrefix = "",
+): string {
   const [log = ""] = objects;
   const isStar = value === "*";
   if (part === 1) {
@@ -147,6 +163,8 @@ function reasonOf(part: number, value: string, objects: readonly string[]): stri
   if (part === 2) {
     return `there is no action ${shown(value)}; expected one of ${ACTIONS.join(", ")}`;
   }
-  const remedy = isStar ? ": specify a name, or use keyMatch in the matcher" : "";
-  return `${shown(value)} is not a valid client name${remedy}`;
+  const problem = `${shown(value)} is not a valid client name`;
+  if (value.endsWith("*")) return `${problem}: specify a name, or use keyMatch in the matcher`;
+  if (value.startsWith(tokenPrefix)) return problem;
+  return `${problem}: the principal of a token begins with ${shown(tokenPrefix)}`;
 }
