@@ -412,6 +412,7 @@ describe("warnings", () => {
     ],
     ["server_tls_reload_failed", {}, 0, 1, /^critical reload-failed/],
     ["policy_reload_failed", {}, 0, 1, /reload-failed: .*ACL/],
+    ["jwt_keys_reload_failed", {}, 0, 1, /^warning jwt-keys-stale: a cannot get the keys [^\n]+$/],
     ["log_scrub_damaged_ranges_total", {}, 0, 2, /^critical damage: .* 2 damaged ranges/],
     ["compaction_oldest_due_seconds", {}, 3_600, 7_200, /compaction-behind: .*waiting 2 hours/],
     ["transaction_oldest_age_seconds", {}, 120, 185, /transaction-open: .*open for 3 minutes/],
@@ -447,6 +448,13 @@ describe("warnings", () => {
       assert.match(said(), expected);
     });
   }
+
+  test("of JWT keys name the file, if the keys come from one", () => {
+    const { observer, said, facts } = server();
+    observer.gauge("jwt_keys_reload_failed", 1);
+    const config = { ...facts.config, jwtKeysFile: "keys.json" };
+    assert.match(said({}, { config }), /^warning reload-failed: .* JWT keys file [^\n]+$/);
+  });
 
   test("leave out full tables that evict", () => {
     const { observer, said } = server();

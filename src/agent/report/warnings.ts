@@ -31,6 +31,7 @@ export interface ServerFacts {
     | "httpAllowOrigin"
     | "serverTlsCaFile"
     | "kafkaSpreadReads"
+    | "jwtKeysFile"
   >;
   readonly readiness: Readiness;
   /** See `ReplicaStatus.divergedIndex`. */
@@ -82,6 +83,7 @@ const RELOADED: Readonly<Record<string, string>> = {
   server_tls: "server TLS certificates",
   peer_tls: "peer TLS certificates",
   kafka_users: "Kafka users file",
+  jwt_keys: "JWT keys file",
 };
 
 export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWarning[] {
@@ -512,7 +514,7 @@ function* limitWarnings(name: string, { reached }: ServerFacts): Warnings {
   }
 }
 
-function* fileWarnings(name: string, { readings, nowMs }: ServerFacts): Warnings {
+function* fileWarnings(name: string, { config, readings, nowMs }: ServerFacts): Warnings {
   for (const { labels, value } of readings.series("tls_certificate_not_after_timestamp_seconds")) {
     const leftMs = value * 1_000 - nowMs;
     if (leftMs >= limits.certificateWarningMs) continue;
@@ -539,6 +541,14 @@ function* fileWarnings(name: string, { readings, nowMs }: ServerFacts): Warnings
   }
   for (const [files, what] of Object.entries(RELOADED)) {
     if (readings.sum(`${files}_reload_failed`) === 0) continue;
+    if (files === "jwt_keys" && config.jwtKeysFile === "") {
+      yield warning(
+        "jwt-keys-stale",
+        `${name} cannot get the keys of --jwt-issuer, so it can verify tokens only with keys that it already has.`,
+        "See the jwt_keys.refused event in the server's log for the reason. Avoid a restart until the provider responds, because keys are cached only in memory.",
+      );
+      continue;
+    }
     yield (files.endsWith("_tls") ? critical : warning)(
       "reload-failed",
       `${name} has rejected a change to its ${what} and is still using the previous version.`,

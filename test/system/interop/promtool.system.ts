@@ -183,6 +183,8 @@ function rulesTest(): unknown {
           series(`proglog_memory_used_bytes{${ill}}`, "50x26 95 50x32"),
           series(`proglog_tiering_lost_segments{${well}}`, steady(0)),
           series(`proglog_tiering_lost_segments{${ill}}`, steady(2)),
+          series(`proglog_jwt_keys_reload_failed{${well}}`, "0x27 1x33"),
+          series(`proglog_jwt_keys_reload_failed{${ill}}`, steady(1)),
           series(`proglog_tiering_failed_fetches_total{${well}}`, "0x27 5x33"),
           series(`proglog_tiering_failed_fetches_total{${ill}}`, "0+3x60"),
           series(`proglog_tiering_limit_bytes{${well}}`, steady(0)),
@@ -198,6 +200,12 @@ function rulesTest(): unknown {
           ]),
           alert("ProglogMemoryNearLimit", [
             ofIll("warning", "ill has used 95% of its memory limit"),
+          ]),
+          alert("ProglogJwtKeysStale", [
+            ofIll(
+              "warning",
+              "ill cannot refresh its JWT keys, so it misses new and withdrawn keys",
+            ),
           ]),
           alert("ProglogColdRecordsLost", [
             ofIll("critical", "The archive has lost records of 2 cold segments of ill"),
