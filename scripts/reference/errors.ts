@@ -34,8 +34,7 @@ const MEANINGS: Readonly<Record<ErrorCode, string>> = {
   DUPLICATE_SEQUENCE:
     "An older batch had this sequence: read the partition to see whether the records are there.",
   TOO_MANY_IN_FLIGHT: "The producer has more than five batches in flight.",
-  UNAUTHENTICATED:
-    "The client has no certificate or password that identifies it, or its password is wrong.",
+  UNAUTHENTICATED: "The client has no valid certificate, password or token.",
   PERMISSION_DENIED: "The ACL denies the call; over HTTP, also a disallowed `Host` or `Origin`.",
   NOT_LEADER: "There is no leader: an election is running, or there is no majority.",
   UNAVAILABLE:

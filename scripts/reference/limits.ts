@@ -90,6 +90,7 @@ export function limitTable(): string {
         bytes(baseLimits.gossipEventBytesMax),
       ],
       ["the configuration file", bytes(authLimits.configFileBytesMax)],
+      ["characters in a token", count(authLimits.tokenCharsMax)],
       ["ACL lines", count(authLimits.policyLinesMax)],
       ["grace period for in-flight calls after SIGTERM", seconds(serviceLimits.drainTimeoutMs)],
     ],

@@ -24,16 +24,17 @@ export const PAGES: Readonly<Record<string, Record<string, () => string>>> = {
   "docs/reference/routes.md": { routes: routeList },
 };
 
+/** Metrics with the same description share an item. */
 function metricList(): string {
-  return list(
-    DEFINITIONS.map(({ name, kind, help, labels = [] }) => {
-      const braces = labels.length === 0 ? "" : `{${labels.join()}}`;
-      // The page explains that the suffix `_total` tells counters from gauges.
-      const implied = name.endsWith("_total") ? "counter" : "gauge";
-      const mark = kind === implied ? "" : ` (${kind})`;
-      return `${code(`proglog_${name}${braces}`)}${mark}: ${help}`;
-    }),
-  );
+  const namesByText = new Map<string, string[]>();
+  for (const { name, kind, help, labels = [] } of DEFINITIONS) {
+    const braces = labels.length === 0 ? "" : `{${labels.join()}}`;
+    // The page explains that the suffix `_total` tells counters from gauges.
+    const implied = name.endsWith("_total") ? "counter" : "gauge";
+    const text = `${kind === implied ? "" : ` (${kind})`}: ${help}`;
+    namesByText.set(text, [...(namesByText.get(text) ?? []), code(`proglog_${name}${braces}`)]);
+  }
+  return list([...namesByText].map(([text, names]) => names.join(" ") + text));
 }
 
 function routeList(): string {

@@ -375,8 +375,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   ),
   jwtIssuer: {
     argument: "<url>",
-    description:
-      "accept tokens (JWTs) from this issuer; every client then needs a token, a password or a certificate",
+    description: "accept tokens (JWTs) from this issuer; every client must then authenticate",
     schema: values.optionalText("an issuer"),
     fallback: () => "",
     fallbackText: "none",
