@@ -15,6 +15,7 @@ export { type ByteSnapshot, bytesOfSnapshot, snapshotOf } from "./byte-snapshot.
 export * from "./assert.ts";
 export { BackgroundLoop } from "./background-loop.ts";
 export * from "./http/basic-auth.ts";
+export * from "./http/bearer-auth.ts";
 export * from "./bytes.ts";
 export { crc32Concat, SHORT_CRC32_BYTES_MAX, shortCrc32, withFolding } from "./checksums/crc32.ts";
 export { freeBuffer, freeChunk, handedOverIn, handOver } from "./free-buffer.ts";

@@ -182,6 +182,15 @@ export const retryDelayMsMin = 50;
 export const retryDelayMsMax = 2_000;
 /** The maximum attempts for long-running readers, which must survive server restarts. */
 export const followRetryAttemptsMax = 60;
+/** How long a client waits for its token function, before it may call the function again. */
+export const tokenTimeoutMs = 10_000;
+/** The pause between a client's token renewals. It doubles while they yield no usable token. */
+export const tokenPauseMsMin = 250;
+export const tokenPauseMsMax = 2_000;
+/** How long a client that has worked treats rejected tokens as a temporary failure, if it can renew them. */
+export const tokenPatienceMs = 60_000;
+/** The lifetime that a client assumes for a token whose claims do not show it. */
+export const tokenLifetimeMsDefault = 60_000;
 /** The maximum length of an error message and of each detail, because they are sent in size-limited headers. */
 export const errorTextCharsMax = 1_024;
 /** How many ACL checks a loop performs before it yields to the event loop. Each check takes about ten microseconds. */

@@ -1,4 +1,4 @@
-import { readFileSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import {
@@ -33,8 +33,9 @@ export interface ConnectionOptions extends CommonOptions {
   readonly tlsCertFile?: string;
   readonly tlsKeyFile?: string;
   readonly tlsServerName?: string;
-  readonly username?: string;
-  readonly passwordFile?: string;
+  readonly username?: string | undefined;
+  readonly passwordFile?: string | undefined;
+  readonly tokenFile?: string | undefined;
   readonly rack?: string;
 }
 
@@ -210,7 +211,7 @@ export function connectOptionsOf(context: Context, options: ConnectionOptions): 
     timeoutMs: 1_000 * options.timeout,
     rack: options.rack ?? variable(context.env, "PROGLOG_RACK"),
     tls: tlsOf(context, options),
-    ...passwordOf(context, options),
+    ...loginOf(context, options),
   };
 }
 
@@ -294,6 +295,8 @@ const TLS_FLAGS: Readonly<Record<string, string>> = {
     "username for password authentication; enables TLS (default: PROGLOG_USERNAME)",
   "--password-file <file>":
     "file containing the password (default: the password in PROGLOG_PASSWORD)",
+  "--token-file <file>":
+    "file containing a JWT, which is reread; enables TLS (default: PROGLOG_TOKEN_FILE, or the token in PROGLOG_TOKEN)",
 };
 
 export function addTlsOptions(command: Command): void {
@@ -318,8 +321,34 @@ function tlsOf({ env }: Context, options: ConnectionOptions): ClientTls | undefi
   return { ...files, serverName: serverName || undefined };
 }
 
-/** Caches passwords by file. A pipe can be read only once, and a command may open several clients. */
-const passwords = new WeakMap<Context, Map<string, string>>();
+/** Returns the token or the password. If flags choose one, the environment variables for the other are ignored. */
+function loginOf(context: Context, options: ConnectionOptions): ConnectOptions {
+  const { env } = context;
+  const hasUser = options.username !== undefined || options.passwordFile !== undefined;
+  if (options.tokenFile !== undefined) {
+    if (hasUser)
+      throw invalid("--token-file cannot be combined with --username or --password-file");
+    return tokenIn(context, typedPath(options.tokenFile, "--token-file"));
+  }
+  if (hasUser) return passwordOf(context, options);
+  const names = ["PROGLOG_TOKEN", "PROGLOG_TOKEN_FILE", "PROGLOG_USERNAME"];
+  const set = names.filter((name) => variable(env, name) !== undefined);
+  if (set.length > 1) throw misconfigured(`${set.join(" and ")} are set: unset all but one`);
+  const file = pathVariable(env, "PROGLOG_TOKEN_FILE");
+  if (file !== undefined) return tokenIn(context, file);
+  return { token: variable(env, "PROGLOG_TOKEN"), ...passwordOf(context, options) };
+}
+
+/** A pipe cannot be reread, so its token is fixed. */
+function tokenIn(context: Context, file: string): ConnectOptions {
+  let isPipe = false;
+  try {
+    isPipe = !statSync(file).isFile();
+  } catch {
+    // The client reports why the file cannot be read.
+  }
+  return isPipe ? { token: secretIn(context, file, "token") } : { tokenFile: file };
+}
 
 /**
  * Returns the username and the password, which comes from `--password-file` or `PROGLOG_PASSWORD`. There is no
@@ -334,18 +363,25 @@ function passwordOf(context: Context, options: ConnectionOptions): PasswordOptio
     if (password) return { username, password };
     throw misconfigured("no password was specified: set PROGLOG_PASSWORD or --password-file");
   }
-  const byFile = passwords.get(context) ?? new Map<string, string>();
-  const password = byFile.get(passwordFile) ?? readPassword(passwordFile);
-  passwords.set(context, byFile.set(passwordFile, password));
-  return { username, password };
+  return { username, password: secretIn(context, passwordFile, "password") };
 }
 
-function readPassword(file: string): string {
+/** Caches secrets by file. A pipe can be read only once, and a command may open several clients. */
+const secrets = new WeakMap<Context, Map<string, string>>();
+
+function secretIn(context: Context, file: string, kind: "password" | "token"): string {
+  const byFile = secrets.get(context) ?? new Map<string, string>();
+  const secret = byFile.get(file) ?? readSecret(file, kind);
+  secrets.set(context, byFile.set(file, secret));
+  return secret;
+}
+
+function readSecret(file: string, kind: string): string {
   try {
     return decodeText(readFileSync(typedPath(file)), file, "CONFIGURATION").replace(/\r?\n$/, "");
   } catch (cause) {
     throw misconfigured(
-      `the password file cannot be read: ${ProglogError.from(cause).message}`,
+      `the ${kind} file cannot be read: ${ProglogError.from(cause).message}`,
       cause,
     );
   }

@@ -6,6 +6,7 @@ import {
   findKafkaSetting,
   printable,
   serverSettingHint,
+  withoutTokens,
 } from "#base";
 
 const SERVER_COMMANDS: readonly string[] = ["agent", "dev"];
@@ -50,7 +51,7 @@ export function usageError(
     (hints.has(unknown) ? undefined : suggestion);
   if (advice !== undefined) lines.push(advice);
   for (const [word, hint] of hints) lines.push(`(${word}: ${hint})`);
-  return lines.map((line) => `${printable(line)}\n`).join("");
+  return lines.map((line) => `${printable(withoutTokens(line))}\n`).join("");
 }
 
 /** Returns a hint that quotes the first unexpected argument. Commander's error gives only the number of arguments. */
@@ -75,7 +76,7 @@ function extraArgumentHint(sentence: string, program: Command): string | undefin
   if (name === "consume" && command.getOptionValue("follow") === true && extra.includes("%")) {
     advice = ": -f means --follow; to choose the output, use --format, as in --format json";
   }
-  return `(Unexpected argument ${describeValue(extra.replace(/=.*/s, "=…"))}${advice})`;
+  return `(Unexpected argument ${describeValue(withoutTokens(extra).replace(/=.*/s, "=…"))}${advice})`;
 }
 
 function invokedCommand(command: Command): Command {

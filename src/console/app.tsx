@@ -10,7 +10,7 @@ import { Button, Empty, Icon, PageHeader, Toasts } from "./kit/index.ts";
 import { OverviewPage } from "./overview/overview-page.tsx";
 import { SignIn } from "./sign-in.tsx";
 import { hrefOf, type Route, useRoute } from "./state/router.ts";
-import { isReachable, needsPassword, rpcAddress, signedInUser, signOut } from "./state/server.ts";
+import { currentLogin, isReachable, rpcAddress, signInRequest, signOut } from "./state/server.ts";
 import { SessionProvider, useSession } from "./state/session.ts";
 import { useStore } from "./state/store.ts";
 import { SubjectPage, SubjectsPage } from "./topics/subjects.tsx";
@@ -67,7 +67,8 @@ export function App(): VNode {
     main.current?.focus({ preventScroll: true });
     scrollTo(0, 0);
   }, [key]);
-  if (useStore(needsPassword)) return <SignIn />;
+  const request = useStore(signInRequest);
+  if (request !== undefined) return <SignIn {...request} />;
   return (
     <SessionProvider>
       <Sidebar section={section} isUp={isUp} />
@@ -132,8 +133,8 @@ function Sidebar(props: { readonly section: Screen["section"]; readonly isUp: bo
             <span class="truncated">{printable(subject)}</span>
           </p>
         )}
-        {signedInUser() !== undefined && (
-          <Button small onClick={signOut}>
+        {currentLogin() !== undefined && (
+          <Button small onClick={() => signOut()}>
             Sign out
           </Button>
         )}

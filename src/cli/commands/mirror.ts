@@ -34,6 +34,7 @@ interface MirrorOptions extends ConnectionOptions, PartitionsChoice {
   readonly to: string;
   readonly toUsername?: string;
   readonly toPasswordFile?: string;
+  readonly toTokenFile?: string;
   readonly untilEnd?: boolean;
   readonly shift?: readonly number[];
   readonly name?: string;
@@ -64,6 +65,10 @@ export function define(command: Command, run: Run): void {
       "username for the mirror cluster (default: --username, with the same password)",
     )
     .option("--to-password-file <file>", "file containing the password for --to-username")
+    .option(
+      "--to-token-file <file>",
+      "file containing a JWT for the mirror cluster (default: the source's token)",
+    )
     .option(
       "--until-end",
       "stop at the current end of the source instead of waiting for new records",
@@ -118,9 +123,15 @@ async function mirror(context: Context, options: MirrorOptions): Promise<void> {
 }
 
 function withUserOfMirror(options: MirrorOptions): ConnectionOptions {
-  const { toUsername: username, toPasswordFile: passwordFile } = options;
-  if (username === undefined && passwordFile === undefined) return options;
-  if (username && passwordFile) return { ...options, username, passwordFile };
+  const { toUsername: username, toPasswordFile: passwordFile, toTokenFile: tokenFile } = options;
+  const own = { ...options, username, passwordFile, tokenFile };
+  if (username === undefined && passwordFile === undefined) {
+    return tokenFile === undefined ? options : own;
+  }
+  if (tokenFile !== undefined) {
+    throw invalid("--to-token-file cannot be combined with --to-username or --to-password-file");
+  }
+  if (username && passwordFile) return own;
   throw invalid("--to-username and --to-password-file must be specified together");
 }
 

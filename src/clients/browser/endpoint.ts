@@ -1,6 +1,7 @@
 import {
   ALL_PARTITIONS,
   basicAuthorization,
+  bearerAuthorization,
   CLIENT_ID_HEADER,
   encodeClientId,
   limits,
@@ -10,14 +11,19 @@ import {
   reading,
   TestLink,
   throwToCaller,
+  type TokenOptions,
   type TopicPartition,
+  unlessAborted,
   Warnings,
 } from "#base";
 import {
+  type CallToken,
   checkRecordBytesMax,
   laterEnd,
   type OwnEnd,
   type SignalOptions,
+  type TokenSource,
+  tokenSourceOf,
   type WholeTopicsDefault,
 } from "#clients/core";
 import { readEvents } from "./event-stream.ts";
@@ -25,7 +31,7 @@ import { errorOfBody, errorOfFetch, errorOfResponse } from "./http-error.ts";
 import { asObject, type Json, parseJson } from "./record-json.ts";
 import { Retries } from "./retries.ts";
 
-export interface BrowserOptions extends PasswordOptions {
+export interface BrowserOptions extends PasswordOptions, TokenOptions {
   /**
    * The name under which `proglog clients` lists this client, and to which quotas refer. At most 255 characters.
    * @defaultValue the page's host name, or `"proglog-browser"` outside a page
@@ -79,6 +85,7 @@ export class Endpoint {
   readonly #fetch: typeof globalThis.fetch;
   readonly #credentials: BrowserOptions["credentials"];
   readonly #authorization: string | undefined;
+  readonly #tokens: TokenSource | undefined;
   /**
    * Names the client in the `Accept` header. A header of its own would need a CORS preflight for every URL, and servers
    * up to 0.7.0 would not allow it.
@@ -103,9 +110,13 @@ export class Endpoint {
     const clientId = encodeClientId(options.clientId ?? defaultClientId());
     const escaped = clientId.replaceAll("(", "%28").replaceAll(")", "%29");
     this.#acceptParameter = `;${CLIENT_ID_HEADER}=${escaped}`;
+    this.#tokens = tokenSourceOf(options, { warnings: this.warnings });
     this.#authorization = basicAuthorization(options);
-    if (this.#authorization !== undefined && protocolOf(url) !== "https:") {
-      throw misconfigured(`passwords can only be sent over TLS, but "${url}" is not an https: URL`);
+    if ((this.#authorization ?? this.#tokens) !== undefined && protocolOf(url) !== "https:") {
+      const secrets = this.#tokens === undefined ? "passwords" : "tokens";
+      throw misconfigured(
+        `${secrets} can only be sent over TLS, but "${url}" is not an https: URL`,
+      );
     }
   }
 
@@ -182,11 +193,12 @@ export class Endpoint {
     // Also accepting JSON lets the server distinguish this client from an `EventSource`, which cannot read an error
     // status.
     const headers = { accept: "text/event-stream, application/json" };
-    const { body } = await this.request(path, { headers }, signal);
+    const token = this.#tokens?.forCall();
+    const { body } = await this.request(path, { headers }, signal, token);
     if (body === null) return;
     for await (const { event, data } of readEvents(body, onId)) {
       const json = parseJson(data);
-      if (event === "failure") throw errorOfBody(json);
+      if (event === "failure") throw errorWith(token, errorOfBody(json));
       yield json;
     }
   }
@@ -200,8 +212,12 @@ export class Endpoint {
     path: string,
     init: Omit<RequestInit, "headers"> & { readonly headers?: Record<string, string> },
     signal: AbortSignal | undefined,
+    token: CallToken | undefined = this.#tokens?.forCall(),
   ): Promise<Response> {
-    const authorization = this.#authorization;
+    const authorization =
+      token === undefined
+        ? this.#authorization
+        : bearerAuthorization(await unlessAborted(token.get(), signal));
     const accept = (init.headers?.["accept"] ?? "*/*") + this.#acceptParameter;
     const response = await this.#fetch(`${this.#base}${path}`, {
       ...init,
@@ -222,9 +238,14 @@ export class Endpoint {
         `partitions of ${topic}`,
       );
     }
-    if (!response.ok) throw await errorOfResponse(response);
+    if (!response.ok) throw errorWith(token, await errorOfResponse(response));
+    token?.accepted();
     return response;
   }
+}
+
+function errorWith(token: CallToken | undefined, error: ProglogError): ProglogError {
+  return token?.failed(error) ?? error;
 }
 
 /**

@@ -145,6 +145,7 @@ const OPTIONS: Readonly<Record<keyof AnyBrowserOptions, true>> = {
   credentials: true,
   username: true,
   password: true,
+  token: true,
   recordBytesMax: true,
   partition: true,
   clientId: true,
@@ -171,7 +172,7 @@ export function connect(options?: BrowserOptions): HttpLog;
  * connects on the first call.
  *
  * @throws `INVALID_ARGUMENT` for an invalid URL.
- * @throws `CONFIGURATION` for a password without an `https:` URL.
+ * @throws `CONFIGURATION` for a password or a token without an `https:` URL.
  * @example
  * ```ts
  * import { connect } from "proglog/browser";

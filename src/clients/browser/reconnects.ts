@@ -1,4 +1,4 @@
-import { limits, type ProglogError } from "#base";
+import { isTokenEnded, limits, type ProglogError } from "#base";
 import type { StreamOptions } from "#clients/core";
 import { type Endpoint, queryOf } from "./endpoint.ts";
 import type { Retries } from "./retries.ts";
@@ -29,7 +29,8 @@ export class Reconnects {
    */
   async failed(caught: unknown, path: string): Promise<void> {
     const error = this.#endpoint.errorOf(caught, this.#signal);
-    if (this.#follow && (await this.#wasQuiet(error, path))) this.#retries.reset();
+    if (this.#follow && !isTokenEnded(error) && (await this.#wasQuiet(error, path)))
+      this.#retries.reset();
     await this.#retries.failed(error, this.#signal);
     this.#connectedAtMs = performance.now();
   }

@@ -1,4 +1,4 @@
-import { backoffMs, limits, pause, type ProglogError } from "#base";
+import { backoffMs, isTokenEnded, limits, pause, type ProglogError } from "#base";
 
 /** Bounded exponential backoff between attempts. Jitter shortens each delay by up to half. */
 export class Retries {
@@ -18,7 +18,8 @@ export class Retries {
    * Waits before the next attempt, or throws `error` if no retry is allowed. Also throws if the signal is aborted.
    */
   async failed(error: ProglogError, signal: AbortSignal | undefined): Promise<void> {
-    this.#failures += 1;
+    // The call was working until its token ended, which happens once in each token's lifetime.
+    this.#failures = isTokenEnded(error) ? 0 : this.#failures + 1;
     if (!error.retryable || this.#failures >= this.#attemptsMax) throw error;
     const { retryDelayMsMin, retryDelayMsMax } = limits;
     const delayMs = backoffMs(this.#failures + 1, retryDelayMsMin, retryDelayMsMax);

@@ -22,6 +22,12 @@ export { searchPages } from "./search.ts";
 export { checkTablePartition, openTable, topicEndsOf } from "./table/table.ts";
 export type * from "./table/types.ts";
 export { isTemporary, notDecoded } from "./temporary-failure.ts";
+export {
+  type CallToken,
+  type TokenSource,
+  tokenSourceOf,
+  type TokenSupply,
+} from "./token-source.ts";
 export type * from "./worker/consumer-types.ts";
 export { failDelivery, unshared } from "./worker/delivery.ts";
 export { GroupConsumer } from "./worker/group-consumer.ts";

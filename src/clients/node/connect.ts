@@ -4,8 +4,8 @@ import { ownTopic } from "./arguments.ts";
 import { Client, type WholeTopicClient } from "./client.ts";
 import {
   defaultAddress,
+  defaultLogin,
   defaultPartition,
-  defaultPassword,
   defaultRack,
   defaultTls,
 } from "./environment.ts";
@@ -18,6 +18,8 @@ const OPTIONS: Readonly<Record<keyof AnyConnectOptions, true>> = {
   credentials: true,
   username: true,
   password: true,
+  token: true,
+  tokenFile: true,
   topic: true,
   log: true,
   retry: true,
@@ -37,12 +39,13 @@ export function connect(address: string, options: WholeTopicConnectOptions): Who
  *
  * - `PROGLOG_ADDRESS`, by default `127.0.0.1:8400`.
  * - `PROGLOG_TLS_CA_FILE`, `PROGLOG_TLS_CERT_FILE`, `PROGLOG_TLS_KEY_FILE`, `PROGLOG_TLS_SERVER_NAME`,
- *   `PROGLOG_USERNAME` and `PROGLOG_PASSWORD`. The `tls` and `credentials` options replace all of these.
+ *   `PROGLOG_USERNAME`, `PROGLOG_PASSWORD`, `PROGLOG_TOKEN` and `PROGLOG_TOKEN_FILE`. The `tls` and `credentials`
+ *   options replace all of these.
  * - `PROGLOG_PARTITION=all`, which sets the `partition` option.
  * - `PROGLOG_RACK`, which sets the `rack` option.
  *
  * @throws `INVALID_ARGUMENT` for an invalid address or an unknown option.
- * @throws `CONFIGURATION` if a TLS file is unusable.
+ * @throws `CONFIGURATION` if a TLS file or the token is unusable.
  */
 export function connect(options?: ConnectOptions): Client;
 /**
@@ -52,7 +55,7 @@ export function connect(options?: ConnectOptions): Client;
  * server is enough: the client discovers the others.
  *
  * @throws `INVALID_ARGUMENT` for an invalid address.
- * @throws `CONFIGURATION` if a TLS file is unusable.
+ * @throws `CONFIGURATION` if a TLS file or the token is unusable.
  * @example
  * ```ts
  * import { connect } from "proglog";
@@ -84,9 +87,7 @@ export function connect(
   checkOwnTopic(own);
   const hasSecurity = own.tls !== undefined || own.credentials !== undefined;
   const address = defaultAddress();
-  const secured = hasSecurity
-    ? own
-    : withFields(own, { tls: defaultTls(), ...defaultPassword(own) });
+  const secured = hasSecurity ? own : withFields(own, { tls: defaultTls(), ...defaultLogin(own) });
   const partition = own.partition ?? defaultPartition();
   const located = withFields(secured, { rack: own.rack ?? defaultRack() });
   return new Client(address, partition ? withFields(located, { partition }) : located);

@@ -1,8 +1,8 @@
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { ALL_PARTITIONS, asMeant, checkRack, pathAsMeant, ProglogError, withFields } from "#base";
-import type { PasswordOptions } from "#base";
 import { targetOf } from "./connection/addresses.ts";
+import type { SecurityOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
 import { warnings } from "./warnings.ts";
 
@@ -26,25 +26,29 @@ export function defaultAddress(): string {
  * if none is set.
  */
 export function defaultTls(): ClientTls | undefined {
-  const file = (name: string): string | undefined => {
-    if (variable(name) === undefined) return undefined;
-    const lookups = { home: homedir, exists: existsSync };
-    return named(name, () => pathAsMeant(process.env[name] ?? "", lookups));
-  };
   const files = {
-    caFile: file("PROGLOG_TLS_CA_FILE"),
-    certFile: file("PROGLOG_TLS_CERT_FILE"),
-    keyFile: file("PROGLOG_TLS_KEY_FILE"),
+    caFile: pathVariable("PROGLOG_TLS_CA_FILE"),
+    certFile: pathVariable("PROGLOG_TLS_CERT_FILE"),
+    keyFile: pathVariable("PROGLOG_TLS_KEY_FILE"),
   };
   if (Object.values(files).every((path) => path === undefined)) return undefined;
   return withFields(files, { serverName: variable("PROGLOG_TLS_SERVER_NAME") });
 }
 
-/** Fills in missing options from environment variables. Spaces and quotes count as part of the password. */
-export function defaultPassword(given: PasswordOptions): PasswordOptions {
+/**
+ * Fills in missing options from environment variables. If the options choose a token or a password, the variables for
+ * the other are ignored. Spaces and quotes count as part of the password.
+ */
+export function defaultLogin(given: SecurityOptions): SecurityOptions {
+  if (given.token !== undefined || given.tokenFile !== undefined) return {};
+  const tokens =
+    given.username === undefined && given.password === undefined
+      ? { token: variable("PROGLOG_TOKEN"), tokenFile: pathVariable("PROGLOG_TOKEN_FILE") }
+      : {};
   const username = given.username ?? variable("PROGLOG_USERNAME");
-  if (username === undefined) return {};
-  return { username, password: given.password ?? process.env["PROGLOG_PASSWORD"] };
+  if (username === undefined) return tokens;
+  const password = given.password ?? process.env["PROGLOG_PASSWORD"];
+  return withFields(tokens, { username, password });
 }
 
 /**
@@ -68,6 +72,12 @@ export function defaultRack(): string | undefined {
 function variable(name: string): string | undefined {
   const value = asMeant(process.env[name] ?? "");
   return value === "" ? undefined : value;
+}
+
+function pathVariable(name: string): string | undefined {
+  if (variable(name) === undefined) return undefined;
+  const lookups = { home: homedir, exists: existsSync };
+  return named(name, () => pathAsMeant(process.env[name] ?? "", lookups));
 }
 
 /** Prefixes errors of a variable's value with the variable's name. */

@@ -151,6 +151,8 @@ export const healthResultMsMax = 10_000;
  * consecutive polls, to avoid reading them in the middle of an update.
  */
 export const clientFileCheckIntervalMs = 1_000;
+/** A client rereads its token file after this time even if the token is still valid, as Kubernetes' clients do. */
+export const tokenFileAgeMsMax = 60_000;
 /** Interval and timeout of pings on a client's gRPC connection with calls but no traffic. */
 export const clientKeepaliveIntervalMs = 5_000;
 export const clientKeepaliveTimeoutMs = 5_000;

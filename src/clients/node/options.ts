@@ -1,5 +1,5 @@
 import type { ChannelCredentials } from "@grpc/grpc-js";
-import type { PasswordOptions } from "#base";
+import type { PasswordOptions, TokenOptions } from "#base";
 import type { JobIdOptions, Position, StreamOptions, WholeTopicsDefault } from "#clients/core";
 import type { CallOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
@@ -10,7 +10,7 @@ import type { PriorityOptions } from "#clients/core";
  * Options for `connect`. To make `topic(name)` select all partitions by default, add `partition: "all"`. See
  * {@link WholeTopicConnectOptions}.
  */
-export interface ConnectOptions extends PasswordOptions {
+export interface ConnectOptions extends PasswordOptions, TokenOptions {
   /**
    * The name under which `proglog clients` lists this client, and to which quotas refer. At most 255 characters.
    * @defaultValue the name of the program's script, or of its folder if the script has a name such as `index.js`
@@ -32,10 +32,15 @@ export interface ConnectOptions extends PasswordOptions {
   readonly timeoutMs?: number | undefined;
   /**
    * Enables TLS. `{}` trusts the CAs that Node trusts.
-   * @defaultValue plaintext, or `{}` with a password
+   * @defaultValue plaintext, or `{}` with a password or a token
    */
   readonly tls?: ClientTls | undefined;
-  /** `@grpc/grpc-js` channel credentials. Cannot be combined with `tls` or a password. */
+  /**
+   * `token` as a file path, such as that of a Kubernetes service account token. The client rereads the file whenever it
+   * would call a token function, and at least once a minute while it makes calls.
+   */
+  readonly tokenFile?: string | undefined;
+  /** `@grpc/grpc-js` channel credentials. Cannot be combined with `tls`, a password or a token. */
   readonly credentials?: ChannelCredentials | undefined;
   /**
    * The topic for methods that are called directly on the client, such as `client.produce()`. These methods use

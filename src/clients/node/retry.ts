@@ -1,4 +1,4 @@
-import { backoffMs, describeValue, invalid, pause, ProglogError } from "#base";
+import { backoffMs, describeValue, invalid, isTokenEnded, pause, ProglogError } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
@@ -77,9 +77,12 @@ export class Backoff {
   }
 
   /** Counts a failure. Returns true if the policy allows no further attempt. */
-  failed({ code }: ProglogError): boolean {
+  failed(error: ProglogError): boolean {
+    // The call was working until its token ended, which happens once in each token's lifetime.
+    const isRoutine = isTokenEnded(error);
+    if (isRoutine) this.reset();
     this.#failures += 1;
-    if (code === "NOT_LEADER") return false;
+    if (isRoutine || error.code === "NOT_LEADER") return false;
     this.#counted += 1;
     return this.#counted >= this.#policy.attemptsMax;
   }

@@ -126,7 +126,7 @@ export type TextFieldProps = Omit<FieldProps, "children"> &
   > & {
     /** The input type. The default is a text field with autocomplete and spell checking disabled. */
     readonly type?: "number" | "datetime-local" | "password";
-    readonly autocomplete?: "username" | "current-password";
+    readonly autocomplete?: "username" | "current-password" | "off";
     readonly value: string;
     readonly onChange: (value: string) => void;
   };

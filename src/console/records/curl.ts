@@ -4,12 +4,15 @@ import { exactText } from "./content.ts";
 
 export type Content = Pick<HttpRecord, "key" | "value" | "headers">;
 
+/** How the user has signed in. */
+export type Login =
+  { readonly kind: "password"; readonly user: string } | { readonly kind: "token" };
+
 interface Destination {
   readonly origin: string;
   readonly topic: string;
   readonly partition: number | "all";
-  /** The user who has signed in with a password. */
-  readonly user?: string | undefined;
+  readonly login?: Login | undefined;
 }
 
 const BASE64_CHUNK_BYTES = 8_192;
@@ -19,26 +22,28 @@ const BASE64_CHUNK_BYTES = 8_192;
  * avoids both shell expansion and the length limit on arguments. Characters that a terminal would interpret are written
  * as JSON escapes.
  */
-export function curlOf(record: Content, { origin, topic, partition, user }: Destination): string {
+export function curlOf(record: Content, { origin, topic, partition, login }: Destination): string {
   const body = JSON.stringify(jsonOf(record));
-  const start = curlPost(`${origin}/v1/records?topic=${topic}&partition=${partition}`, user);
+  const start = curlPost(`${origin}/v1/records?topic=${topic}&partition=${partition}`, login);
   return `${start} --data-binary @- <<'JSON'\n${printableField(body)}\nJSON\n`;
 }
 
 /**
  * Builds the start of a curl command that posts JSON. The caller appends the option for the request body. The command
- * omits the password, to keep it out of the clipboard, so curl will prompt for it.
+ * omits the password or token, to keep it out of the clipboard.
  */
-export function curlPost(url: string, user: string | undefined): string {
-  const identity =
-    user === undefined
-      ? "--cert client.pem --key client-key.pem"
-      : `--user '${printableField(user).replaceAll("'", "'\\''")}'`;
+export function curlPost(url: string, login: Login | undefined): string {
   return [
     `curl '${url.replaceAll("'", "%27")}'`,
-    ...(url.startsWith("https:") ? [`--cacert ca.pem ${identity}`] : []),
+    ...(url.startsWith("https:") ? [`--cacert ca.pem ${identityOf(login)}`] : []),
     "-H 'content-type: application/json'",
   ].join(" \\\n  ");
+}
+
+function identityOf(login: Login | undefined): string {
+  if (login === undefined) return "--cert client.pem --key client-key.pem";
+  if (login.kind === "token") return '--oauth2-bearer "$PROGLOG_TOKEN"';
+  return `--user '${printableField(login.user).replaceAll("'", "'\\''")}'`;
 }
 
 /** Converts a record to the JSON format that the HTTP API and `proglog log import` accept. */

@@ -14,7 +14,7 @@ import {
   toast,
   VERBATIM,
 } from "../kit/index.ts";
-import { log, signedInUser } from "../state/server.ts";
+import { currentLogin, log } from "../state/server.ts";
 import { type Content, curlOf } from "./curl.ts";
 import { bytesOf, type Draft, draftOf, type Original } from "./draft.ts";
 import { rootOf } from "./json.ts";
@@ -183,7 +183,7 @@ export function AppendDialog(
   };
   const curl = (): string =>
     curlOf(recordOf(), {
-      user: signedInUser(),
+      login: currentLogin(),
       origin: location.origin,
       topic: topic.name,
       partition: partition ?? "all",

@@ -18,7 +18,7 @@ import {
 } from "../kit/index.ts";
 import * as limits from "../limits.ts";
 import { topicHref } from "../state/router.ts";
-import { log, signedInUser } from "../state/server.ts";
+import { currentLogin, log } from "../state/server.ts";
 import { decode, type Filter, hexOf, integerOf, isDecoded, matchesIn } from "./content.ts";
 import { curlOf } from "./curl.ts";
 import type { Original } from "./draft.ts";
@@ -121,7 +121,7 @@ export function RecordDetails({
               kind={undefined}
               icon="terminal"
               text={() =>
-                curlOf(stored, { origin: location.origin, topic, partition, user: signedInUser() })
+                curlOf(stored, { origin: location.origin, topic, partition, login: currentLogin() })
               }
             >
               Copy as curl

@@ -3,7 +3,7 @@
  * special to a shell or JavaScript.
  */
 import { curlPost } from "../records/curl.ts";
-import { rpcAddress, signedInUser } from "./server.ts";
+import { currentLogin, rpcAddress } from "./server.ts";
 
 /** The name under which users install the package. The build fills it in. */
 declare const PACKAGE_NAME: string;
@@ -21,9 +21,11 @@ function command(words: string): string {
 }
 
 function program(...lines: readonly string[]): string {
-  const user = signedInUser();
-  const login = user === undefined ? "" : `, { username: ${JSON.stringify(user)}, password }`;
-  const start = `const log = connect(${JSON.stringify(location.origin)}${login});`;
+  const login = currentLogin();
+  const fields =
+    login?.kind === "password" ? `username: ${JSON.stringify(login.user)}, password` : "token";
+  const options = login === undefined ? "" : `, { ${fields} }`;
+  const start = `const log = connect(${JSON.stringify(location.origin)}${options});`;
   return [`import { connect } from "${PACKAGE_NAME}/browser";`, "", start, ...lines].join("\n");
 }
 
@@ -33,7 +35,7 @@ export function appendExamples(topic: string, create = false): Record<string, st
   const options = `{ partition: "all"${create ? ", create: true" : ""} }`;
   const creation = create ? `${command(`topic create ${topic}`)}\n` : "";
   return {
-    curl: `${curlPost(url, signedInUser())} \\\n  -d '{"key": "ada", "value": "a book"}'`,
+    curl: `${curlPost(url, currentLogin())} \\\n  -d '{"key": "ada", "value": "a book"}'`,
     JavaScript: program(
       `const topic = log.topic("${topic}", ${options});`,
       'await topic.produce({ key: "ada", value: "a book" });',

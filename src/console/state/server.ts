@@ -1,7 +1,15 @@
 /** The connection to the server that served this page. */
-import { basicAuthorization, type PasswordOptions, ProglogError, registryJson } from "#base";
+import {
+  basicAuthorization,
+  bearerAuthorization,
+  isBasic,
+  type PasswordOptions,
+  ProglogError,
+  registryJson,
+} from "#base";
 import { connect, type HttpLog } from "#clients/browser";
 import * as limits from "../limits.ts";
+import type { Login } from "../records/curl.ts";
 import { StateStore } from "./store.ts";
 
 /** Becomes false when a request gets no response, and true again with the next response. */
@@ -19,49 +27,83 @@ function isProxyError({ status, headers }: Response): boolean {
   return status >= 502 && status <= 504 && headers.get("content-type")?.includes("json") !== true;
 }
 
-/** True after the server has asked for a password. */
-export const needsPassword: StateStore<boolean> = new StateStore(false);
+/** What the sign-in form offers. */
+export interface SignInRequest {
+  readonly acceptsPassword: boolean;
+  readonly acceptsToken: boolean;
+  /** Whether the server has rejected the token with which the user had signed in. */
+  readonly hasTokenEnded: boolean;
+}
+
+/** Set while the server asks for credentials. */
+export const signInRequest: StateStore<SignInRequest | undefined> = new StateStore<
+  SignInRequest | undefined
+>(undefined);
 
 /**
  * The `sessionStorage` key of the credentials. Only this tab and origin can read them, and unlike a cookie, the browser
  * never sends them automatically.
  */
 const AUTHORIZATION_ITEM = "proglog.authorization";
+/** The key of the server's last `WWW-Authenticate` header, from which the form is built after signing out. */
+const CHALLENGE_ITEM = "proglog.challenge";
 
 function tabStorage(): Storage | undefined {
   try {
     return sessionStorage;
   } catch {
-    // Accessing `sessionStorage` throws if the browser blocks site data. The password is then kept only in memory, and
-    // is lost when the page is reloaded.
+    // Accessing `sessionStorage` throws if the browser blocks site data. The credentials are then kept only in memory,
+    // and are lost when the page is reloaded.
     return undefined;
   }
 }
 
 let authorization = tabStorage()?.getItem(AUTHORIZATION_ITEM) ?? "";
+let challenge = tabStorage()?.getItem(CHALLENGE_ITEM) ?? "Password";
 
-/** Undefined unless the user has signed in with a password. */
-export function signedInUser(): string | undefined {
+/** Undefined unless the user has signed in. */
+export function currentLogin(): Login | undefined {
   if (authorization === "") return undefined;
+  if (!isBasic(authorization)) return { kind: "token" };
   const pair = atob(authorization.slice("Basic ".length));
-  return new TextDecoder()
+  const [user = ""] = new TextDecoder()
     .decode(Uint8Array.from(pair, (each) => each.charCodeAt(0)))
-    .split(":")[0];
+    .split(":");
+  return { kind: "password", user };
 }
 
-/** Rejects if the server does not accept the password, or if the user has no permissions. */
-export async function signIn(user: PasswordOptions): Promise<void> {
+/** Rejects if the server does not accept the credentials, or if the user has no permissions. */
+export async function signIn(given: PasswordOptions | { readonly token: string }): Promise<void> {
   const signal = AbortSignal.timeout(limits.actionTimeoutMs);
-  await connect(location.origin, user).servers({ signal });
-  authorization = basicAuthorization(user) ?? "";
+  await connect(location.origin, given).servers({ signal });
+  authorization =
+    "token" in given ? bearerAuthorization(given.token.trim()) : (basicAuthorization(given) ?? "");
   tabStorage()?.setItem(AUTHORIZATION_ITEM, authorization);
-  needsPassword.set(false);
+  tabStorage()?.setItem(CHALLENGE_ITEM, challenge);
+  signInRequest.set(undefined);
 }
 
-export function signOut(): void {
+export function signOut(hasTokenEnded = false): void {
   authorization = "";
   tabStorage()?.removeItem(AUTHORIZATION_ITEM);
-  needsPassword.set(true);
+  tabStorage()?.removeItem(CHALLENGE_ITEM);
+  signInRequest.set({ ...schemesOf(challenge), hasTokenEnded });
+}
+
+function schemesOf(header: string): Omit<SignInRequest, "hasTokenEnded"> {
+  return {
+    acceptsPassword: /(^|,\s*)Password\b/.test(header),
+    acceptsToken: /(^|,\s*)Bearer\b/.test(header),
+  };
+}
+
+/** Shows the sign-in form if the response asks for credentials that the form can take. */
+function followChallenge({ headers }: Response): void {
+  const header = headers.get("www-authenticate") ?? "";
+  const { acceptsPassword, acceptsToken } = schemesOf(header);
+  if (signInRequest.value !== undefined || !(acceptsPassword || acceptsToken)) return;
+  challenge = header;
+  signOut(currentLogin()?.kind === "token");
 }
 
 let responseCount = 0;
@@ -73,8 +115,7 @@ async function watchedFetch(input: RequestInfo | URL, init?: RequestInit): Promi
     const headers = new Headers(init?.headers);
     if (sent !== "") headers.set("authorization", sent);
     const response = await fetch(input, { ...init, headers });
-    const isAsked = response.headers.get("www-authenticate")?.startsWith("Password") === true;
-    if (isAsked && sent === authorization) signOut();
+    if (sent === authorization) followChallenge(response);
     responseCount += 1;
     isReachable.set(!isProxyError(response));
     return response;

@@ -1,5 +1,6 @@
 import { isIP } from "node:net";
 import {
+  type CallOptions as GrpcCallOptions,
   type ChannelCredentials,
   type ChannelOptions,
   Client as GrpcClient,
@@ -13,22 +14,28 @@ import { fromServiceError, GRPC_STATUS, type LogMethodName, METHODS } from "#api
 import {
   abortError,
   basicAuthorization,
+  bearerAuthorization,
   checkRack,
   CLIENT_ID_HEADER,
   encodeClientId,
   isShutdownError,
+  isTokenEnded,
+  isTokenRejected,
   misconfigured,
   onAbort,
   type PasswordOptions,
   ProglogError,
   THROTTLE_HEADER,
+  type TokenOptions,
   withFields,
 } from "#base";
 import type { ControlMethodName } from "#api/methods";
+import { type CallToken, type TokenSource, tokenSourceOf } from "#clients/core";
 import * as baseLimits from "../../../base/limits.ts";
 import { defaultClientId } from "../client-id.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
+import { warnings } from "../warnings.ts";
 import { formatHostPort, parseSeeds, targetOf } from "./addresses.ts";
 import { TLS_NAMES_OPTION } from "./balancer.ts";
 import {
@@ -37,6 +44,7 @@ import {
   secureCredentials,
   type TlsMaterial,
   tlsNameOf,
+  tokenCredentials,
   withAuthorization,
 } from "./credentials.ts";
 import { FreezeWatch } from "./freeze-watch.ts";
@@ -49,9 +57,11 @@ import {
   CLIENT_ID_OPTION,
   PLAINTEXT_OPTION,
   RENEWED_OPTION,
+  TOKENS_OPTION,
 } from "./server-connection.ts";
 import { takeNotices, ThrottledTime, throttleMsOf } from "./throttling.ts";
 import { TlsFiles } from "./tls-files.ts";
+import { tokenFileSupply } from "./token-file.ts";
 
 const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.primary_user_agent": "proglog-node",
@@ -104,8 +114,9 @@ const THROTTLED: Readonly<Partial<Record<string, "appends" | "reads">>> = {
   Search: "reads",
 };
 
-/** Set at most one of `tls` and `credentials`. Without either, and without a password, the connection is plaintext. */
-export interface SecurityOptions extends PasswordOptions {
+/** Set at most one of `tls` and `credentials`. Without either, a password or a token, the connection is plaintext. */
+export interface SecurityOptions extends PasswordOptions, TokenOptions {
+  readonly tokenFile?: string | undefined;
   readonly tls?: ClientTls | undefined;
   readonly credentials?: ChannelCredentials | undefined;
 }
@@ -120,17 +131,14 @@ export interface DirectAccess {
   readonly addresses: readonly string[];
   readonly tls: (TlsMaterial & Pick<ClientTls, "serverName">) | undefined;
   readonly authorization?: string | undefined;
+  /** A file whose token takes precedence over `authorization`, because it may be newer. */
+  readonly tokenFile?: string | undefined;
   /** The headers that name the client. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
 }
 
 /** A gRPC channel that tracks its open calls and converts every failure to a `ProglogError`. */
 export class Connection {
-  /**
-   * The settings with which the lease thread connects without grpc-js. Undefined if the application passed its own gRPC
-   * credentials, or an address with a gRPC scheme such as `dns:`.
-   */
-  directAccess: DirectAccess | undefined;
   readonly throttled: Readonly<Record<"appends" | "reads", ThrottledTime>> = {
     appends: new ThrottledTime(),
     reads: new ThrottledTime(),
@@ -138,6 +146,11 @@ export class Connection {
   readonly #address: string;
   /** The client id, encoded for its header. */
   readonly #clientId: string;
+  readonly #tokens: TokenSource | undefined;
+  readonly #tokenFile: string | undefined;
+  /** For each error of a stream, the stream's token. */
+  readonly #tokensByError = new WeakMap<object, CallToken>();
+  #directAccess: DirectAccess | undefined;
   #grpc: GrpcClient;
   #open: () => GrpcClient;
   readonly #freezes: FreezeWatch | undefined;
@@ -148,23 +161,29 @@ export class Connection {
   #isChannelClosed = false;
 
   /**
-   * Throws `INVALID_ARGUMENT` for an invalid address or rack, and `CONFIGURATION` for TLS material that
-   * cannot be used.
+   * Throws `INVALID_ARGUMENT` for an invalid address or rack, and `CONFIGURATION` for TLS material or
+   * credentials that cannot be used.
    */
   constructor(address: string, options: ConnectionOptions = {}) {
     this.#address = address;
     this.#clientId = encodeClientId(options.clientId ?? defaultClientId());
     const rack = checkRack(options.rack ?? "");
+    const { credentials, tokenFile } = options;
+    const file = tokenFile === undefined ? undefined : tokenFileSupply(tokenFile);
+    const tokens = tokenSourceOf(options, { warnings }, file);
+    this.#tokens = tokens;
+    this.#tokenFile = tokenFile;
     const named = {
       [CLIENT_ID_OPTION]: this.#clientId,
       ...(rack !== "" && { [RACK_OPTION]: rack }),
+      ...(tokens !== undefined && { [TOKENS_OPTION]: tokens }),
     };
     const authorization = basicAuthorization(options);
-    const { credentials } = options;
-    const tls: ClientTls | undefined =
-      options.tls ?? (authorization === undefined ? undefined : {});
-    if (authorization !== undefined && credentials !== undefined) {
-      throw misconfigured('a password cannot be used with the option "credentials": use "tls"');
+    const hasSecret = authorization !== undefined || tokens !== undefined;
+    const tls: ClientTls | undefined = options.tls ?? (hasSecret ? {} : undefined);
+    if (hasSecret && credentials !== undefined) {
+      const secret = tokens === undefined ? "password" : "token";
+      throw misconfigured(`a ${secret} cannot be used with the option "credentials": use "tls"`);
     }
     if (tls === undefined || credentials !== undefined) {
       const plaintextOptions = credentials === undefined ? { [PLAINTEXT_OPTION]: 1 } : {};
@@ -172,7 +191,7 @@ export class Connection {
       this.#open = () => openChannel(address, known, named, plaintextOptions);
       this.#grpc = this.#open();
       this.#freezes = this.#watchFreezes(address);
-      if (credentials === undefined) this.directAccess = this.#directAccessOf(undefined);
+      if (credentials === undefined) this.#directAccess = this.#directAccessOf(undefined);
       return;
     }
     const open = (material: TlsMaterial, more: ChannelOptions = {}): GrpcClient =>
@@ -189,12 +208,25 @@ export class Connection {
     this.#grpc = this.#open();
     this.#freezes = this.#watchFreezes(address);
     const { serverName } = tls;
-    this.directAccess = this.#directAccessOf({ serverName, ...first }, authorization);
+    this.#directAccess = this.#directAccessOf({ serverName, ...first }, authorization);
     this.#files = new TlsFiles(tls, first, (material) => {
       this.#open = () => open(material, { [RENEWED_OPTION]: 1 });
-      this.directAccess = this.#directAccessOf({ serverName, ...material }, authorization);
+      this.#directAccess = this.#directAccessOf({ serverName, ...material }, authorization);
       this.#reopen();
     });
+  }
+
+  /**
+   * The settings with which the lease thread connects without grpc-js. Undefined if the application passed its own gRPC
+   * credentials, or an address with a gRPC scheme such as `dns:`. It is the same object until a setting changes.
+   */
+  get directAccess(): DirectAccess | undefined {
+    const access = this.#directAccess;
+    const token = this.#tokens?.latest;
+    if (access === undefined || token === undefined) return access;
+    const authorization = bearerAuthorization(token);
+    if (authorization === access.authorization) return access;
+    return (this.#directAccess = withFields(access, { authorization }));
   }
 
   /**
@@ -212,6 +244,7 @@ export class Connection {
       addresses: parseSeeds(this.#address).map(formatHostPort),
       tls,
       authorization,
+      tokenFile: this.#tokenFile,
       headers,
     };
   }
@@ -281,6 +314,7 @@ export class Connection {
         call.cancel();
       };
       const startedAtMs = Date.now();
+      const token = this.#tokens?.forCall();
       const call = this.#grpc.makeUnaryRequest(
         path,
         requestSerialize,
@@ -291,16 +325,17 @@ export class Connection {
           onUnready,
           onAbandoned,
         }),
-        { deadline: startedAtMs + options.timeoutMs },
+        withToken({ deadline: startedAtMs + options.timeoutMs }, token),
         (error, response) => {
           release();
           isOver = true;
           endThrottled?.();
           try {
             if (response === undefined) {
-              const converted = this.errorOf(error, options.signal);
+              const converted = this.#errorOf(error, options.signal, token);
               throw this.#explainTimeout(converted, call, Date.now() - startedAtMs);
             }
+            token?.accepted();
             resolve(decodeServerResponse(decode, response));
           } catch (failure) {
             // grpc-js does not catch errors thrown by this callback, so they would crash the process.
@@ -325,18 +360,21 @@ export class Connection {
   ): OpenCall<ClientReadableStream<Buffer>> {
     this.#assertOpen(options.signal);
     const { path, requestSerialize, responseDeserialize } = METHODS[name];
+    const token = this.#tokens?.forCall();
     const call: ClientReadableStream<Buffer> = this.#grpc.makeServerStreamRequest(
       path,
       requestSerialize,
       (message) => {
+        token?.accepted();
         fitReadAhead(call, message.length);
         return responseDeserialize(message);
       },
       request,
       setRouting(this.#streamMetadata(), routing),
+      withToken({}, token),
     );
     takeNotices(call, (ms) => call.emit("throttled", ms));
-    return { call, release: this.#trackStream(call, options.signal) };
+    return { call, release: this.#trackStream(call, token, options.signal) };
   }
 
   /** A call with streams in both directions. It emits `throttled` like `readStream`. */
@@ -344,11 +382,16 @@ export class Connection {
     this.#assertOpen();
     const { path, requestSerialize, responseDeserialize } = METHODS[name];
     const routing: Routing = { onAbandoned: () => void call.destroy(abandonedError(call)) };
+    const token = this.#tokens?.forCall();
     const call: DuplexCall = this.#grpc.makeBidiStreamRequest(
       path,
       requestSerialize,
-      responseDeserialize,
+      (message) => {
+        token?.accepted();
+        return responseDeserialize(message);
+      },
       setRouting(this.#streamMetadata(), routing),
+      withToken({}, token),
     );
     takeNotices(call, (ms) => {
       routing.heard?.();
@@ -358,7 +401,7 @@ export class Connection {
     // Only streams to the leader get a `data` listener. It switches a stream to flowing mode, which would defeat the
     // backpressure that the other streams rely on.
     if (routeOf(path) === "leader") call.on("data", () => routing.heard?.());
-    return { call, release: this.#trackStream(call) };
+    return { call, release: this.#trackStream(call, token) };
   }
 
   /** Cancels the running calls and rejects new ones, with `CLOSED`. Background calls continue. */
@@ -383,10 +426,15 @@ export class Connection {
    * status.
    */
   errorOf(caught: unknown, signal?: AbortSignal): ProglogError {
+    return this.#errorOf(caught, signal, this.#tokensByError.get(caught as object));
+  }
+
+  #errorOf(caught: unknown, signal?: AbortSignal, token?: CallToken): ProglogError {
     if (caught instanceof ProglogError) return caught;
     if (signal?.aborted) return abortError(signal);
     if (this.#closed) return closedError(caught);
-    const error = fromServiceError(caught);
+    const received = fromServiceError(caught);
+    const error = token?.failed(received) ?? received;
     if (error.code === "UNKNOWN_METHOD") {
       const message = `${error.message}: it may be running an earlier version of proglog`;
       return new ProglogError(error.code, message, { cause: caught, details: error.details });
@@ -446,9 +494,16 @@ export class Connection {
     this.#freezes?.check();
   }
 
-  #trackStream(call: ClientReadableStream<Buffer>, signal?: AbortSignal): () => void {
-    // Cancelling emits an error, which would be uncaught if the caller has removed its listener.
-    call.on("error", () => undefined);
+  #trackStream(
+    call: ClientReadableStream<Buffer>,
+    token: CallToken | undefined,
+    signal?: AbortSignal,
+  ): () => void {
+    // The listener is needed even without a token: cancelling emits an error, which would be uncaught if the caller has
+    // removed its listener.
+    call.on("error", (error) => {
+      if (token !== undefined) this.#tokensByError.set(error, token);
+    });
     const forget = this.#track(() => call.cancel(), signal);
     return () => {
       forget();
@@ -480,11 +535,12 @@ function isBrokenOff(error: ProglogError): boolean {
 }
 
 /**
- * Whether a call did not begin because its server is stopping or not connected. If so, it can be retried on another
- * server.
+ * Whether a call did not begin because its server is stopping or not connected, or because it needs a new token. If so,
+ * it can be retried immediately.
  */
 export function wasRejected(error: ProglogError): boolean {
   if (error.code !== "UNAVAILABLE" || !error.notAppended) return false;
+  if (isTokenRejected(error) || isTokenEnded(error)) return true;
   return isShutdownError(error) || NEVER_BEGAN.test(error.message);
 }
 
@@ -495,6 +551,11 @@ export function wasRejected(error: ProglogError): boolean {
 function abandonedError(call: { getPeer(): string }): ProglogError {
   const message = `${serverOf(call)} has stopped responding, and another server is the leader`;
   return new ProglogError("UNAVAILABLE", message);
+}
+
+function withToken(options: GrpcCallOptions, token: CallToken | undefined): GrpcCallOptions {
+  if (token !== undefined) options.credentials = tokenCredentials(token);
+  return options;
 }
 
 function closedError(cause?: unknown): ProglogError {

@@ -1,8 +1,14 @@
 import { checkServerIdentity, createSecureContext, type PeerCertificate } from "node:tls";
 import { isIP } from "node:net";
-import { ChannelCredentials, credentials as grpcCredentials, Metadata } from "@grpc/grpc-js";
+import {
+  type CallCredentials,
+  ChannelCredentials,
+  credentials as grpcCredentials,
+  Metadata,
+} from "@grpc/grpc-js";
 import { readAuthorities, readPair, type PemSource } from "#server/auth";
-import { ProglogError } from "#base";
+import { bearerAuthorization, ProglogError } from "#base";
+import type { CallToken } from "#clients/core";
 import { formatHostPort, parseSeeds, SCHEME } from "./addresses.ts";
 
 type Pem = string | Uint8Array;
@@ -80,6 +86,17 @@ export function withAuthorization(
   return secure.compose(
     grpcCredentials.createFromMetadataGenerator((_call, done) => done(null, metadata)),
   );
+}
+
+/** Each call has its own credentials for a token, so that a rejection shows which token needs replacing. */
+export function tokenCredentials(token: CallToken): CallCredentials {
+  return grpcCredentials.createFromMetadataGenerator((_call, done) => {
+    token.get().then((text) => {
+      const metadata = new Metadata();
+      metadata.set("authorization", bearerAuthorization(text));
+      done(null, metadata);
+    }, done);
+  });
 }
 
 function source(file: string | undefined, option: string, pem: Pem): PemSource {

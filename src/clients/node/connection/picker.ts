@@ -1,6 +1,6 @@
 import { experimental, type Metadata, status } from "@grpc/grpc-js";
 import { fromServiceError, GRPC_STATUS, toServiceError } from "#api/codecs";
-import { NOT_RETRYABLE, ProglogError } from "#base";
+import { isTokenEnded, NOT_RETRYABLE, ProglogError } from "#base";
 import type { AppendWatch, WatchedCall } from "./append-watch.ts";
 import type { LocalRack } from "./local-rack.ts";
 import { type Route, ROUTE_KEY, routingOf } from "./route.ts";
@@ -149,11 +149,14 @@ function isReadyOrPending({ isReady, isPending }: ServerConnection): boolean {
   return isReady || isPending;
 }
 
-/** Whether a call has failed in a way that another server might not. A quota is no reason to change servers. */
+/**
+ * Whether a call has failed in a way that another server might not. A quota or an expired token is no reason to change
+ * servers.
+ */
 function maySucceedElsewhere(code: number, metadata: Metadata): boolean {
   if (code === GRPC_STATUS.OK || code === GRPC_STATUS.CANCELLED) return false;
   const error = fromServiceError({ code, details: "", metadata });
-  return error.retryable && throttleMsOf(error) === undefined;
+  return error.retryable && throttleMsOf(error) === undefined && !isTokenEnded(error);
 }
 
 /**
@@ -172,7 +175,7 @@ function suspicionOf(
   if (code !== GRPC_STATUS.UNAVAILABLE) return undefined;
   const error = fromServiceError({ code, details: "", metadata });
   if (error.code === "NOT_LEADER") return route === "leader" ? "not-leader" : undefined;
-  if (!error.notAppended) return undefined;
+  if (!error.notAppended || isTokenEnded(error)) return undefined;
   // `UNAVAILABLE` with `notAppended` usually means that the server is shutting down. But a follower also returns it
   // when it cannot forward an append to a leader.
   return route === "leader" && !isLeader ? "not-leader" : "leaving";

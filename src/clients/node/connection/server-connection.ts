@@ -1,6 +1,7 @@
 import { connect } from "node:tls";
 import { type ChannelOptions, connectivityState, type experimental } from "@grpc/grpc-js";
 import { onAbort, withFields } from "#base";
+import type { TokenSource } from "#clients/core";
 import * as limits from "../limits.ts";
 import { formatHostPort, type HostPort } from "./addresses.ts";
 import {
@@ -17,6 +18,8 @@ export const CONNECT_TIMEOUT_OPTION = "proglog.connect_timeout_ms";
 export const PLAINTEXT_OPTION = "proglog.plaintext";
 /** A channel option with the value of `CLIENT_ID_HEADER`, for the calls that bypass the channel. */
 export const CLIENT_ID_OPTION = "proglog.client_id";
+/** The channel option with the client's `TokenSource`, for the calls that bypass the channel. */
+export const TOKENS_OPTION = "proglog.tokens";
 /** A channel option: 1 if the client has a certificate. */
 export const CERTIFICATE_OPTION = "proglog.has_certificate";
 /**
@@ -49,6 +52,7 @@ export interface ServerConnectionEvents {
 export class ServerConnection {
   readonly address: string;
   readonly clientId: string;
+  readonly tokens: TokenSource | undefined;
   readonly #create: () => Subchannel;
   readonly #events: ServerConnectionEvents;
   readonly #firstTimeoutMs: number;
@@ -102,6 +106,7 @@ export class ServerConnection {
     this.clientId = String(options[CLIENT_ID_OPTION] ?? "");
     this.#events = events;
     this.#where = where;
+    this.tokens = options[TOKENS_OPTION] as TokenSource | undefined;
     this.#isPlaintext = options[PLAINTEXT_OPTION] === 1;
     this.#hasCertificate = options[CERTIFICATE_OPTION] === 1;
     this.#isProven = options[RENEWED_OPTION] === 1;

@@ -8,7 +8,7 @@ import {
   LOG_METHODS,
   type ServerListings,
 } from "#api/codecs";
-import { CLIENT_ID_HEADER, ProglogError } from "#base";
+import { bearerAuthorization, CLIENT_ID_HEADER, ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { ServerConnection } from "./server-connection.ts";
 
@@ -20,8 +20,16 @@ const FRAME_HEAD_BYTES = 5;
 
 export async function queryServers(server: ServerConnection): Promise<ServerListings> {
   const { path } = LOG_METHODS.GetServers;
-  const response = await query(server, path, encodeGetServersRequest(), limits.serversTimeoutMs);
-  return decodeGetServersResponse(response);
+  const token = server.tokens?.forCall();
+  try {
+    const request = encodeGetServersRequest();
+    const sent = token && (await token.get());
+    const response = await query(server, path, request, limits.serversTimeoutMs, sent);
+    token?.accepted();
+    return decodeGetServersResponse(response);
+  } catch (caught) {
+    throw token?.failed(ProglogError.from(caught)) ?? caught;
+  }
 }
 
 /** `silent` means that the check timed out. */
@@ -31,7 +39,9 @@ export type CheckResult = "serving" | "not-serving" | "silent";
 export async function checkHealth(server: ServerConnection): Promise<CheckResult> {
   try {
     const { path } = HEALTH_METHODS.Check;
-    const response = await query(server, path, Buffer.alloc(0), limits.healthTimeoutMs);
+    // The check does not wait for a new token, because a problem with the token says nothing about the server.
+    const token = server.tokens?.latest;
+    const response = await query(server, path, Buffer.alloc(0), limits.healthTimeoutMs, token);
     return decodeIsServing(response) ? "serving" : "not-serving";
   } catch (caught) {
     const { code, retryable } = ProglogError.from(caught);
@@ -49,6 +59,7 @@ async function query(
   path: string,
   request: Buffer,
   timeoutMs: number,
+  token: string | undefined,
 ): Promise<Buffer> {
   const [, service, method] = path.split("/");
   const callCredentials = await subchannel
@@ -57,6 +68,7 @@ async function query(
   const metadata = new Metadata();
   metadata.set(CLIENT_ID_HEADER, clientId);
   metadata.merge(callCredentials);
+  if (token !== undefined) metadata.set("authorization", bearerAuthorization(token));
   return new Promise((resolve, reject) => {
     let body: Buffer | undefined;
     // Must run in the same turn as the check that the connection is open: `createCall` throws

@@ -38,8 +38,11 @@ const SOURCE = `
   import("node:worker_threads").then(({ parentPort, workerData }) => {
     const { path, WORDS, total, blockedLeasesMax, responseBytesMax } = workerData;
 
-    async function call(address, { tls, authorization, headers: own }, request, timeoutMs) {
+    async function call(address, { tls, authorization, tokenFile, headers: own }, request, timeoutMs) {
       const [{ connect }, { checkServerIdentity }] = [await import("node:http2"), await import("node:tls")];
+      // The main thread cannot renew its token while it is blocked, but a file's token can be reread here.
+      const token = tokenFile && await import("node:fs").then((fs) => fs.readFileSync(tokenFile, "utf8").trim()).catch(() => "");
+      if (token) authorization = "Bearer " + token;
       const session = connect((tls ? "https://" : "http://") + address, tls && {
         ...tls,
         minVersion: "TLSv1.3",

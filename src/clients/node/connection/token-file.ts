@@ -1,0 +1,26 @@
+import { readFileSync } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { checkToken, errorText, misconfigured, withoutTokens } from "#base";
+import type { TokenSupply } from "#clients/core";
+import * as limits from "../limits.ts";
+
+/**
+ * Reads a token file now, and again for each renewal. Each read opens the path anew, because Kubernetes replaces the
+ * file by changing a symbolic link. Throws `CONFIGURATION` if the file is unusable.
+ */
+export function tokenFileSupply(path: string): TokenSupply {
+  // The path may be a token that was passed by mistake, so errors mask it and have no cause.
+  const name = `the token file ${withoutTokens(String(path))}`;
+  let text: string;
+  try {
+    text = readFileSync(path, "utf8");
+  } catch (caught) {
+    throw misconfigured(`${name} cannot be read: ${withoutTokens(errorText(caught))}`);
+  }
+  return {
+    name,
+    first: checkToken(text, name),
+    fetch: () => readFile(path, "utf8"),
+    ageMsMax: limits.tokenFileAgeMsMax,
+  };
+}
