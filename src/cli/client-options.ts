@@ -326,8 +326,9 @@ function loginOf(context: Context, options: ConnectionOptions): ConnectOptions {
   const { env } = context;
   const hasUser = options.username !== undefined || options.passwordFile !== undefined;
   if (options.tokenFile !== undefined) {
-    if (hasUser)
+    if (hasUser) {
       throw invalid("--token-file cannot be combined with --username or --password-file");
+    }
     return tokenIn(context, typedPath(options.tokenFile, "--token-file"));
   }
   if (hasUser) return passwordOf(context, options);

@@ -29,8 +29,9 @@ export class Reconnects {
    */
   async failed(caught: unknown, path: string): Promise<void> {
     const error = this.#endpoint.errorOf(caught, this.#signal);
-    if (this.#follow && !isTokenEnded(error) && (await this.#wasQuiet(error, path)))
+    if (this.#follow && !isTokenEnded(error) && (await this.#wasQuiet(error, path))) {
       this.#retries.reset();
+    }
     await this.#retries.failed(error, this.#signal);
     this.#connectedAtMs = performance.now();
   }

@@ -37,8 +37,9 @@ function rig(token: TokenOptions["token"], file?: TokenSupply) {
   const source = tokenSourceOf({ token: counted }, { warnings, clock }, file) ?? assert.fail();
   const pass = (ms: number): void => {
     elapsedMs += ms;
-    for (const timer of timers)
+    for (const timer of timers) {
       if (timer.atMs <= elapsedMs && timers.delete(timer)) timer.callback();
+    }
   };
   /** Makes a call, and lets a renewal in the background finish. */
   const call = async (error?: ProglogError) => {
@@ -52,7 +53,7 @@ function rig(token: TokenOptions["token"], file?: TokenSupply) {
 }
 
 test("concurrent calls share one renewal, which leaves no timer", async () => {
-  const { call, seen, timers } = rig(async () => jwt());
+  const { call, seen, timers } = rig(() => Promise.resolve(jwt()));
   const calls = await Promise.all([call(), call(), call()]);
   assert.equal(new Set(calls.map(({ sent }) => sent)).size, 1);
   assert.deepEqual([seen.asked, timers.size], [1, 0]);

@@ -107,7 +107,6 @@ export class TokenSource {
   forCall(): CallToken {
     let sent: string | undefined;
     let failure: ProglogError | undefined;
-    let isWaiting = false;
     /** Whether the supply was asked for this token after a rejection. */
     let isReplacement = false;
     let isAccepted = false;
@@ -118,11 +117,7 @@ export class TokenSource {
     };
     const get = async (): Promise<string> => {
       const renewal = this.#renewIfDue();
-      if (renewal !== undefined) {
-        isWaiting = true;
-        await renewal;
-        isWaiting = false;
-      }
+      if (renewal !== undefined) await renewal;
       const held = this.#held;
       if (held === undefined || (held.isRejected && this.#problem !== "")) {
         throw (failure = withoutToken("UNAVAILABLE", this.#problem));
@@ -131,6 +126,8 @@ export class TokenSource {
       return (sent = held.token);
     };
     const failed = (error: ProglogError): ProglogError => {
+      // The call may not have asked for its token yet, if it is queued behind server discovery, which needs one too.
+      const isWaiting = sent === undefined && this.#renewal !== undefined && !this.#isUsable();
       if (isWaiting && error.code === "DEADLINE_EXCEEDED") {
         return withoutToken(error.code, `the call timed out waiting for ${this.#supply?.name}`);
       }
@@ -145,14 +142,16 @@ export class TokenSource {
     return { get, accepted, failed };
   }
 
+  #isUsable(): boolean {
+    return this.#held?.isRejected === false && this.#clock.now() < this.#held.expiresAtMs;
+  }
+
   /** Returns the renewal if the caller must wait for it. While the token is usable, it runs in the background. */
   #renewIfDue(): Promise<void> | undefined {
     const supply = this.#supply;
     if (supply === undefined) return undefined;
-    const held = this.#held;
-    const nowMs = this.#clock.now();
-    const isUsable = held?.isRejected === false && nowMs < held.expiresAtMs;
-    if (isUsable && nowMs < held.renewAtMs) return undefined;
+    const isUsable = this.#isUsable();
+    if (isUsable && this.#clock.now() < (this.#held as Held).renewAtMs) return undefined;
     if (this.#clock.monotonic() >= this.#pausedUntilMs) this.#renewal ??= this.#renew(supply);
     return isUsable ? undefined : this.#renewal;
   }

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { userLine } from "../../../src/server/auth/index.ts";
 import { credentials, writeServerFiles } from "../../support/credentials.ts";
+import { endingIn, TestIssuer } from "../../support/issuer.ts";
 import { makeFolder } from "../../support/program.ts";
 import { startServer } from "../../support/server.ts";
 import { CLIPBOARD, copiedBy, visit } from "./rig.ts";
@@ -37,5 +38,39 @@ export function signInTests(): void {
     await page.getByRole("button", { name: "Sign out" }).click();
     await password.waitFor();
     assert.equal(await page.evaluate("sessionStorage.length"), 0);
+  });
+
+  test("a person signs in with a pasted token, and returns to the form when it expires", async (t) => {
+    const issuer = await TestIssuer.start(t);
+    const policy = "p, jwt:ada, *, consume\n";
+    const files = writeServerFiles(makeFolder(t), await credentials(), policy);
+    const agent = await startServer(t, {
+      ...files,
+      ...issuer.settings,
+      console: true,
+      httpPort: 0,
+    });
+    await agent.replica.changeTopic({ kind: "create", name: "news", settings: {} });
+    await using visitor = await visit(`${agent.consoleUrl}topics`, { ignoreHTTPSErrors: true });
+    const { page } = visitor;
+    const urls: string[] = [];
+    page.on("request", (request) => urls.push(request.url()));
+    const field = page.getByLabel("Token");
+    const paste = async (claims: Record<string, unknown>): Promise<void> => {
+      await field.fill(` ${await issuer.sign("ada", claims)} `);
+      await field.press("Enter");
+    };
+    await paste({ aud: "other" });
+    await page.getByText(/audience/).waitFor();
+    assert.equal(await page.getByLabel("Password").count(), 0);
+    await paste({});
+    await page.getByRole("link", { name: "news" }).waitFor();
+    await page.reload();
+    await page.getByRole("button", { name: "Sign out" }).click();
+    await paste(endingIn(5_000));
+    await page.getByRole("link", { name: "news" }).waitFor();
+    await page.getByText("Your token has expired").waitFor();
+    assert.equal(await page.evaluate("sessionStorage.length"), 0);
+    assert.doesNotMatch(urls.join(), /eyJ/);
   });
 }

@@ -8,9 +8,10 @@ import * as limits from "../limits.ts";
  * Reads a token file now, and again for each renewal. Each read opens the path anew, because Kubernetes replaces the
  * file by changing a symbolic link. Throws `CONFIGURATION` if the file is unusable.
  */
-export function tokenFileSupply(path: string): TokenSupply {
+export function tokenFileSupply(path: unknown): TokenSupply {
+  if (typeof path !== "string") throw misconfigured("tokenFile must be a path, as a string");
   // The path may be a token that was passed by mistake, so errors mask it and have no cause.
-  const name = `the token file ${withoutTokens(String(path))}`;
+  const name = `the token file ${withoutTokens(path)}`;
   let text: string;
   try {
     text = readFileSync(path, "utf8");
