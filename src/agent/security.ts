@@ -1,7 +1,5 @@
 import { isIP } from "node:net";
-import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import { TLSSocket } from "node:tls";
 import type { SecureContextOptions } from "node:tls";
 import {
   allowsRole,
@@ -28,7 +26,7 @@ import type { GateOptions } from "#server/service";
 import type { TlsListenerOptions } from "#cluster/transport";
 import { keyOf } from "./config/settings.ts";
 import type { AgentConfig } from "./config/settings.ts";
-import { isLoopback } from "./config/values.ts";
+import { authenticationBy } from "./kafka-authentication.ts";
 import * as limits from "./limits.ts";
 
 export interface SecurityOptions {
@@ -56,7 +54,7 @@ interface Files {
 
 /** The certificates, CAs and ACL of a server. They are reloaded when their files change. */
 export class Security implements Disposable {
-  /** Authenticates Kafka clients. If undefined, they need no password. */
+  /** Authenticates Kafka clients. If undefined, they need neither a password nor a token. */
   readonly kafkaLogin: Authentication | undefined;
   /** If undefined, HTTP and gRPC accept neither passwords nor tokens. */
   readonly logins: HeaderLogins | undefined;
@@ -98,7 +96,7 @@ export class Security implements Disposable {
     this.#authorizer = authorizer;
     const hasOthers = config.startJoinAddrs.length > 0;
     const passwords = files.users && new Passwords(files.users, observer);
-    this.kafkaLogin = passwords && authenticationBy(passwords, authorizer, config);
+    this.kafkaLogin = authenticationBy({ passwords, tokens: files.tokens }, authorizer, config);
     if (users !== undefined || tokens !== undefined) {
       const accepted = { passwords: users && passwords, tokens };
       this.logins = new HeaderLogins({ ...accepted, authorizer, observer, clock: systemClock });
@@ -185,7 +183,7 @@ export class Security implements Disposable {
     };
   }
 
-  /** The TLS options for the Kafka port, where clients with a password need no certificate. */
+  /** The TLS options for the Kafka port, where clients with a password or a token need no certificate. */
   get kafkaTls(): TlsListenerOptions | undefined {
     return this.tls && { ...this.tls, isCertificateOptional: this.kafkaLogin !== undefined };
   }
@@ -341,31 +339,6 @@ function openIssuer(config: AgentConfig, { observer }: SecurityOptions): Promise
     tokenFile: config.jwtDiscoveryTokenFile,
   };
   return openTokens(settings, observer);
-}
-
-function authenticationBy(
-  passwords: Passwords,
-  authorizer: Authorizer,
-  config: AgentConfig,
-): Authentication {
-  return {
-    certified: (socket) => {
-      const caller = authorizer.callerOf(socket);
-      return caller.identity.kind === "client" ? caller : undefined;
-    },
-    named: (socket, user) => authorizer.callerNamed(socket, user),
-    mechanisms: (socket) => passwords.mechanisms(maySendPassword(socket, config)),
-    begin: (mechanism) => passwords.begin(mechanism),
-    users: () => passwords.users,
-    onChange: (listener) => passwords.onChange(listener),
-  };
-}
-
-/** Whether a client may send its plaintext password over this connection. */
-function maySendPassword(socket: Socket, { insecurePasswords }: AgentConfig): boolean {
-  if (socket instanceof TLSSocket || insecurePasswords) return true;
-  // A listener on `::` reports IPv4 clients with the prefix `::ffff:`.
-  return isLoopback(socket.remoteAddress?.replace(/^::ffff:/, "") ?? "");
 }
 
 /**

@@ -14,6 +14,7 @@ import { FetchSession } from "./fetch/session.ts";
 import { Frames } from "./frames.ts";
 import type { KnownClients } from "./known-clients.ts";
 import * as baseLimits from "../../base/limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 import { KafkaLogin } from "./login.ts";
 import {
@@ -136,7 +137,9 @@ export class KafkaConnection {
   constructor(socket: Socket, options: ConnectionOptions) {
     this.#socket = socket;
     this.#options = options;
-    this.#login = new KafkaLogin(socket, options.services);
+    this.#login = new KafkaLogin(socket, options.services, (reason) =>
+      options.onRejected(reason, this.#clientId),
+    );
     const { remoteAddress = "", remotePort = 0 } = socket;
     this.#account = options.memory.meter.open((reason) => {
       reportLimit(options.services.observer, "call_memory", this.#account.subject);
@@ -439,7 +442,7 @@ export class KafkaConnection {
    */
   #repeatHeartbeat(): void {
     const last = this.#heartbeat;
-    if (last === undefined || this.#state.hasEnded) return;
+    if (last === undefined || this.#state.hasEnded || this.#login.hasTokenEnded) return;
     if (performance.now() - last.atMs < limits.kafkaHeldHeartbeatMs) return;
     last.atMs = performance.now();
     const { frame, header } = last;
@@ -511,14 +514,17 @@ export class KafkaConnection {
     // Only requests of the same API may run concurrently. Otherwise an OffsetCommit could take effect before the
     // records of an earlier Produce request.
     if (this.#exchanges.peek()?.handler !== handler) return false;
-    const rejection = this.#rejectionOf(header);
+    const loginEnd = this.#login.endBefore(handler.api.key);
+    const rejection = loginEnd ?? this.#rejectionOf(header);
     if (rejection !== undefined) {
       // Delay the reset until the earlier pipelined requests have their responses.
       if (this.#exchanges.length > 1) return false;
       // Reset the connection (RST) to make the client try another server. No Metadata error code has that effect on all
       // clients, and kafkajs moves on to its next bootstrap server only after a reset.
       this.#options.onRejected(rejection, this.#clientId);
-      this.#options.reset();
+      if (loginEnd === undefined) this.#options.reset();
+      // A reset could discard responses that are still on their way.
+      else this.drain(serviceLimits.drainTimeoutMs);
       return false;
     }
     if (handler.needsLogin && !this.#login.isOpen) {

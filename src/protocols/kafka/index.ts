@@ -15,7 +15,7 @@
  *   other way to reject it. Other connections are not affected.
  * - A batch is acknowledged when it is committed, whatever `acks` says.
  *
- * Not in this folder: the port itself (`transport`), permissions (`service`), passwords (`auth`), consumer groups
+ * Not in this folder: the port itself (`transport`), permissions (`service`), passwords and tokens (`auth`), consumer groups
  * (`groups/kafka`), and accepting unknown producers at any sequence, as Kafka does (`AppendOptions.adoptsProducer`).
  */
 import * as limits from "./limits.ts";
@@ -38,7 +38,7 @@ export type {
   MetadataRequest,
   MetadataResponse,
 } from "./interceptor.ts";
-export type { Authentication } from "./login.ts";
+export { OAUTHBEARER, type Authentication } from "./login.ts";
 export { KafkaServer } from "./kafka-server.ts";
 
 /** Detects a Kafka client from the first bytes of a connection, which must be a valid request length. */

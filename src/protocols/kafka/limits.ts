@@ -171,8 +171,15 @@ export const kafkaHeldHeartbeatMs = 1_000;
 export const kafkaRejectionsLoggedMax = 100;
 /** The most reserved topic names that are logged when clients try to auto-create them. Each is logged once. */
 export const kafkaReservedNamesLoggedMax = 100;
-/** The maximum request size before a client has authenticated. */
+/** The maximum request size before a client has authenticated. It fits the longest token, with extensions. */
 export const kafkaLoginBytesMax: number = 64 * KiB;
+/**
+ * The shortest SASL session that is announced, even for a token that only the tolerance for clocks keeps valid. Clients
+ * take 0 as "never expires", and would re-authenticate in a busy loop after a few milliseconds.
+ */
+export const kafkaSaslSessionMsMin = 1_000;
+/** The longest one. `@platformatic/kafka` passes it to `setTimeout`, which fires immediately beyond this delay. */
+export const kafkaSaslSessionMsMax: number = 2 ** 31 - 1;
 
 /**
  * The maximum number of (idempotent producer, partition) pairs that `ProducerOrder` tracks per connection. A pair is

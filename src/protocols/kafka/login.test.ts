@@ -16,7 +16,7 @@ test("each step of a login restarts its timeout, and a repeated step does not", 
     begin: () => ({ next: () => Promise.resolve(challenge) }),
   } as unknown as Authentication;
   const options = { gate: undefined, authentication, observer: silentObserver };
-  const login = new KafkaLogin(new Socket(), options);
+  const login = new KafkaLogin(new Socket(), options, () => undefined);
   const choose = (): unknown => login.choose("SCRAM-SHA-256", 1);
   const spentMs: number[] = [];
   for (const step of [choose, choose, () => login.authenticate(new Uint8Array(0))]) {

@@ -33,6 +33,7 @@ export {
   type IdentityRules,
 } from "./identity.ts";
 export { chainOrigin } from "./identity-chain.ts";
+export { OAuthBearerLogin } from "./oauthbearer.ts";
 export { readAnyPair, readAuthorities, readPair, type PemPair, type PemSource } from "./pem.ts";
 export { DEFAULT_MODEL } from "./policy/default-model.ts";
 export { parsePolicy, type Policy } from "./policy/policy.ts";

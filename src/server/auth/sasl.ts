@@ -19,6 +19,8 @@ export interface SaslStep {
   readonly response: Uint8Array;
   /** The authenticated user, after the last message. */
   readonly user?: string | undefined;
+  /** When the user's token expires. A password never does. */
+  readonly expiresAtMs?: number | undefined;
 }
 
 /** One SASL authentication attempt. */
@@ -31,7 +33,7 @@ export interface SaslExchange {
    * that a client must not see.
    */
   next(message: Uint8Array): Promise<SaslStep>;
-  /** Whether the user still exists with the same password. */
+  /** Whether the user still exists with the same password, or the token is still valid. */
   isCurrent(): boolean;
 }
 

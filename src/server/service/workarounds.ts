@@ -93,6 +93,15 @@ export const WORKAROUNDS = {
   },
 
   /**
+   * Whether SaslAuthenticate must get a response even if the server cannot check the token. kafkajs treats a connection
+   * that closes during that request as a fatal SASL failure, but retries if it closes at the next one. The server
+   * recognizes kafkajs because it does not name itself, and sends at most version 1.
+   */
+  closeAfterLogin({ version, software }: KafkaClientTraits): boolean {
+    return version <= 1 && software === undefined;
+  },
+
+  /**
    * Whether a Fetch response must use a hidden transaction marker to move the client past an offset gap. The marker's
    * record has an offset below the fetch offset, so the client skips that record.
    *

@@ -152,9 +152,13 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
       ({ mechanism }, call) => call.login.choose(mechanism, call.version),
       { needsLogin: false },
     ),
-    handler(apis.SASL_AUTHENTICATE, ({ authBytes }, call) => call.login.authenticate(authBytes), {
-      needsLogin: false,
-    }),
+    handler(
+      apis.SASL_AUTHENTICATE,
+      ({ authBytes }, call) => call.login.authenticate(authBytes, call.traits),
+      {
+        needsLogin: false,
+      },
+    ),
     handler(apis.INIT_PRODUCER_ID, initProducerId),
     handler(apis.OFFSET_FOR_LEADER_EPOCH, offsetForLeaderEpoch),
     handler(apis.FIND_COORDINATOR, groups.findCoordinator),
