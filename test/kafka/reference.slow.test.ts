@@ -2,11 +2,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startWithLongFetches } from "../../src/clients/test-server/testing/long-fetches.ts";
+import { TestIssuer } from "../support/issuer.ts";
+import { makeFolder } from "../support/program.ts";
+import { startServer } from "../support/server.ts";
+import { interviewAboutTokens } from "./reference/ask-tokens.ts";
 import { ANY, unexplained } from "./reference/compare.ts";
 import type { Reason } from "./reference/compare.ts";
 import { REASONS } from "./reference/differences.ts";
 import { interviewServer } from "./reference/interviews.ts";
 import { readAnswers } from "./reference/recorded.ts";
+import { TOKEN_REASONS } from "./reference/token-differences.ts";
+import { skippingTime, tokenSettings } from "./token-server.ts";
 
 test("raw requests get the answers of Apache Kafka, except for the listed differences", async () => {
   await using server = await startWithLongFetches({
@@ -16,8 +22,15 @@ test("raw requests get the answers of Apache Kafka, except for the listed differ
   assert.deepEqual(unexplained(readAnswers(), answers, REASONS), []);
 });
 
+test("OAUTHBEARER gets the answers of Apache Kafka, except for the listed differences", async (t) => {
+  const issuer = await TestIssuer.start(t);
+  const { kafkaAddress = "" } = await startServer(t, await tokenSettings(makeFolder(t), issuer));
+  const answers = await interviewAboutTokens(kafkaAddress, issuer, skippingTime(t));
+  assert.deepEqual(unexplained(readAnswers("token-answers"), answers, TOKEN_REASONS), []);
+});
+
 test("each listed difference names the value of at least one server", () => {
-  const pairs = REASONS.flatMap(({ differences }) =>
+  const pairs = [...REASONS, ...TOKEN_REASONS].flatMap(({ differences }) =>
     Object.entries(differences).flatMap(([question, fields]) =>
       Object.entries(fields).map(([field, values]) => ({ name: `${question}: ${field}`, values })),
     ),

@@ -3,16 +3,21 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Answers } from "./interview.ts";
 
-const FILE = join(import.meta.dirname, "../../fixtures/kafka-reference-answers.json");
+/** `token-answers` are those of a server with SASL. */
+type Recording = "answers" | "token-answers";
 
-export function readAnswers(): Answers {
-  return JSON.parse(readFileSync(FILE, "utf8")) as Answers;
+function fileOf(recording: Recording): string {
+  return join(import.meta.dirname, `../../fixtures/kafka-reference-${recording}.json`);
+}
+
+export function readAnswers(recording: Recording = "answers"): Answers {
+  return JSON.parse(readFileSync(fileOf(recording), "utf8")) as Answers;
 }
 
 /** Writes a line for each question, so that a change shows which answers are others. */
-export function writeAnswers(answers: Answers): void {
+export function writeAnswers(answers: Answers, recording: Recording = "answers"): void {
   const lines = Object.entries(answers).map(
     ([question, answer]) => `  ${JSON.stringify(question)}: ${JSON.stringify(answer)}`,
   );
-  writeFileSync(FILE, `{\n${lines.join(",\n")}\n}\n`);
+  writeFileSync(fileOf(recording), `{\n${lines.join(",\n")}\n}\n`);
 }

@@ -1,20 +1,28 @@
 import assert from "node:assert/strict";
-import { appendFileSync, mkdtempSync, realpathSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { KAFKA_VERSION } from "../../../bench/peers/kafka-jars.ts";
 import { KafkaSetup } from "../../../bench/peers/kafka.ts";
 import type { Launched } from "../../../bench/peers/programs.ts";
+import { startAgent } from "../../../src/agent/index.ts";
 import { API_VERSIONS } from "../../../src/protocols/kafka/messages/index.ts";
 import { startWithLongFetches } from "../../../src/clients/test-server/testing/long-fetches.ts";
+import { interviewAboutTokens } from "../../kafka/reference/ask-tokens.ts";
 import { unexplained } from "../../kafka/reference/compare.ts";
+import type { Reason } from "../../kafka/reference/compare.ts";
 import { REASONS } from "../../kafka/reference/differences.ts";
+import type { Answers } from "../../kafka/reference/interview.ts";
 import { interviewServer } from "../../kafka/reference/interviews.ts";
 import { writeAnswers } from "../../kafka/reference/recorded.ts";
+import { TOKEN_REASONS } from "../../kafka/reference/token-differences.ts";
+import { tokenSettings, USER } from "../../kafka/token-server.ts";
+import { inFolder } from "../../prove/folder.ts";
 import { total } from "../../prove/proof.ts";
-import type { Proof } from "../../prove/proof.ts";
+import type { Figures, Proof } from "../../prove/proof.ts";
+import { AUDIENCE, TestIssuer } from "../../support/issuer.ts";
 import { KafkaClient } from "../../support/kafka-client.ts";
+import { freePort } from "../support/ports.ts";
 
 const START_MS_MAX = 60_000;
 
@@ -33,29 +41,8 @@ const SETTINGS: readonly string[] = [
 export const proof: Proof = {
   name: "kafka-reference",
   title: `the answers to raw requests are those of Apache Kafka ${KAFKA_VERSION}, except for a written list`,
-  parts: 1,
-  async run() {
-    const folder = realpathSync(mkdtempSync(join(tmpdir(), "proglog-prove-")));
-    try {
-      const setup = await KafkaSetup.format(folder);
-      // The last value of a setting counts.
-      appendFileSync(join(folder, "server.properties"), `${SETTINGS.join("\n")}\n`);
-      await using kafka = await setup.start();
-      await using proglog = await startWithLongFetches({
-        settings: { kafkaTransactionTimeoutMax: 900_000 },
-      });
-      await answering(setup.address, kafka);
-      const answers = await interviewServer(setup.address);
-      // The quick tests compare with them, without Java.
-      writeAnswers(answers);
-      assert.deepEqual(unexplained(answers, await interviewServer(proglog.kafka), REASONS), []);
-      const others = new Set(REASONS.flatMap(({ differences }) => Object.keys(differences)));
-      const requests = Object.keys(answers).length;
-      return { requests, others: others.size, reasons: REASONS.length };
-    } finally {
-      rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
-    }
-  },
+  parts: 2,
+  run: (part) => inFolder(part === 0 ? compareRequests : compareTokens),
   summary(parts) {
     const same = total(parts, "requests") - total(parts, "others");
     return (
@@ -64,6 +51,67 @@ export const proof: Proof = {
     );
   },
 };
+
+async function compareRequests(folder: string): Promise<Figures> {
+  const setup = await KafkaSetup.format(folder);
+  // The last value of a setting counts.
+  appendFileSync(join(folder, "server.properties"), `${SETTINGS.join("\n")}\n`);
+  await using kafka = await setup.start();
+  await using proglog = await startWithLongFetches({
+    settings: { kafkaTransactionTimeoutMax: 900_000 },
+  });
+  await answering(setup.address, kafka);
+  const answers = await interviewServer(setup.address);
+  // The quick tests compare with them, without Java.
+  writeAnswers(answers);
+  return compare(answers, await interviewServer(proglog.kafka), REASONS);
+}
+
+async function compareTokens(folder: string): Promise<Figures> {
+  const closing: (() => unknown)[] = [];
+  try {
+    const issuer = await TestIssuer.start({
+      after: (close) => closing.push(close as () => unknown),
+    });
+    const keysUrl = `${issuer.url}/keys`;
+    const security = "org.apache.kafka.common.security";
+    const listener = "listener.name.plaintext";
+    const settings = [
+      "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT,PEERS:PLAINTEXT",
+      "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,PLAIN,OAUTHBEARER",
+      `${listener}.scram-sha-256.sasl.jaas.config=${security}.scram.ScramLoginModule required;`,
+      `${listener}.scram-sha-512.sasl.jaas.config=${security}.scram.ScramLoginModule required;`,
+      `${listener}.plain.sasl.jaas.config=${security}.plain.PlainLoginModule required user_${USER.name}="${USER.password}";`,
+      `${listener}.oauthbearer.sasl.jaas.config=${security}.oauthbearer.OAuthBearerLoginModule required;`,
+      `${listener}.oauthbearer.sasl.server.callback.handler.class=${security}.oauthbearer.OAuthBearerValidatorCallbackHandler`,
+      `sasl.oauthbearer.jwks.endpoint.url=${keysUrl}`,
+      `sasl.oauthbearer.expected.issuer=${issuer.url}`,
+      `sasl.oauthbearer.expected.audience=${AUDIENCE}`,
+    ];
+    const port = await freePort();
+    const peers = () => Promise.resolve({ port, advertised: `127.0.0.1:${port}` });
+    const [setup = assert.fail()] = await KafkaSetup.formatCluster(folder, 1, settings, peers);
+    const allowed = `JAVA_TOOL_OPTIONS=-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=${keysUrl}`;
+    await using kafka = await setup.start(["env", allowed]);
+    await using proglog = await startAgent({
+      ...(await tokenSettings(folder, issuer)),
+      ...{ dataDir: join(folder, "proglog"), rpcPort: 0, bindAddr: "127.0.0.1:0" },
+    });
+    await answering(setup.address, kafka);
+    const answers = await interviewAboutTokens(setup.address, issuer, sleep);
+    writeAnswers(answers, "token-answers");
+    const ours = await interviewAboutTokens(proglog.kafkaAddress ?? "", issuer, sleep);
+    return compare(answers, ours, TOKEN_REASONS);
+  } finally {
+    for (const close of closing) close();
+  }
+}
+
+function compare(kafka: Answers, proglog: Answers, reasons: readonly Reason[]): Figures {
+  assert.deepEqual(unexplained(kafka, proglog, reasons), []);
+  const others = new Set(reasons.flatMap(({ differences }) => Object.keys(differences)));
+  return { requests: Object.keys(kafka).length, others: others.size, reasons: reasons.length };
+}
 
 /** Resolves when a server that is starting answers. */
 async function answering(address: string, server: Launched): Promise<void> {
