@@ -4,7 +4,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../../src/clients/node/index.ts";
-import type { Client, ServerListing } from "../../../src/clients/node/index.ts";
+import type { Client, ClientTls, ServerListing } from "../../../src/clients/node/index.ts";
 import { AgentProcess } from "./agent.ts";
 import { freePort } from "./ports.ts";
 import type { Front } from "./front.ts";
@@ -27,6 +27,8 @@ export interface ClusterOptions {
   readonly hasKafka?: boolean;
   /** Additional environment variables for every server. */
   readonly env?: Readonly<Record<string, string>>;
+  /** For the clients of this class, if `flags` turn on TLS. */
+  readonly tls?: ClientTls;
 }
 
 interface Place {
@@ -60,6 +62,7 @@ export class ClusterProcesses implements AsyncDisposable {
   readonly #fronts: readonly Front[];
   readonly #hasKafka: boolean;
   readonly #env: Readonly<Record<string, string>>;
+  readonly #tls: ClientTls | undefined;
   /** After the start, a server with an emptied directory must not form another cluster. */
   #isMade = false;
 
@@ -69,11 +72,13 @@ export class ClusterProcesses implements AsyncDisposable {
     network,
     hasKafka = false,
     env = {},
+    tls,
   }: ClusterOptions) {
     this.#flags = [...flags, ...flagsOn(network)];
     this.#fronts = fronts;
     this.#hasKafka = hasKafka;
     this.#env = env;
+    this.#tls = tls;
   }
 
   /** Resolves when all servers are voters. */
@@ -126,7 +131,7 @@ export class ClusterProcesses implements AsyncDisposable {
 
   /** A client of one server, which does not look for others. */
   only(at: number): Client {
-    return connect(`ipv4:${this.addresses[at] ?? ""}`, { retry: PATIENT });
+    return connect(`ipv4:${this.addresses[at] ?? ""}`, { retry: PATIENT, tls: this.#tls });
   }
 
   dataDir(at: number): string {
