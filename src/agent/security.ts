@@ -306,7 +306,7 @@ function openPolicy(config: AgentConfig, options: SecurityOptions): Promise<Relo
       const modelText =
         model === undefined ? DEFAULT_MODEL : decodeText(model, files.model, "CONFIGURATION");
       previous = await parsePolicy(modelText, lines, previous, files);
-      await warnOfUnmatched(previous, aclPolicyFile, options);
+      await warnOfUnmatched(previous, config, options);
       return previous;
     },
   });
@@ -347,10 +347,11 @@ function openIssuer(config: AgentConfig, { observer }: SecurityOptions): Promise
  */
 async function warnOfUnmatched(
   policy: Policy,
-  file: string,
+  { aclPolicyFile: file, jwtIssuer, jwtPrincipalPrefix }: AgentConfig,
   { observer, logName }: SecurityOptions,
 ): Promise<void> {
-  const unmatched = await policy.unmatchedLines(logName);
+  const tokenPrefix = jwtIssuer === "" ? undefined : jwtPrincipalPrefix;
+  const unmatched = await policy.unmatchedLines(logName, tokenPrefix);
   for (const { line, reason } of unmatched.slice(0, limits.policyWarningsMax)) {
     observer.log("warn", "policy.line-unmatched", { file, line, reason });
   }

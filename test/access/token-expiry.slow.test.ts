@@ -17,6 +17,8 @@ import {
 import { Deferred } from "../../src/base/index.ts";
 import { ClusterLog } from "../../src/cluster/replica/index.ts";
 import { LeaderMethods } from "../../src/agent/methods/leader-methods.ts";
+import { connectionTokenChecksMax } from "../../src/server/auth/limits.ts";
+import { ProviderKeys } from "../../src/server/auth/tokens/provider-keys.ts";
 import { VerifiedToken } from "../../src/server/auth/tokens/verified-token.ts";
 import { produceRequest } from "../support/log-server.ts";
 import { until } from "../support/until.ts";
@@ -117,11 +119,48 @@ test("appends and changes that have begun get their responses", async (t) => {
     http("POST /", { record: { value: "Yw==" } }).then(({ status }) => status),
   ];
   await until(() => begun === 4);
-  await withdraw(2);
+  await withdraw(4);
   stream.write(produceRequest("too late"));
   released.resolve();
   assert.deepEqual(await Promise.all(calls), [undefined, undefined, 200]);
   const [error] = (await failure) as [ServiceError];
   assert.deepEqual([summaryOf(error), fromServiceError(error).notAppended], [ENDED, true]);
   assert.deepEqual([responses, begun], [1, 4]);
+});
+
+test("a change whose request is incomplete when the token ends is not begun", async (t) => {
+  const { channel, token, withdraw } = await sceneOf(t);
+  const appends = t.mock.method(ClusterLog.prototype, "append");
+  const { path } = LOG_METHODS.Produce;
+  const stream = channel.makeBidiStreamRequest(path, asBytes, asBytes, metadataOf(token));
+  stream.resume().write(produceRequest("a"));
+  const failure = once(stream, "error");
+  await withdraw(1);
+  stream.end();
+  const [error] = (await failure) as [ServiceError];
+  assert.deepEqual([summaryOf(error), appends.mock.callCount()], [ENDED, 0]);
+});
+
+test("while tokens wait for keys, health checks pass, and a connection's checks are limited", async (t) => {
+  const { channel, token } = await sceneOf(t);
+  const refreshes = t.mock.method(
+    ProviderKeys.prototype,
+    "refreshed",
+    () => new Deferred().promise,
+  );
+  const [, payload, signature] = token.split(".");
+  const call = (path: string, kid: string) =>
+    new Promise((resolve) => {
+      const header = Buffer.from(JSON.stringify({ alg: "ES256", kid })).toString("base64url");
+      const metadata = metadataOf(`${header}.${payload}.${signature}`);
+      channel.makeUnaryRequest(path, asBytes, asBytes, Buffer.of(), metadata, (error) =>
+        resolve(summaryOf(error)),
+      );
+    });
+  for (let count = 0; count < connectionTokenChecksMax; count++) {
+    assert.equal(await call("/grpc.health.v1.Health/Check", `new-${count}`), undefined);
+  }
+  const surplus = await call(LOG_METHODS.ListTopics.path, "another");
+  assert.deepEqual(surplus, { code: "UNAVAILABLE", reason: "token-unchecked" });
+  assert.equal(refreshes.mock.callCount(), connectionTokenChecksMax);
 });

@@ -3,7 +3,7 @@ import { status } from "@grpc/grpc-js";
 import { CLUSTER_METHODS, LOG_METHODS, toServiceError } from "#api/codecs";
 import { METHOD_NAMES, METHODS } from "#api/methods";
 import { ProglogError, withFields } from "#base";
-import { isAboutToken, permissionOfMethod, withUnknownOutcome } from "#server/service";
+import { isAboutToken, permissionOfMethod } from "#server/service";
 import type { CallAccess, Gate } from "#server/service";
 import type { GrpcConnections } from "./connections.ts";
 import { InterceptedCall } from "./intercepted-call.ts";
@@ -40,7 +40,7 @@ export function authorizing(gate: Gate, connections: GrpcConnections): Intercept
       return new RevocableStream(call, beginning, (revoke) => gate.watch(access, revoke));
     }
     const rechecked = new RecheckedCall(call, access, !permission.actions.includes("produce"));
-    if (access.caller.onEnd !== undefined && !CHANGING.has(path)) rechecked.endWithToken();
+    if (access.caller.onEnd !== undefined) rechecked.endWithToken(CHANGING.has(path));
     return rechecked;
   };
 }
@@ -79,6 +79,7 @@ class RecheckedCall extends InterceptedCall {
   /** True if the method appends no records. That includes admin methods, even though they change state. */
   readonly #appendsNothing: boolean;
   #isRejected = false;
+  #isChange = false;
   #unsubscribe: (() => void) | undefined;
 
   constructor(next: Next, access: CallAccess, appendsNothing: boolean) {
@@ -87,8 +88,9 @@ class RecheckedCall extends InterceptedCall {
     this.#appendsNothing = appendsNothing;
   }
 
-  /** Ends the call as soon as the caller's token ends, instead of letting it wait. */
-  endWithToken(): void {
+  /** Ends the call as soon as the caller's token ends. A change is ended only until its request is complete. */
+  endWithToken(isChange: boolean): void {
+    this.#isChange = isChange;
     this.#unsubscribe = this.#access.caller.onEnd?.((error) => this.#reject(error));
   }
 
@@ -102,6 +104,7 @@ class RecheckedCall extends InterceptedCall {
   }
 
   override onReceiveHalfClose(): void {
+    if (this.#isChange) this.#unsubscribe?.();
     if (!this.#isRejected) super.onReceiveHalfClose();
   }
 
@@ -119,9 +122,11 @@ class RecheckedCall extends InterceptedCall {
   #rejectIfRevoked(stage: Stage): boolean {
     if (this.#isRejected) return true;
     const rejection = this.#access.rejectionAfterWait();
-    if (rejection === undefined || (stage === "answered" && isAboutToken(rejection))) return false;
-    // If the response is ready, the handler has already run, and an admin request may have changed state.
-    this.#reject(stage === "asked" ? rejection : withUnknownOutcome(rejection));
+    if (rejection === undefined) return false;
+    // If the response is ready, the handler has already run, and an admin request may have changed state. Drop
+    // `notAppended` from the error in that case, because it would tell the client that nothing happened.
+    const { code, message } = rejection;
+    this.#reject(stage === "asked" ? rejection : new ProglogError(code, message));
     return true;
   }
 
@@ -158,19 +163,18 @@ class RevocableStream extends InterceptedCall {
 
   /**
    * Ends the stream with the error. The status is queued behind earlier messages, so a client that does not read could
-   * keep the stream open. The stream is therefore reset after `revokedLingerMs`.
+   * keep the stream open. The stream is therefore reset after `revokedLingerMs`. If only its token has ended, the
+   * requests that have begun first get their responses, for as long as a shutdown would wait for them.
    */
   #revoke(error: ProglogError): void {
     const { stream, stopReading } = this.#open;
-    if (stopReading !== undefined && isAboutToken(error)) {
-      const { code, message, details } = error;
-      stopReading(new ProglogError(code, message, { details, notAppended: true }));
-      return;
-    }
-    super.sendStatus(statusOf(error));
+    const isGraceful = stopReading !== undefined && isAboutToken(error);
+    const { code, message, details } = error;
+    if (isGraceful) stopReading(new ProglogError(code, message, { details, notAppended: true }));
+    else super.sendStatus(statusOf(error));
     const timer = setTimeout(
       () => stream.close(constants.NGHTTP2_CANCEL),
-      serviceLimits.revokedLingerMs,
+      isGraceful ? serviceLimits.drainTimeoutMs : serviceLimits.revokedLingerMs,
     );
     stream.once("close", () => clearTimeout(timer));
   }

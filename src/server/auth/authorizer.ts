@@ -244,14 +244,12 @@ export class Authorizer {
     );
   }
 
-  /** Returns the caller for HTTP and gRPC requests with a token. It loses all permissions when the token ends. */
+  /**
+   * Returns the caller for HTTP and gRPC requests with a token. It keeps its permissions when the token ends, because a
+   * running call would mistake that for a denial, and filter a listing or fail a job. `onEnd` ends such calls instead.
+   */
   callerWithToken(socket: Duplex, token: VerifiedToken): AuthorizedCaller {
-    const caller = new AuthorizedCaller(
-      { kind: "client", subject: token.subject },
-      addressOf(socket),
-      this.#options.policy,
-      () => (token.hasEnded ? endedToken() : undefined),
-    );
+    const caller = this.callerNamed(socket, token.subject);
     caller.onEnd = (listener) => token.onEnd(() => listener(endedToken()));
     return caller;
   }

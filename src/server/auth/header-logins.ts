@@ -6,6 +6,7 @@ import type { AuthorizedCaller, Authorizer } from "./authorizer.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Passwords } from "./sasl.ts";
+import { uncheckedToken } from "./tokens/errors.ts";
 import type { Tokens } from "./tokens/tokens.ts";
 import type { VerifiedToken } from "./tokens/verified-token.ts";
 
@@ -39,6 +40,8 @@ interface Connection {
   readonly attempts: Map<string, Attempt>;
   /** The latest valid token. A connection usually has only one at a time, and `Tokens` caches the others. */
   bearer: Bearer | undefined;
+  /** The headers whose tokens are being checked. */
+  readonly pending: Set<string>;
   /**
    * Called with the first user who logs in on this connection, so that the connection counts as that user's. If it
    * returns false, the connection is closed. Undefined once the connection belongs to a client.
@@ -86,6 +89,7 @@ export class HeaderLogins {
       socket,
       attempts: new Map(),
       bearer: undefined,
+      pending: new Set(),
       admit: undefined,
     };
     this.#connections.set(socket, connection);
@@ -139,7 +143,7 @@ export class HeaderLogins {
     account: Account,
   ): AuthorizedCaller | Promise<AuthorizedCaller> {
     const { authorizer } = this.#options;
-    const { socket, bearer } = connection;
+    const { socket, bearer, pending } = connection;
     if (bearer?.authorization === authorization && bearer.token.isCurrent()) return bearer.caller;
     const accept = (token: VerifiedToken): AuthorizedCaller => {
       const caller = authorizer.callerWithToken(socket, token);
@@ -147,12 +151,20 @@ export class HeaderLogins {
       connection.bearer = { authorization, token, caller };
       return caller;
     };
+    // Clients behind a proxy share its address, so one connection must not use up that address's share of the checks.
+    if (pending.size >= limits.connectionTokenChecksMax && !pending.has(authorization)) {
+      const error = uncheckedToken("too many tokens of this connection are waiting for a check");
+      return authorizer.callerRejected(socket, error);
+    }
     const { remoteAddress = "" } = socket as Partial<Socket>;
     const token = tokens.verify(authorization.replace(BEARER, ""), remoteAddress);
     if (!(token instanceof Promise)) return accept(token);
-    return token.then(accept, (error: unknown) =>
-      authorizer.callerRejected(socket, ProglogError.from(error)),
-    );
+    pending.add(authorization);
+    return token
+      .finally(() => pending.delete(authorization))
+      .then(accept, (error: unknown) =>
+        authorizer.callerRejected(socket, ProglogError.from(error)),
+      );
   }
 
   async #check(

@@ -52,6 +52,8 @@ export const principalCharsMax = 255;
 export const tokenChecksMax = 1;
 /** How many tokens may wait for a signature check, and how many more for a refresh of the keys. */
 export const tokenChecksWaitingMax = 1_000;
+/** How many different tokens of one HTTP or gRPC connection may wait for a check. */
+export const connectionTokenChecksMax = 32;
 /** The total length of the verified tokens that are cached. That is enough for about 4,000 typical tokens. */
 export const cachedTokenCharsMax: number = 4 * MiB;
 /** How many rejected tokens are logged in each interval. */

@@ -45,6 +45,8 @@ export class Reloaded<T> implements Current<T>, Disposable {
   /** Whether the last read failed before the contents could be validated. */
   #isUnread = false;
   #changed: string | undefined;
+  /** Whether the files have been rejected since `value` was loaded. */
+  isStale = false;
 
   private constructor(options: ReloadedOptions<T>, value: T, seen: string) {
     this.#options = options;
@@ -121,6 +123,7 @@ export class Reloaded<T> implements Current<T>, Disposable {
       this.#isUnread = contents === undefined;
       if (this.#isUnread && signature === this.#seen) return;
       this.#seen = signature;
+      this.isStale = true;
       this.#observer.count(`${name}_reload_failures_total`);
       this.#observer.gauge(`${name}_reload_failed`, 1);
       const reason = reasonOf(caught);
@@ -130,6 +133,7 @@ export class Reloaded<T> implements Current<T>, Disposable {
     if (this.#loop.signal.aborted) return;
     this.#seen = signature;
     this.#isUnread = false;
+    this.isStale = false;
     this.#value = value;
     this.#version += 1;
     this.#observer.count(`${name}_reloads_total`);

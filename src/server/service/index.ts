@@ -16,7 +16,7 @@
  * Not in this folder: the identity of callers and the ACL (`auth`), the ports (`transport`), and the implementation of
  * the topics (`replica`).
  */
-export { isAboutToken, withUnknownOutcome } from "./access/call-access.ts";
+export { isAboutToken } from "./access/call-access.ts";
 export type { CallAccess, Caller, GroupClaims } from "./access/call-access.ts";
 export { Gate, type GateOptions } from "./access/gate.ts";
 export {

@@ -22,7 +22,6 @@ import type {
   WorkResponse,
   WorkResult,
 } from "#base";
-import { withUnknownOutcome } from "./access/call-access.ts";
 import type { CallAccess } from "./access/call-access.ts";
 import type { Gate } from "./access/gate.ts";
 import { OPERATIONS } from "./access/permissions.ts";
@@ -244,8 +243,8 @@ export class WorkCalls {
     const { access, signal, holding, responseSlots, encode } = call;
     const make = (): T => {
       const rejection = access?.rejectionAfterWait(request.topic);
-      // The worker's results may already have been applied.
-      if (rejection !== undefined) throw withUnknownOutcome(rejection);
+      // Copy the error without its `notAppended` flag, because the worker's results may already have been applied.
+      if (rejection !== undefined) throw new ProglogError(rejection.code, rejection.message);
       if (response.leases.length > 0 && request.requestId === "") signal().throwIfAborted();
       this.#tails?.countRead(response.leases.reduce((sum, { records }) => sum + records.length, 0));
       return encode(response);

@@ -284,11 +284,11 @@ export const DEFINITIONS: readonly Definition[] = [
   ),
   counter("connections_cut_total", "Connections that were closed because they exceeded a limit."),
   ...["policy", "server_tls", "peer_tls", "kafka_users", "jwt_keys"].flatMap((name) => [
-    counter(`${name}_reloads_total`, "Reloads of changed files."),
-    counter(`${name}_reload_failures_total`, "Reloads that failed because of invalid files."),
+    counter(`${name}_reloads_total`, "Reloads of changed files or keys."),
+    counter(`${name}_reload_failures_total`, "Failed reloads."),
     gauge(
       `${name}_reload_failed`,
-      "1 while the files are invalid and the previous version remains in use.",
+      "1 while reloading fails and the previous version remains in use.",
     ),
   ]),
 

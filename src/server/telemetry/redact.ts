@@ -7,9 +7,9 @@ const SECRET =
   /(?:^|[._-])(?:value|values|key|payload|record|records|body|secret|password|passwd|token|credentials?|authorization|cookie|pem|private[._-]?key|gossip[._-]?key)$/;
 const REDACTED = "[redacted]";
 
-/** A private key in PEM, and the credentials of an `Authorization` header. */
+/** A private key in PEM, the credentials of an `Authorization` header, and a JWT, such as one sent as a user name. */
 const SECRET_TEXT =
-  /-----BEGIN[^-]*PRIVATE KEY-----[^]*?(?:-----END[^-]*-----|$)|\b(?:Bearer|Basic) +[\w+/=.~-]{8,}/gi;
+  /-----BEGIN[^-]*PRIVATE KEY-----[^]*?(?:-----END[^-]*-----|$)|\b(?:Bearer|Basic) +[\w+/=.~-]{8,}|\beyJ[\w-]{8,}\.[\w.-]*/gi;
 
 /** Removes secrets and control characters from fields, and limits their length. */
 export function redacted(fields: Fields): Record<string, string | number | boolean> {

@@ -1,5 +1,6 @@
 /** Checks the signature and the claims of a JWT (RFC 7519), following the advice of RFC 8725. */
 import type { JWTPayload } from "jose";
+import { errorText } from "#base";
 import { isReservedName } from "../identity.ts";
 import * as limits from "../limits.ts";
 import { shown } from "../untrusted-text.ts";
@@ -73,7 +74,11 @@ export async function checkToken(
       // These two errors occur only after the signature has been verified.
       if (error instanceof errors.JWTExpired) throw expiredToken();
       if (error instanceof errors.JWTClaimValidationFailed) throw wrongClaim(error);
-      continue;
+      const isOtherKey =
+        error instanceof errors.JWSSignatureVerificationFailed ||
+        error instanceof errors.JWKSNoMatchingKey;
+      if (isOtherKey || keys.length > 1) continue;
+      throw invalidToken(`it cannot be verified: ${shown(errorText(error))}`);
     }
     return { subject: principalOf(payload, rules), expiresAtMs: (payload.exp ?? 0) * 1_000, key };
   }

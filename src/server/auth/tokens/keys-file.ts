@@ -20,7 +20,7 @@ export async function openKeysFile(path: string, observer: Observer): Promise<Ke
     },
     onChange: (listener) => void file.onChange(listener),
     // A change takes effect after two checks of the file, the second of which may have just begun.
-    refreshed: () => sleep(systemClock, 3 * limits.fileCheckIntervalMs).then(() => true),
+    refreshed: () => sleep(systemClock, 3 * limits.fileCheckIntervalMs).then(() => !file.isStale),
     close: () => file.close(),
   };
 }

@@ -90,4 +90,11 @@ test("a keys file is reloaded, and an unusable one is rejected at startup", asyn
   await until(() => !old.isCurrent());
   assert.equal((await tokens.verify(await issuer.sign("shop"), "a")).subject, "jwt:shop");
   assert.equal(issuer.requests.length, 0);
+
+  // The broken file may have been meant to add the key.
+  await issuer.rotate();
+  write("keys.json", "{");
+  const token = await issuer.sign("shop");
+  const codeOf = () => Promise.resolve(tokens.verify(token, "a")).catch(({ code }) => code);
+  await until(async () => (await codeOf()) === "UNAVAILABLE");
 });

@@ -76,13 +76,18 @@ export class ProviderKeys implements KeySource {
       cancel();
       release();
     }
-    if (this.#failure === undefined && areSame(keys, this.keys)) return true;
+    const hasChanged = !areSame(keys, this.keys);
     this.keys = keys;
+    if (hasChanged) for (const listener of this.#listeners) listener();
+    if (keys.length === 0) {
+      this.#failed("the issuer publishes no keys");
+      return false;
+    }
+    if (!hasChanged && this.#failure === undefined) return true;
     this.#failure = undefined;
     observer.count("jwt_keys_reloads_total");
     observer.gauge("jwt_keys_reload_failed", 0);
     observer.log("info", "jwt_keys.reloaded", { count: keys.length });
-    for (const listener of this.#listeners) listener();
     return true;
   }
 

@@ -88,12 +88,12 @@ test("a token is verified once, and ends after its expiry and the tolerance", as
   await pass(100_000 + limits.tokenClockToleranceMs - 1);
   assert.deepEqual([ends, verified.isCurrent()], [0, true]);
   await pass(1);
-  assert.deepEqual([ends, verified.hasEnded], [1, true]);
+  assert.equal(ends, 1);
   assert.equal(await outcomeOf(token), "token-expired");
 });
 
 test("a key that is withdrawn, or replaced under its id, ends its tokens", async (t) => {
-  const { issuer, tokens, pass, outcomeOf } = await sceneOf(t);
+  const { issuer, tokens, fetches, pass, outcomeOf } = await sceneOf(t);
   const token = await issuer.sign("shop");
   const verified = await tokens.verify(token, "a");
   let ends = 0;
@@ -104,7 +104,24 @@ test("a key that is withdrawn, or replaced under its id, ends its tokens", async
   assert.equal(ends, 0);
   await pass(1);
   await until(() => ends === 1);
-  assert.equal(await outcomeOf(token), "token-invalid");
+  const outcome = outcomeOf(token);
+  await until(async () => {
+    await pass(100);
+    return fetches.count === 3;
+  });
+  assert.equal(await outcome, "token-invalid");
+});
+
+test("an issuer without keys is reported, and tokens fail retriably", async (t) => {
+  const { issuer, keys, logged, pass, outcomeOf } = await sceneOf(t);
+  const token = await issuer.sign("shop");
+  issuer.keys = [];
+  await pass(limits.keysRefreshMs);
+  await until(() => keys.keys.length === 0);
+  assert.equal(logged.at(-1)?.["event"], "jwt_keys.refused");
+  const outcome = outcomeOf(token);
+  await pass(limits.keysRefreshMsMin);
+  assert.equal(await outcome, "token-unchecked");
 });
 
 test("unknown key ids share one refresh, at a limited rate, and wait for it", async (t) => {
@@ -164,11 +181,12 @@ test("one address cannot use up the checks, or the places that wait for keys", a
   const { issuer, pass, outcomeOf } = await sceneOf(t);
   const good = await issuer.sign("shop");
   const stranger = await issuer.sign("shop", {}, { key: await createKey() });
-  const flood = (token: string) =>
-    Array.from({ length: limits.tokenChecksWaitingMax + 2 }, (_, at) => outcomeOf(`${token}${at}`));
+  const count = limits.tokenChecksWaitingMax + 2;
+  const signed = await Promise.all(Array.from({ length: count }, (_, at) => issuer.sign(at)));
+  const unknown = signed.map((_, at) => `${stranger.slice(0, -4)}${String(at).padStart(4, "0")}`);
   await issuer.rotate();
   const rotated = await issuer.sign("new");
-  const floods = [flood(good), flood(stranger)];
+  const floods = [signed, unknown].map((tokens) => tokens.map((token) => outcomeOf(token)));
   const others = [outcomeOf(good, "b"), outcomeOf(rotated, "b")];
   assert.equal(await others[0], "jwt:shop");
   await pass(limits.keysRefreshMsMin);

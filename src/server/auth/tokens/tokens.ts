@@ -65,7 +65,8 @@ export class Tokens {
   async #verify(token: string, source: string): Promise<VerifiedToken> {
     const kid = keyIdOf(token);
     const claims =
-      (await this.#check(token, kid, source)) ?? (await this.#retry(token, kid, source));
+      (await this.#check(token, kid, source)) ??
+      (await this.#checkAfterRefresh(token, kid, source));
     const verified = new VerifiedToken(claims, this.#scope);
     if (verified.isCurrent()) return this.#remember(token, verified);
     throw this.#scope.keys.has(claims.key.fingerprint) ? expiredToken() : unknownKey();
@@ -82,14 +83,15 @@ export class Tokens {
     if (candidates.length === 0) return undefined;
     if (!this.#slots.mayWait(source, limits.tokenChecksWaitingMax)) throw this.#busy();
     const check = () => checkToken(token, candidates, rules, clock.now());
-    const claims = await this.#slots.run(check, source);
-    // Without a key id, a wrong signature cannot be told apart from a new key.
-    if (claims === undefined && kid !== undefined) throw invalidToken("its signature is wrong");
-    return claims;
+    return this.#slots.run(check, source);
   }
 
-  /** Checks the token again with new keys, because the provider may have just rotated them. */
-  async #retry(token: string, kid: string | undefined, source: string): Promise<CheckedClaims> {
+  /** Checks the token again with new keys, because the provider may have just added one, or replaced one under its id. */
+  async #checkAfterRefresh(
+    token: string,
+    kid: string | undefined,
+    source: string,
+  ): Promise<CheckedClaims> {
     const { keys } = this.#options;
     if (!this.#awaitingKeys.admits(source, 1)) throw this.#busy();
     this.#awaitingKeys.add(source, 1);
@@ -98,7 +100,9 @@ export class Tokens {
     const claims = await this.#check(token, kid, source);
     if (claims !== undefined) return claims;
     if (keys.keys.length === 0) throw uncheckedToken("the server has no keys of the issuer");
-    throw isRefreshed ? unknownKey() : uncheckedToken("the issuer's keys cannot be refreshed");
+    if (!isRefreshed) throw uncheckedToken("the issuer's keys cannot be refreshed");
+    const isKnown = kid !== undefined && keys.keys.some((key) => key.kid === kid);
+    throw isKnown ? invalidToken("its signature is wrong") : unknownKey();
   }
 
   #busy(): ProglogError {

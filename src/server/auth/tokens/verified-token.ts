@@ -29,14 +29,6 @@ export class VerifiedToken {
     this.#scope = scope;
   }
 
-  /**
-   * Whether `isCurrent` has found that the token has ended. A running call uses this, so that it cannot lose its
-   * permissions without its listener being called. It could otherwise return a silently filtered listing.
-   */
-  get hasEnded(): boolean {
-    return this.#hasEnded;
-  }
-
   /** Checks the time and the key, and calls the listeners if the token has just ended. Call it for each new request. */
   isCurrent(): boolean {
     if (this.#hasEnded) return false;

@@ -41,8 +41,8 @@ export interface Caller {
    */
   isDeniedFor(actions: readonly Action[], topic: string, derived?: string): boolean;
   /**
-   * Present if the caller's login can end by itself, as a token does. Calls back once with the retriable error that
-   * the caller gets from then on. Returns a function that unsubscribes.
+   * Present if the caller's login can end by itself, as a token does. Calls back once with a retriable error, with
+   * which streams and waits must end. The methods above do not report it. Returns a function that unsubscribes.
    */
   readonly onEnd?: ((listener: (error: ProglogError) => void) => () => void) | undefined;
 }
@@ -50,11 +50,6 @@ export interface Caller {
 /** Whether the error is about the caller's token, rather than its permissions. */
 export function isAboutToken({ details: { reason } }: ProglogError): boolean {
   return typeof reason === "string" && reason.startsWith("token-");
-}
-
-/** Copies an error without `notAppended`, for a call that may already have taken effect. */
-export function withUnknownOutcome({ code, message, details }: ProglogError): ProglogError {
-  return new ProglogError(code, message, { details });
 }
 
 /** The properties of a consumer group that determine who may use it. */

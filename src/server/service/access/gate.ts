@@ -1,10 +1,10 @@
 import type { Duplex } from "node:stream";
-import { PendingMap, silentObserver, sourcesOf } from "#base";
-import type { Observer, ProglogError, TopicLookup } from "#base";
+import { PendingMap, ProglogError, silentObserver, sourcesOf } from "#base";
+import type { Observer, TopicLookup } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import type { Account } from "../memory/meter.ts";
 import type { Topics } from "../topics.ts";
-import { CallAccess, isAboutToken, withUnknownOutcome } from "./call-access.ts";
+import { CallAccess, isAboutToken } from "./call-access.ts";
 import type { AccessContext, Caller, Decision } from "./call-access.ts";
 import { HiddenTopics } from "./hidden-topics.ts";
 import { OPERATIONS } from "./permissions.ts";
@@ -190,4 +190,9 @@ export class Gate {
       reason: error?.message,
     });
   }
+}
+
+/** Copies an error without `notAppended`, because a stream may already have appended some records. */
+function withUnknownOutcome({ code, message, details }: ProglogError): ProglogError {
+  return new ProglogError(code, message, { details });
 }
