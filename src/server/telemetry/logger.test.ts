@@ -94,6 +94,7 @@ describe("a log line", () => {
     ["error", "-----BEGIN EC PRIVATE KEY-----\nMHcCAQEE\n-----END EC PRIVATE KEY-----"],
     ["error", "cannot use -----BEGIN PRIVATE KEY-----MHcCAQEE"],
     ["error", "header Authorization: Bearer eyJhbGciOi.abc"],
+    ["subject", "eyJhbGciOiJF.eyJzdWIi.abc"],
   ];
   for (const [name, value] of secrets) {
     test(`does not contain the secret: ${name} ${value.slice(0, 20)}`, () => {
