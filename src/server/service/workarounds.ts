@@ -95,7 +95,7 @@ export const WORKAROUNDS = {
   /**
    * Whether SaslAuthenticate must get a response even if the server cannot check the token. kafkajs treats a connection
    * that closes during that request as a fatal SASL failure, but retries if it closes at the next one. The server
-   * recognizes kafkajs because it does not name itself, and sends at most version 1.
+   * recognizes kafkajs because it does not name itself, and sends at most version 1. The proof `tokens` runs this entry.
    */
   closeAfterLogin({ version, software }: KafkaClientTraits): boolean {
     return version <= 1 && software === undefined;

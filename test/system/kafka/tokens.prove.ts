@@ -58,9 +58,11 @@ export const proof: Proof = {
   parts: PARTS.length,
   run: (part) => inFolder((folder) => run(folder, PARTS[part] ?? assert.fail())),
   summary(parts) {
+    const tokensMin = total(parts, "tokensMin");
+    const renewed = tokensMin === 0 ? "" : `each client got at least ${tokensMin} tokens; `;
     return (
       `${total(parts, "acknowledged")} acknowledged records, none lost, and ${total(parts, "repeated")} repeated where the client allows it; ` +
-      `each client used at least ${total(parts, "tokensMin")} tokens; ${total(parts, "failedCalls")} calls failed, none at a login`
+      `${renewed}${total(parts, "failedCalls")} calls failed, none at a login`
     );
   },
 };
