@@ -2,7 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { ProglogError } from "#base";
-import { DEFAULT_RETRY, RetryBudget, retrying, FOLLOW_RETRY, retryPolicyOf } from "./retry.ts";
+import {
+  Backoff,
+  DEFAULT_RETRY,
+  RetryBudget,
+  retrying,
+  FOLLOW_RETRY,
+  retryPolicyOf,
+} from "./retry.ts";
 
 test("if a pause ends after the deadline, the call fails with the error of its last attempt", async (t) => {
   let nowMs = 0;
@@ -29,4 +36,12 @@ test("a partial retry option keeps the other defaults", () => {
     delayMsMax: 5_000,
   });
   assert.throws(() => retryPolicyOf({ delayMsMax: Number.NaN }, DEFAULT_RETRY), /retry.delayMsMax/);
+});
+
+test("the end of a token counts as progress, not as an attempt", () => {
+  const ended = new ProglogError("UNAVAILABLE", "", { details: { reason: "token-ended" } });
+  const broken = new ProglogError("UNAVAILABLE", "");
+  const backoff = new Backoff({ ...DEFAULT_RETRY, attemptsMax: 2 });
+  const areLast = [broken, ended, ended, broken, broken].map((error) => backoff.failed(error));
+  assert.deepEqual(areLast, [false, false, false, false, true]);
 });
