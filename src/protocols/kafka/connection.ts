@@ -589,8 +589,9 @@ export class KafkaConnection {
     if (this.#exchanges.length > 1) this.#proceedSoon();
     else this.#proceedInTurn();
     this.#countForSubject();
-    // Give the client time to read the authentication error.
+    // Give the client time to read the authentication error. On a busy server, its turn could come after the timer.
     if (this.#login.hasFailed) {
+      this.#sendResponses();
       setTimeout(() => this.#socket.destroy(), baseLimits.loginFailedMs);
     }
   }
