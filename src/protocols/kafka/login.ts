@@ -85,7 +85,7 @@ export class KafkaLogin {
   #caller: Caller | undefined;
   #running: Attempt | undefined;
   #succeeded: Attempt | undefined;
-  /** `unchecked`: see `#makeRetry`. */
+  /** `unchecked`: see `#closeForRetry`. */
   #state: "open" | "needed" | "unchecked" | "failed";
   /** When the client connected, or completed the latest of its at most three steps. */
   #advancedAtMs = performance.now();
@@ -242,7 +242,7 @@ export class KafkaLogin {
   }
 
   #rejectToken(error: ProglogError, traits: KafkaClientTraits | undefined): AuthenticateResponse {
-    if (error.code === "UNAVAILABLE") return this.#makeRetry(traits);
+    if (error.code === "UNAVAILABLE") return this.#closeForRetry(traits);
     if (error.code !== "UNAUTHENTICATED") throw error;
     this.#options.observer.count("access_denied_total");
     // Errors with a reason come from the token's check, which has logged them.
@@ -255,7 +255,7 @@ export class KafkaLogin {
    * connection closes without a response. A client that treats even this as fatal gets a session that permits nothing,
    * and ends at once.
    */
-  #makeRetry(traits: KafkaClientTraits | undefined): AuthenticateResponse {
+  #closeForRetry(traits: KafkaClientTraits | undefined): AuthenticateResponse {
     this.#state = "unchecked";
     if (traits === undefined || !WORKAROUNDS.closeAfterLogin(traits)) {
       throw new ProglogError("UNAVAILABLE", TOKEN_UNCHECKED);

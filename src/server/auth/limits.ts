@@ -54,8 +54,8 @@ export const tokenChecksMax = 1;
 export const tokenChecksWaitingMax = 1_000;
 /** How many different tokens of one HTTP or gRPC connection may wait for a check. */
 export const connectionTokenChecksMax = 32;
-/** The total length of the verified tokens that are cached. That is enough for about 4,000 typical tokens. */
-export const cachedTokenCharsMax: number = 4 * MiB;
+/** The total length of the verified tokens that are cached. That is enough for about 2,000 typical tokens. */
+export const cachedTokenCharsMax: number = 2 * MiB;
 /** How many rejected tokens are logged in each interval. */
 export const tokenRejectionsLoggedMax = 10;
 export const tokenRejectionsIntervalMs = 10_000;

@@ -24,6 +24,9 @@ export interface KeySource {
   close(): void;
 }
 
+/** The prefix of the events and metrics of both sources, as for the other security files (see `Reloaded`). */
+export const KEYS_NAME = "jwt_keys";
+
 const KEY_TYPES: ReadonlySet<unknown> = new Set(["RSA", "EC", "OKP"]);
 
 /**

@@ -2,14 +2,14 @@ import { decodeText, sleep, systemClock } from "#base";
 import type { Observer } from "#base";
 import * as limits from "../limits.ts";
 import { Reloaded } from "../reloaded.ts";
-import { parseKeySet } from "./key-set.ts";
+import { KEYS_NAME, parseKeySet } from "./key-set.ts";
 import type { KeySource } from "./key-set.ts";
 
 /** Reads the keys from a JWKS file, and again when it changes. Rejects with `CONFIGURATION` if it is unusable. */
 export async function openKeysFile(path: string, observer: Observer): Promise<KeySource> {
   const file = await Reloaded.open({
     observer,
-    name: "jwt_keys",
+    name: KEYS_NAME,
     paths: [path],
     load: ([bytes = Buffer.alloc(0)]) =>
       parseKeySet(decodeText(bytes, path, "CONFIGURATION"), path),

@@ -2,6 +2,7 @@ import { BackgroundLoop, Deferred, errorText, onAbort, textPrefix, within } from
 import type { Clock, Observer } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import { KEYS_NAME } from "./key-set.ts";
 import type { KeySource, TokenKey } from "./key-set.ts";
 
 export interface ProviderKeysOptions {
@@ -29,7 +30,11 @@ export class ProviderKeys implements KeySource {
   constructor(options: ProviderKeysOptions) {
     this.#options = options;
     const { clock } = options;
-    this.#loop = new BackgroundLoop({ name: "jwt_keys.refresh", clock, step: () => this.#step() });
+    this.#loop = new BackgroundLoop({
+      name: `${KEYS_NAME}.refresh`,
+      clock,
+      step: () => this.#step(),
+    });
     this.#loop.start(0);
   }
 
@@ -85,20 +90,20 @@ export class ProviderKeys implements KeySource {
     }
     if (!hasChanged && this.#failure === undefined) return true;
     this.#failure = undefined;
-    observer.count("jwt_keys_reloads_total");
-    observer.gauge("jwt_keys_reload_failed", 0);
-    observer.log("info", "jwt_keys.reloaded", { count: keys.length });
+    observer.count(`${KEYS_NAME}_reloads_total`);
+    observer.gauge(`${KEYS_NAME}_reload_failed`, 0);
+    observer.log("info", `${KEYS_NAME}.reloaded`, { count: keys.length });
     return true;
   }
 
   #failed(reason: string): void {
     const { observer } = this.#options;
-    observer.count("jwt_keys_reload_failures_total");
-    observer.gauge("jwt_keys_reload_failed", 1);
+    observer.count(`${KEYS_NAME}_reload_failures_total`);
+    observer.gauge(`${KEYS_NAME}_reload_failed`, 1);
     if (reason === this.#failure) return;
     this.#failure = reason;
     const kept = this.keys.length === 0 ? "no keys" : "the previous keys";
-    observer.log("error", "jwt_keys.refused", { reason, kept });
+    observer.log("error", `${KEYS_NAME}.refused`, { reason, kept });
   }
 }
 
