@@ -33,6 +33,7 @@ export type RowName =
   | "leader-spread"
   | "follower-latency"
   | "secure"
+  | "tokens"
   | "first-calls"
   | "embedded-append"
   | "produce-calls"
@@ -140,6 +141,12 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "mutual TLS and an ACL, against plaintext",
     load: () => import("./server/secure.ts"),
     minutesMax: 5,
+  },
+  tokens: {
+    subject: "Single server",
+    title: "tokens, against passwords",
+    load: () => import("./server/secure.ts").then(({ tokensRow }) => ({ row: tokensRow })),
+    minutesMax: 3,
   },
   "first-calls": {
     subject: "Single server",

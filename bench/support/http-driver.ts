@@ -1,13 +1,23 @@
 import { Agent, request } from "node:http";
+import { Agent as HttpsAgent } from "node:https";
+
+/** Turns on HTTPS, and authenticates each request. */
+export interface HttpLogin {
+  readonly ca: string;
+  readonly authorization: string;
+}
 
 /** A `node:http` client with persistent connections. */
 export class HttpDriver implements Disposable {
   readonly #agent: Agent;
   readonly #url: string;
+  readonly #headers: Readonly<Record<string, string>>;
 
-  constructor(address: string, path: string, connections: number) {
-    this.#agent = new Agent({ keepAlive: true, maxSockets: connections });
-    this.#url = `http://${address}${path}`;
+  constructor(address: string, path: string, connections: number, login?: HttpLogin) {
+    const options = { keepAlive: true, maxSockets: connections };
+    this.#agent = login ? new HttpsAgent({ ...options, ca: login.ca }) : new Agent(options);
+    this.#url = `${login ? "https" : "http"}://${address}${path}`;
+    this.#headers = login ? { authorization: login.authorization } : {};
   }
 
   /** Returns the body of the answer. Rejects unless the status is 200. */
@@ -26,7 +36,8 @@ export class HttpDriver implements Disposable {
     body?: Uint8Array,
   ): Promise<string> {
     return new Promise((resolve, reject) => {
-      const sent = request(this.#url, { agent: this.#agent, method, headers }, (answer) => {
+      const options = { agent: this.#agent, method, headers: { ...headers, ...this.#headers } };
+      const sent = request(this.#url, options, (answer) => {
         const chunks: Buffer[] = [];
         answer.on("data", (chunk: Buffer) => chunks.push(chunk));
         answer.on("error", reject);

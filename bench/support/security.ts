@@ -5,7 +5,7 @@ import { createAuthority, issueCertificate } from "../../src/server/auth/index.t
 import type { KeyPairPem } from "../../src/server/auth/index.ts";
 
 export const POLICY_LINES = 1_000;
-const SUBJECT = "shop";
+export const SUBJECT = "shop";
 const HOSTS: readonly string[] = ["127.0.0.1"];
 /** The default of `cluster-name`, which the certificate of a peer must contain. */
 const CLUSTER_NAME = "proglog";
