@@ -12,6 +12,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 
 import { asZstd } from "../support/compressed.ts";
+import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { installOffline, pack, useEntries } from "../support/package.ts";
 import { freePorts, makeFolder, runProgram, startProgram } from "../support/program.ts";
 import { root } from "../support/root.ts";
@@ -99,6 +100,16 @@ inflate()
   .then(() => fs.renameSync(library + ".away", library))
   .then(inflate);`;
 
+/** Prints the libraries that a server has loaded when it is ready. Its settings are the argument. */
+const LOADED_AT_STARTUP = `
+const { startAgent } = require("proglog/agent");
+startAgent({ rpcPort: 0, bindAddr: "127.0.0.1:0", ...JSON.parse(process.argv[1]) }).then(async (agent) => {
+  await agent.whenReady;
+  const files = Object.keys(require.cache).filter((file) => path.basename(path.dirname(file)) === "libraries");
+  console.log(files.map((file) => path.basename(file, ".js")).join(" "));
+  await agent.close();
+});`;
+
 function link(project: string, name: string): void {
   mkdirSync(dirname(join(project, "node_modules", name)), { recursive: true });
   symlinkSync(join(root, "node_modules", name), join(project, "node_modules", name), "junction");
@@ -148,6 +159,22 @@ test("the installed package", needsCurl, async (t) => {
   await t.test("loads the decoder of zstd after an attempt has failed", () => {
     writeFileSync(join(cwd, "small.zst"), asZstd(new Uint8Array(100)));
     assert.equal(runProgram(process.execPath, ["-e", AFTER_FAILED_LOAD], { cwd }), "failed\n100\n");
+  });
+
+  await t.test("loads jose only if the server accepts tokens", async () => {
+    const files = writeServerFiles(join(folder, "files"), await credentials());
+    const loadedWith = (more: object): string[] => {
+      const settings = JSON.stringify({ dataDir: join(folder, "secure"), ...files, ...more });
+      return runProgram(process.execPath, ["-e", LOADED_AT_STARTUP, settings], { cwd }).split(/\s/);
+    };
+    const jwtKeysFile = join(folder, "keys.json");
+    writeFileSync(jwtKeysFile, '{"keys":[]}');
+    const without = loadedWith({});
+    const withTokens = loadedWith({ jwtIssuer: "issuer", jwtAudience: "proglog", jwtKeysFile });
+    assert.deepEqual(
+      withTokens.filter((name) => !without.includes(name)),
+      ["jose"],
+    );
   });
 
   const env = { ...freePorts(join(folder, "data")), npm_config_offline: "true" };
