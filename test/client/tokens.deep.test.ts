@@ -266,8 +266,9 @@ describe("while tokens keep ending", { concurrency: 3, timeout: 120_000 }, () =>
     const reader = cluster.backupReader();
     const codes = new Set<string>();
     // `proglog backup` retries `UNAVAILABLE`.
-    while (!isOver())
+    while (!isOver()) {
       await reader.barrier().catch((error: unknown) => codes.add((error as ProglogError).code));
+    }
     assert.deepEqual([...codes], ["UNAVAILABLE"]);
     await reader.barrier();
   });

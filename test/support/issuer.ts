@@ -1,4 +1,5 @@
 /** An issuer of tokens on loopback, with a discovery document. */
+import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -76,7 +77,7 @@ export class TestIssuer {
   sign(
     sub: unknown,
     claims: Record<string, unknown> = {},
-    { key = this.keys.at(-1) as SigningKey, header = {} } = {},
+    { key = this.keys.at(-1) ?? assert.fail("no key"), header = {} } = {},
   ): Promise<string> {
     const exp = Math.floor(Date.now() / 1_000) + 3_600;
     const payload = { iss: this.url, aud: AUDIENCE, sub, exp, ...claims } as JWTPayload;

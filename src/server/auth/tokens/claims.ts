@@ -45,8 +45,9 @@ export function keyIdOf(token: string): string | undefined {
   if (typeof alg !== "string" || !ALGORITHMS.includes(alg)) {
     throw invalidToken("its algorithm is not an asymmetric one, such as RS256 or ES256");
   }
-  if (kid !== undefined && typeof kid !== "string")
+  if (kid !== undefined && typeof kid !== "string") {
     throw invalidToken("its key id is not a string");
+  }
   return kid;
 }
 

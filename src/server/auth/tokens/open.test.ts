@@ -9,7 +9,7 @@ import { exportJWK } from "jose";
 import { credentials } from "../../../../test/support/credentials.ts";
 import { AUDIENCE, TestIssuer } from "../../../../test/support/issuer.ts";
 import { until } from "../../../../test/support/until.ts";
-import { silentObserver } from "#base";
+import { ProglogError, silentObserver } from "#base";
 import { discoverKeys } from "./discovery.ts";
 import { openTokens } from "./open.ts";
 
@@ -95,6 +95,9 @@ test("a keys file is reloaded, and an unusable one is rejected at startup", asyn
   await issuer.rotate();
   write("keys.json", "{");
   const token = await issuer.sign("shop");
-  const codeOf = () => Promise.resolve(tokens.verify(token, "a")).catch(({ code }) => code);
+  const codeOf = () =>
+    Promise.resolve(tokens.verify(token, "a")).catch(
+      (error: unknown) => ProglogError.from(error).code,
+    );
   await until(async () => (await codeOf()) === "UNAVAILABLE");
 });
