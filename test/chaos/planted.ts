@@ -39,8 +39,8 @@ const OWN: readonly Mistake[] = [
   {
     name: "empty-server-answers-kafka",
     file: "src/protocols/kafka/connection.ts",
-    find: "const rejection = this.#rejectionOf(header);",
-    replace: "const rejection = undefined;",
+    find: "loginEnd ?? this.#rejectionOf(header);",
+    replace: "loginEnd;",
     why: "a server without a cluster tells Kafka's clients that there are no topics",
   },
   {

@@ -23,6 +23,7 @@ test("each method needs exactly one handler", async () => {
   const methods = new LeaderMethods({
     replica: LEADER,
     transfers: { admit: (call: () => unknown) => call() },
+    readGrants: { settle: () => Promise.resolve() },
     calls: { handle: () => undefined },
     observer: silentObserver,
     clock: new FakeClock(),
@@ -74,6 +75,7 @@ test("the leader knows which topics the client of a forwarded erasure may admini
   const leader = {
     replica: LEADER,
     transfers: { admit: (call: () => unknown) => call() },
+    readGrants: { settle: () => Promise.resolve() },
     calls: { handle: (_name: string, handler: typeof answer) => (answer = handler) },
     observer: { log: () => undefined },
     clock: new FakeClock(),
@@ -157,6 +159,7 @@ function transferring(
   const deps = {
     replica,
     transfers,
+    readGrants: { settle: () => Promise.resolve() },
     clock,
     observer: silentObserver,
     calls: { handle: () => undefined, call },

@@ -424,7 +424,11 @@ export class PartitionRead {
     if (log.erasures === this.#erasures) return false;
     const last = this.#batches.at(-1) as Uint8Array;
     const ends = [this.#batches[0] as Uint8Array, last.subarray(lastBatchAt(last))];
-    return isOutdated(log, this.#erasures, ends);
+    if (!isOutdated(log, this.#erasures, ends)) return false;
+    // Records that only compaction has replaced are still valid.
+    return (
+      (log.erasedIn?.({ from: batchBaseOffset(ends[0] as Uint8Array), to: this.#next }) ?? 1) > 0
+    );
   }
 
   /** Removes all batches from the response, and returns their size. The client then fetches the same offset again. */
