@@ -6,7 +6,7 @@ export class ServerSocket extends EventEmitter {
   readonly remotePort: number;
   readonly writableLength = 0;
   destroyed = false;
-  #corked: Buffer[] = [];
+  #corked: Buffer[] | undefined;
   readonly #send: (bytes: Buffer | undefined) => void;
 
   /** `send` gets each answer, and undefined when the server closes the connection. */
@@ -21,12 +21,18 @@ export class ServerSocket extends EventEmitter {
   }
 
   write(bytes: Buffer, onSent?: () => void): void {
-    this.#corked.push(bytes);
+    if (this.#corked === undefined) this.#send(Buffer.from(bytes));
+    else this.#corked.push(bytes);
     if (onSent !== undefined) process.nextTick(onSent);
   }
 
+  cork(): void {
+    this.#corked = [];
+  }
+
   uncork(): void {
-    this.#send(Buffer.concat(this.#corked.splice(0)));
+    this.#send(Buffer.concat(this.#corked ?? []));
+    this.#corked = undefined;
   }
 
   end(): void {
@@ -45,7 +51,6 @@ export class ServerSocket extends EventEmitter {
   }
 
   // A client has one small request in flight, and no connection is idle for minutes.
-  readonly cork: () => void = ignore;
   readonly pause: () => void = ignore;
   readonly setTimeout: () => void = ignore;
 }
