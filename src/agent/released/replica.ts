@@ -255,7 +255,8 @@ export class ReleasedReplica implements AsyncDisposable {
 
   /** Creates, changes or deletes a topic on all replicas. */
   changeTopic(request: TopicRequest, signal?: AbortSignal): Promise<void> {
-    return this.appends.changeTopic(request, signal);
+    const changed = this.appends.changeTopic(request, signal);
+    return request.kind === "delete" ? changed.then(this.#settle) : changed;
   }
 
   // --- reads -------------------------------------------------------------------------------------
