@@ -160,7 +160,7 @@ function* tokenProblems(config: AgentConfig): Generator<string> {
   if (config.serverTlsCertFile === "" && config.kafkaPort === 0) {
     yield (
       "--jwt-issuer has no effect, because HTTP and gRPC accept tokens only over TLS: set " +
-      "--server-tls-cert-file or --kafka-port"
+      "--server-tls-cert-file, or --kafka-port if only Kafka clients use tokens"
     );
   }
   if (config.jwtKeysFile === "") {

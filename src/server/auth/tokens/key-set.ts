@@ -34,6 +34,9 @@ const KEY_TYPES: ReadonlySet<unknown> = new Set(["RSA", "EC", "OKP"]);
  * because that is how the last key is withdrawn. `name` describes the source in errors, which never quote the text.
  */
 export async function parseKeySet(text: string, name: string): Promise<TokenKey[]> {
+  if (text.trimStart().startsWith("-----BEGIN")) {
+    throw new Error(`${name} is PEM, not a JWKS: save the public key as a JWK in {"keys": [...]}`);
+  }
   const { keys } = parseObject(text, name);
   if (!Array.isArray(keys)) throw new Error(`${name} is not a JWKS: it has no "keys" array`);
   const usable = keys.filter(isSigningKey);

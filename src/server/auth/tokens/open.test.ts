@@ -74,6 +74,7 @@ test("a keys file is reloaded, and an unusable one is rejected at startup", asyn
   const privateKey = await exportJWK(issuer.keys[0]?.privateKey ?? assert.fail());
   for (const [text, message] of [
     ["a secret", /keys\.json is not a JSON object$/],
+    ["-----BEGIN PUBLIC KEY-----", /is PEM, not a JWKS/],
     ["{}", /no "keys" array/],
     [JSON.stringify({ keys: [{ kty: "oct", k: "AAAA" }] }), /no RSA, EC or OKP key/],
     [JSON.stringify({ keys: [privateKey] }), /private key/],
