@@ -14,7 +14,7 @@ import { assert, reportLimit, silentObserver, systemClock, withFields } from "#b
 import type { Clock, Observer } from "#base";
 import { clientIdIn, isGrpc } from "#protocols/http";
 import type { StreamEvent, StreamReceiver } from "#protocols/http";
-import { processMeter, permissionOfMethod, shortSteps } from "#server/service";
+import { processMeter, shortSteps } from "#server/service";
 import type { Caller, ConnectionLimit, Gate, Meter } from "#server/service";
 import { GrpcConnection } from "./connection.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -186,7 +186,7 @@ export class GrpcConnections {
         const { socket, account } = call.connection;
         const login = logins.callerOf(socket, headers.authorization, account);
         // A token can wait seconds for new keys. A health check that waited too would make the server look frozen.
-        const isHealthCheck = permissionOfMethod(headers[":path"] ?? "")?.scope === "none";
+        const isHealthCheck = headers[":path"]?.startsWith("/grpc.health.") === true;
         if (logins.acceptsTokens && isHealthCheck) this.#startInTurn(call, start);
         else this.#afterLogin(call, login, start);
       }
