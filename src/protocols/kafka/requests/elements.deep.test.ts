@@ -35,6 +35,7 @@ import {
   OFFSET_FOR_LEADER_EPOCH,
 } from "../messages/index.ts";
 import { ReadAhead } from "../fetch/read-ahead.ts";
+import { Redirects } from "../fetch/redirects.ts";
 import { FetchSession } from "../fetch/session.ts";
 import { KnownClients } from "../known-clients.ts";
 import { RequestMemory, KafkaMemory } from "../request-memory.ts";
@@ -152,6 +153,7 @@ async function ask<T extends ApiTable>(
     connection: {
       knownClients: new KnownClients(),
       ahead: new ReadAhead(memory, account, ending),
+      redirects: new Redirects(0),
       fetchSession: new FetchSession(memory, account, ending),
     } as KafkaCall["connection"],
     ending,
