@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FaultDisk } from "../../../sim/disk/index.ts";
-import { ProglogError, seededRandom } from "#base";
+import { ENTRY_TYPE, ProglogError, seededRandom } from "#base";
+import { encodeRemovals, realLogOf } from "#storage/log";
 import { type EmbeddedLog, openLog } from "./open-log.ts";
 
 const DELETIONS = "/data/logs/default/deletions.side";
@@ -152,4 +153,92 @@ test("a failed fsync in a truncation stops a log with relaxed fsync", async () =
   disk.inject({ kind: "sync", path: ".log" }, { error: "EIO" });
   await assert.rejects(log.truncateBack(0));
   assert.equal(log.engine.failure?.code, "STORAGE_FAILED");
+});
+
+/** Forgets all erasures, as a log does whose table is full. */
+async function forget(log: EmbeddedLog): Promise<void> {
+  const engine = realLogOf(log.engine);
+  engine.append({
+    index: engine.lastIndex + 1,
+    term: engine.hardState.term,
+    type: ENTRY_TYPE.removal,
+    baseOffset: engine.nextOffset,
+    appendedAt: engine.lastAppendedAt,
+    recordCount: 0,
+    payload: encodeRemovals([], [], engine.topics.erasures.all),
+  });
+  await engine.sync();
+}
+
+/** The values that an archive would get, in the order of `values`. */
+async function archived(log: EmbeddedLog, values: readonly string[]): Promise<string[]> {
+  const engine = realLogOf(log.engine);
+  engine.setCommitIndex(engine.lastIndex);
+  const entries = [];
+  while (entries.length < engine.lastIndex) {
+    entries.push(...(await engine.entries.committed.read(entries.length + 1, engine.lastIndex)));
+  }
+  const bytes = Buffer.concat(entries.map(({ payload }) => payload));
+  return values.filter((value) => bytes.includes(value));
+}
+
+/** Each is a history with a truncation at `mistake`. The order is never erased, and follows the erasure if `keeps`. */
+const HISTORIES = [
+  { steps: "erase delete forget order mistake", keeps: true },
+  { steps: "erase delete order mistake forget", keeps: true },
+  { steps: "erase order mistake delete forget", keeps: true },
+  { steps: "erase front forget delete order mistake", keeps: true },
+  { steps: "order mistake erase front forget delete", keeps: true },
+  // The exact ranges are lost, so all earlier records of deleted topics are left out, with or without a truncation.
+  { steps: "order mistake erase delete forget", keeps: false },
+];
+
+for (const { steps, keeps } of HISTORIES) {
+  for (const isInterrupted of [false, true]) {
+    test(`after ${steps} and ${isInterrupted ? "an interrupted" : "a"} truncation, an archive loses only erased records`, async () => {
+      const disk = new FaultDisk({ random: seededRandom(1) });
+      let log = await open(disk);
+      await log.append([{ value: "keeps the first segment" }]);
+      await log.topic("clicks").append([{ value: "personal data" }]);
+      const actions: Record<string, () => Promise<unknown>> = {
+        erase: () => log.topic("clicks").erase(0),
+        front: () => log.topic("clicks").truncateFront(1),
+        delete: () => log.deleteTopic("clicks"),
+        forget: () => forget(log),
+        order: async () => {
+          await log.topic("orders").append([{ value: "an order" }]);
+          await log.deleteTopic("orders");
+        },
+        mistake: () => log.append([{ value: "a mistake" }]),
+      };
+      for (const step of steps.split(" ")) await actions[step]?.();
+      if (isInterrupted) {
+        const entry = await log.engine.entryAt(1);
+        await log.engine.saveDeletions();
+        await log.engine.truncateBack(entry?.index ?? assert.fail());
+        await log.close();
+        log = await open(disk);
+      } else {
+        await log.truncateBack(1);
+      }
+      const values = await archived(log, ["personal data", "an order"]);
+      assert.deepEqual(values, keeps ? ["an order"] : []);
+      await log.close();
+    });
+  }
+}
+
+test("a new topic does not inherit the erasures of one that a truncation has removed", async () => {
+  await using log = await open(new FaultDisk({ random: seededRandom(1) }));
+  for (let n = 0; n < 4; n++) await log.append([{ value: "a mistake" }]);
+  await log.topic("removed").append([{ value: "personal data" }]);
+  await log.topic("removed").erase(0);
+  const { id } = log.engine.topics.named("removed") ?? assert.fail();
+  await log.truncateBack(0);
+
+  await log.createTopic("first");
+  while (log.engine.lastIndex < id - 1) await log.append([{ value: "filler" }]);
+  await log.topic("new").append([{ value: "kept" }]);
+  assert.equal(log.engine.topics.named("new")?.id, id);
+  assert.equal((await log.topic("new").read(0)).text(), "kept");
 });

@@ -7,6 +7,7 @@ import {
   TRANSACTIONS_LEVEL,
 } from "#base";
 import {
+  DELETED_TOPICS,
   encodeLogStart,
   encodeRemovals,
   encodeTopicChange,
@@ -75,6 +76,14 @@ export class EmbeddedTruncation {
     const { log } = this.#writer;
     const previous = new TopicTable();
     previous.restore(topicsIn(before.state));
+    const { lastIndex } = log;
+    // A topic's id is an entry index, so a new topic can get the id of one that the truncation has removed.
+    const isOfRemainingTopic = ({ topicId }: Erasure): boolean =>
+      topicId <= lastIndex || topicId >= before.firstIndex;
+    // The spans come first, and that of deleted topics leads them, so that `#lostSpans` is right after a crash too.
+    this.#writer.putForgotten(
+      this.#stored(this.#lostSpans(previous).filter(isOfRemainingTopic).reverse()),
+    );
     for (const { id } of [...this.#table.all]) {
       // Keep topics that were created after `deletions.side` was written (a topic's id is an entry index). Such topics
       // can exist because releases up to 0.6.0 did not remove the file after a rejected truncation.
@@ -82,6 +91,7 @@ export class EmbeddedTruncation {
       this.#writer.put(ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId: id }));
     }
     this.#putRemovals(previous);
+    this.#putErasures(this.#stored(previous.erasures.all.filter(isOfRemainingTopic)));
     if (before.logStart.offset > log.control.logStart.offset) {
       this.#writer.put(ENTRY_TYPE.logStart, encodeLogStart(before.logStart));
     }
@@ -95,9 +105,25 @@ export class EmbeddedTruncation {
   }
 
   /**
-   * Appends entries that reapply the record deletions and erasures in `previous`, the topic table from before the
-   * truncation.
+   * The spans of forgotten erasures in `previous` whose latest erasure the truncation has removed. No other span may be
+   * appended again: it would get the index of its new entry, and archives leave out the removed batches below that
+   * index (see `onlyForgotten`). Restores would then lack records that were appended after the erasure.
    */
+  #lostSpans(previous: TopicTable): Erasure[] {
+    const { erasures } = this.#table;
+    const isDeleted = ({ topicId }: Erasure): boolean =>
+      topicId !== DEFAULT_TOPIC_ID && previous.withId(topicId) === undefined;
+    const lastDeletedIndex = erasures.all
+      .concat(erasures.forgotten.all)
+      .reduce((last, each) => (isDeleted(each) ? Math.max(last, each.index) : last), 0);
+    return previous.erasures.forgotten.all.filter(
+      (span) =>
+        span.index >
+        (span.topicId === DELETED_TOPICS.topicId ? lastDeletedIndex : erasures.lastIndexIn(span)),
+    );
+  }
+
+  /** Appends entries that reapply the record deletions in `previous`, the topic table from before the truncation. */
   #putRemovals(previous: TopicTable): void {
     let removals: Removal[] = [];
     const put = (): void => {
@@ -117,22 +143,30 @@ export class EmbeddedTruncation {
       }
     }
     if (removals.length > 0) put();
-    const stored = (erasure: Erasure): Erasure[] => {
-      const isDefault = erasure.topicId === DEFAULT_TOPIC_ID;
-      const { nextOffset } = isDefault ? this.#writer.log : (this.#table.partition(erasure) ?? {});
-      // Clamp the erasure range to the partition's new end. If the topic was deleted, keep the whole range, because the
-      // erased content can still be on disk.
-      const end = nextOffset ?? erasure.to;
-      return erasure.from < end ? [{ ...erasure, to: Math.min(erasure.to, end) }] : [];
+  }
+
+  /**
+   * Clamps the ranges to the new ends of their partitions, because later offsets will be reused. The range of a deleted
+   * topic stays whole, because the erased content can still be on disk.
+   */
+  #stored(ranges: readonly Erasure[]): Erasure[] {
+    const endOf = (range: Erasure): number => {
+      if (range.topicId === DEFAULT_TOPIC_ID) return this.#writer.log.nextOffset;
+      if (this.#table.withId(range.topicId) === undefined) return range.to;
+      return this.#table.partition(range)?.nextOffset ?? 0;
     };
-    const erasures = previous.erasures.all.flatMap(stored);
+    return ranges
+      .map((range) => ({ ...range, to: Math.min(range.to, endOf(range)) }))
+      .filter(({ from, to }) => from < to);
+  }
+
+  #putErasures(erasures: readonly Erasure[]): void {
     // The truncation may have removed the entry that raised the feature level.
     if (erasures.length > 0) this.#writer.raiseLevel(TOPICS_LEVEL);
     for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
       const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
       this.#writer.put(ENTRY_TYPE.removal, payload);
     }
-    this.#writer.putForgotten(previous.erasures.forgotten.all.flatMap(stored));
   }
 }
 

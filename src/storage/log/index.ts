@@ -201,6 +201,7 @@ export { checkCompaction } from "./topics/compaction-rules.ts";
 export {
   checkErasure,
   checkErasureCapacity,
+  DELETED_TOPICS,
   Erasures,
   type KnownErasure,
   tryErasure,

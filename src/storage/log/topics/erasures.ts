@@ -143,7 +143,7 @@ export class Erasures {
       if (known !== undefined) gone.add(known);
       // If `#all` has no matching range, the index of the original erasure entry is unknown, so use `index` instead.
       // This happens in two cases:
-      // - After a truncation, an embedded log appends the spans of `forgotten` again, without the original ranges.
+      // - After a truncation, an embedded log appends a span of `forgotten` again if its latest erasure was removed.
       // - A leader of release 0.6.0 or earlier appended this entry although the range had changed in the meantime.
       widen(range, known?.index ?? index);
     }
