@@ -66,6 +66,17 @@ for (const topic of ["orders", "default"]) {
     assert.deepEqual(await jobsAt(third, topic), { ...KEPT, 7: "later" });
   });
 
+  test(`consume marks the erased records of ${topic}, so that an import keeps them erased`, async (t) => {
+    const from = await start(t);
+    await fill(from, topic);
+    for (const partition of ["0", "all"]) {
+      const to = await start(t);
+      const lines = await cli(["consume", topic, "-p", partition, "--json", "-a", from]);
+      await cli(["log", "import", "--topic", topic, "-a", to], lines);
+      assert.deepEqual(await jobsAt(to, topic), KEPT);
+    }
+  });
+
   test(`each kind of export and import keeps the erasures and offsets of ${topic}`, async (t) => {
     const dataDir = makeFolder(t);
     const server = await startServer(t, { dataDir, fsync: "relaxed" });

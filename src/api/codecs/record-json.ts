@@ -41,7 +41,14 @@ export const RECORD_FIELDS: readonly string[] = [
   "partition",
 ];
 const RECORD: ReadonlySet<string> = new Set(RECORD_FIELDS);
-const ERASED_FIELDS: ReadonlySet<string> = new Set(["offset", "timestamp_ms", "value", "erased"]);
+const ERASED_FIELDS: ReadonlySet<string> = new Set([
+  "offset",
+  "timestamp_ms",
+  "topic",
+  "partition",
+  "value",
+  "erased",
+]);
 const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value", "value_base64"]);
 /** Detects unpaired surrogates. UTF-8 cannot encode them, so they would silently be stored as U+FFFD. */
 const LONE_SURROGATE = /\p{Surrogate}/u;
@@ -73,12 +80,12 @@ export function readRecordLine(
   return { value: null, timestampMs: readTimestamp(object, path), isErased: true };
 }
 
-/** Returns the JSON line that represents an erased record in an export. */
-export function erasedRecordToJson({
-  offset,
-  timestampMs,
-}: Pick<DecodedRecord, "offset" | "timestampMs">): string {
-  return `${startOfJson(offset, timestampMs, undefined)},"value":null,"erased":true}`;
+/** Returns the JSON line that represents an erased record in the output of `log export` and `consume`. */
+export function erasedRecordToJson(
+  { offset, timestampMs }: Pick<DecodedRecord, "offset" | "timestampMs">,
+  source?: TopicPartition,
+): string {
+  return `${startOfJson(offset, timestampMs, source)},"value":null,"erased":true}`;
 }
 
 /**

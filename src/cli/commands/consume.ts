@@ -35,6 +35,7 @@ import {
   withDefaultPartition,
 } from "../client-options.ts";
 import { consumeGroup, type GroupChoice } from "../consume-group.ts";
+import { type ErasureCheck, erasureCheckIn, isBlank } from "../erased-records.ts";
 import { startOfLast } from "../last-records.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
@@ -233,12 +234,15 @@ async function consume(
           ? source.records()
           : matches(context, client, source, options, reading);
       const chosen = typeof partition === "number" ? partition : 0;
+      const isErased = erasureCheckInTopic(client, topic, signal);
       const waits = consistency === "linearizable" && options.search === undefined;
       const tell = (): void => void noticeOfWait(context, source.log);
       const timer = waits ? setTimeout(tell, limits.heldNoticeMs) : undefined;
       try {
         for await (const record of records) {
-          print(record, record.partition ?? chosen);
+          const at = record.partition ?? chosen;
+          const mayBeErased = format === "json" && isBlank(record);
+          print(record, at, mayBeErased && (await isErased(at, record.offset)));
           if (out.isFull) await out.flush();
         }
       } finally {
@@ -250,6 +254,16 @@ async function consume(
   } catch (error) {
     if (!(follow && signal.aborted)) throw error;
   }
+}
+
+function erasureCheckInTopic(
+  client: Client,
+  topic: string,
+  signal: AbortSignal,
+): (partition: number, offset: number) => ReturnType<ErasureCheck> {
+  const checks: ErasureCheck[] = [];
+  return (partition, offset) =>
+    (checks[partition] ??= erasureCheckIn(client.topic(topic, { partition }), signal))(offset);
 }
 
 async function onePartition(

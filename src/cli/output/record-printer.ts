@@ -1,4 +1,4 @@
-import { encodeBase64, recordToJson, recordToJsonChunks } from "#api/codecs";
+import { encodeBase64, erasedRecordToJson, recordToJson, recordToJsonChunks } from "#api/codecs";
 import { printable } from "#base";
 import type { RecordCursor } from "#base";
 import type { LogRecord } from "#clients/node";
@@ -7,7 +7,8 @@ import type { Output } from "./output.ts";
 export const RECORD_FORMATS = ["value", "json", "base64", "columns"] as const;
 export type RecordFormat = (typeof RECORD_FORMATS)[number];
 
-export type RecordPrinter = (record: LogRecord, partition: number) => void;
+/** Only JSON shows `isErased`. */
+export type RecordPrinter = (record: LogRecord, partition: number, isErased?: boolean) => void;
 
 const EMPTY = new Uint8Array(0);
 
@@ -40,9 +41,10 @@ export function printerOf(
       return ({ offset, key, value }, partition) =>
         out.line(`${partition}\t${offset}\t${column(key)}\t${column(value)}`);
     case "json":
-      if (wholeTopic === undefined) return (record) => out.line(recordToJson(record));
-      return (record, partition) =>
-        out.line(recordToJson(record, { topic: wholeTopic, partition }));
+      return (record, partition, isErased = false) => {
+        const source = wholeTopic === undefined ? undefined : { topic: wholeTopic, partition };
+        out.line(isErased ? erasedRecordToJson(record, source) : recordToJson(record, source));
+      };
   }
 }
 
