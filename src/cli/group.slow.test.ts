@@ -187,6 +187,16 @@ test("an operator sees three states, pauses, retries, and chooses dead letters",
   await run("resume");
   await until(() => handled.length >= 3, "the records are not handled");
   assert.deepEqual(handled.toSorted(), ["0", "4", "failing"]);
-  await run("retry", "--all");
+  assert.equal((await group(server, "retry", "work", "--all")).stderr, "");
   await until(() => handled.includes("later"), "the postponed record is not handled");
+});
+
+test("retry --all says that dead letters need a redrive", async () => {
+  await using server = await startTestServer({ topics: ["jobs"] });
+  const jobs = server.client().topic("jobs");
+  await jobs.produce({ value: "bad" });
+  await jobs.consumer("work", { follow: false }).run((record) => record.reject("no"));
+  const { code, stderr } = await group(server, "retry", "work", "--all");
+  assert.equal(code, 0);
+  assert.match(stderr, /1 dead letter, .*: use proglog group redrive work --topic jobs/);
 });

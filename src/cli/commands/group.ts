@@ -5,6 +5,7 @@ import {
   CONSUMER_ORDERS,
   printable,
   ProglogError,
+  shellWord,
   stuckKeysOf,
   UINT32_MAX,
 } from "#base";
@@ -147,7 +148,10 @@ export function define(command: Command, run: Run): void {
   orAll(
     withRecord(retrying, { isRequired: false }),
     "all failing records, and all postponed ones too",
-  ).addHelpText("after", `The command ${NEEDS_UPGRADE}`);
+  ).addHelpText(
+    "after",
+    `Dead letters are not retried: use proglog group redrive.\nThe command ${NEEDS_UPGRADE}`,
+  );
   withRecord(
     addNamed(
       "skip",
@@ -302,6 +306,15 @@ async function retry(
       ? `has no ${offset === undefined ? "" : "such "}record from ${topic} waiting for a retry`
       : `will retry ${counted(records, "record")} from ${topic} ${paused ? "when it is resumed" : "now"}`;
   context.print({ group, topic, records }, `${printable(group)} ${outcome}`);
+  if (offset !== undefined) return;
+  // Ignore an error here, because the retry has succeeded.
+  const details = await context.ask("DescribeGroup", { group }).catch(() => undefined);
+  const { deadRecords = 0 } = details?.topics.find((each) => each.topic === topic) ?? {};
+  if (deadRecords === 0) return;
+  notice(
+    context,
+    `${group} has ${counted(deadRecords, "dead letter")}, which this command does not retry: use proglog group redrive ${shellWord(group)} --topic ${topic}`,
+  );
 }
 
 async function redrive(
