@@ -97,7 +97,15 @@ export * from "./topic-settings.ts";
 export { PendingMap } from "./pending-map.ts";
 export { asMeant, parseMoment, pathAsMeant } from "./input/user-input.ts";
 export { checkArray, checkScalar, describeType, describeValue } from "./input/describe-value.ts";
-export { commandLineHint, findKafkaSetting, serverSettingHint } from "./input/kafka-hints.ts";
+export {
+  commandLineHint,
+  findKafkaSetting,
+  serverSettingHint,
+  type WordHint,
+  wordHint,
+} from "./input/kafka-hints.ts";
+export * from "./input/invisible.ts";
+export { timestampWarning } from "./input/timestamp-unit.ts";
 export { parseSize, parseWithUnit, sizeAmbiguity } from "./input/units.ts";
 export { unknownOptions } from "./input/unknown-options.ts";
 export { didYouMean, Warnings } from "./input/warnings.ts";

@@ -161,17 +161,29 @@ async function buildProgram(
     })
     .showHelpAfterError("(--help lists commands and options)");
   const requested = args.find((arg) => !arg.startsWith("-") && arg !== "help");
+  const others: (() => Promise<void>)[] = [];
   for (const [heading, commands] of Object.entries(COMMANDS)) {
     program.commandsGroup(heading);
     for (const [name, { description, load }] of Object.entries(commands)) {
       const command = program.command(name).description(description);
-      // The completion script needs the options of all commands.
-      if (name === requested || requested === "completion") (await load()).define(command, run);
+      const define = async (): Promise<void> => (await load()).define(command, run);
+      if (name === requested) await define();
+      else others.push(define);
     }
+  }
+  // The completion script and the hints for an unknown command need all commands.
+  if (requested === "completion" || beginsWithUnknownCommand(program, args)) {
+    for (const define of others) await define();
   }
   return program
     .commandsGroup(OTHER_COMMANDS)
     .helpCommand("help [command]", "show the help for a command");
+}
+
+function beginsWithUnknownCommand(parent: Command, [word, ...rest]: readonly string[]): boolean {
+  if (word === undefined || word === "help" || word.startsWith("-")) return false;
+  const command = parent.commands.find((each) => each.name() === word);
+  return command ? beginsWithUnknownCommand(command, rest) : parent.commands.length > 0;
 }
 
 /** Runs one command line; resolves to the exit code. */

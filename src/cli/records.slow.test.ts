@@ -159,3 +159,21 @@ test("produce warns that --format does not apply to --value", async (t) => {
   assert.match(stderr, /--format base64 applies only to standard input/);
   assert.equal((await cli("consume --last 1")).stdout, "aGk=\n");
 });
+
+test("a timestamp in another unit is stored as it is, with one warning", async (t) => {
+  const cli = await withOrders(t);
+  const emitted = t.mock.method(process, "emitWarning", () => undefined);
+  const lines = (...times: number[]): string =>
+    times.map((time) => `{"value":"a","timestamp_ms":${time}}\n`).join("");
+  const address = (await cli("servers")).stdout.match(/127\.0\.0\.1:\d+/)?.[0];
+  for (const command of ["produce --format json", `log import -a ${address}`]) {
+    const seconds = await cli(command, lines(1_767_225_600_000, 1, 1_767_225_600, 1_767_225_601));
+    assert.equal(seconds.code, 0);
+    assert.deepEqual(seconds.stderr.match(/line \d: .* looks like \w+/g), [
+      'line 3: "timestamp_ms" is 1767225600, which looks like seconds',
+    ]);
+    assert.match((await cli(command, lines(1_767_225_600_000_000))).stderr, /like microseconds/);
+  }
+  assert.match((await cli("consume --json --from 2 -n 1")).stdout, /"timestamp_ms":1767225600,/);
+  assert.equal(emitted.mock.callCount(), 0);
+});

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { keyOf, SETTINGS } from "#agent";
 import { runCli } from "../../test/support/server.ts";
 import { KAFKA_HINTS } from "../base/input/kafka-hints.ts";
+import { GUESSED_COMMANDS, GUESSED_FLAGS } from "./guessed-words.ts";
 
 async function errorOf(line: string): Promise<string> {
   const { code, stderr } = await runCli(line.split(" "));
@@ -46,7 +47,8 @@ test("hints name only settings, flags and commands that exist", async () => {
     assert.ok(!server || keys.includes(server), server);
   }
   const { stdout } = await runCli(["completion", "bash"]);
-  for (const [, hint] of [...KAFKA_HINTS.flags, ...KAFKA_HINTS.commands]) {
+  const hints = [KAFKA_HINTS.flags, KAFKA_HINTS.commands, GUESSED_COMMANDS, GUESSED_FLAGS];
+  for (const [, hint] of hints.flat()) {
     for (const word of hint.match(/--[a-z-]+|proglog [a-z]+/g) ?? []) {
       assert.match(stdout, new RegExp(`${word}(?![a-z-])`));
     }
@@ -80,4 +82,28 @@ test("an extra argument is named, unless it may be a secret", async () => {
 
 test("a negative offset gets a hint to use --last", async () => {
   assert.match(await errorOf("consume o --from -5"), /use --last 5/);
+});
+
+test("a guessed command or flag gets the one that exists", async () => {
+  const guesses: Record<string, RegExp> = {
+    "queue list": /a queue is a topic with a consumer group: .*proglog group list/,
+    "topic consume orders": /use proglog consume\)/,
+    "topic publish orders": /use proglog produce\)/,
+    "tail orders": /use proglog consume\)/,
+    "cluster health": /use proglog cluster status/,
+    health: /use proglog cluster status/,
+    "topic rm a": /use proglog topic delete/,
+    "job show g": /use proglog job state/,
+    "job redrive g": /did you mean proglog group redrive\?/,
+    "retry g": /proglog group retry or proglog job retry/,
+    "group dlq": /--state dead/,
+    "consume orders --key ada": /--search TEXT --in key/,
+    "consume orders --since 2026-01-01": /use --from/,
+    "produce orders --message a": /use --value/,
+    "topic list --host a": /use --address/,
+    "topic lst": /Did you mean list/,
+    "dev --data-dir\u00a0a": /argument contains a no-break space \(U\+00A0\)/,
+  };
+  for (const [line, hint] of Object.entries(guesses)) assert.match(await errorOf(line), hint);
+  assert.doesNotMatch(await errorOf("schema delete a"), /topic delete/);
 });

@@ -1,13 +1,15 @@
-/** Formats Commander's errors about the command line, and adds hints for users of Kafka's tools. */
+/** Formats Commander's errors about the command line, and adds hints for new users and users of Kafka's tools. */
 import type { Command } from "commander";
 import {
   commandLineHint,
   describeValue,
   findKafkaSetting,
+  invisibleProblem,
   printable,
   serverSettingHint,
   withoutTokens,
 } from "#base";
+import { guessedCommandHint, guessedFlagHint } from "./guessed-words.ts";
 
 const SERVER_COMMANDS: readonly string[] = ["agent", "dev"];
 /** An extra argument of these commands is not printed, because it may be a key or a password. */
@@ -42,9 +44,10 @@ export function usageError(
     .replace(/^error: /, "proglog: ")
     .replace(/^(proglog: unknown option '--[\w.-]+)=.*'$/s, "$1'");
   const unknown = /^proglog: unknown (?:option|command) '(.*)'$/.exec(sentence)?.[1] ?? "";
-  const hints = kafkaHints(program, args);
+  const hints = wordHints(program, args);
   const lines = [sentence];
   const advice =
+    invisibleHint(sentence) ??
     agentHint ??
     extraArgumentHint(sentence, program) ??
     negativeOffsetHint(sentence, program) ??
@@ -52,6 +55,12 @@ export function usageError(
   if (advice !== undefined) lines.push(advice);
   for (const [word, hint] of hints) lines.push(`(${word}: ${hint})`);
   return lines.map((line) => `${printable(withoutTokens(line))}\n`).join("");
+}
+
+/** Command lines that are copied from a web page or a chat can contain no-break spaces. */
+function invisibleHint(sentence: string): string | undefined {
+  const problem = invisibleProblem(sentence);
+  return problem && `(The argument ${problem})`;
 }
 
 /** Returns a hint that quotes the first unexpected argument. Commander's error gives only the number of arguments. */
@@ -92,10 +101,10 @@ function negativeOffsetHint(sentence: string, program: Command): string | undefi
 }
 
 /**
- * Returns a hint for each argument that belongs to a Kafka tool. Commander reports only the first invalid argument, but
- * a command line copied from such a tool usually has several.
+ * Returns a hint for each argument that belongs to a Kafka tool, or is a likely guess. Commander reports only the first
+ * invalid argument, but a command line copied from such a tool usually has several.
  */
-function kafkaHints(program: Command, args: readonly string[]): Map<string, string> {
+function wordHints(program: Command, args: readonly string[]): Map<string, string> {
   const hints = new Map<string, string>();
   const path: string[] = [];
   let command = program;
@@ -116,9 +125,11 @@ function kafkaHints(program: Command, args: readonly string[]): Map<string, stri
       path.push(arg);
     } else {
       const isCommand = at === path.length && command.commands.length > 0 && !arg.startsWith("-");
+      const name = path.join(" ");
       const hint = isCommand
-        ? commandLineHint("commands", word.replace(/^kafka-|\.sh$/g, ""), path.join(" "))
-        : argumentHint(word, path.join(" "));
+        ? (commandLineHint("commands", word.replace(/^kafka-|\.sh$/g, ""), name) ??
+          guessedCommandHint(word, command, name))
+        : (argumentHint(word, name) ?? guessedFlagHint(word, command, name));
       if (hint !== undefined) hints.set(word, hint);
     }
   }

@@ -2,9 +2,10 @@
 import assert from "node:assert/strict";
 import { after, before, describe, mock, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { credentials } from "@grpc/grpc-js";
 import { foregroundClock } from "../../src/base/index.ts";
 import { Connection } from "../../src/clients/node/connection/connection.ts";
-import type { Client } from "../../src/clients/node/index.ts";
+import { type Client, connect } from "../../src/clients/node/index.ts";
 import * as limits from "../../src/clients/node/limits.ts";
 import { openLog } from "../../src/clients/embedded/index.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
@@ -85,6 +86,25 @@ describe("warnings", () => {
       assert.deepEqual((await client.read(offset)).json(), record);
     });
     assert.match(mistaken.join(), /use produce\(value, \{ key \}\)/);
+  });
+
+  test("a timestamp in seconds gets a warning, unless the record is a copy", async () => {
+    const record = { value: "x", timestampMs: 1_767_225_600 };
+    const copy = { ...record, offset: 7 };
+    assert.deepEqual(await warningsOf((client) => client.produce(copy)), []);
+    const seen = await warningsOf((client) => client.produce(record));
+    assert.match(seen.join(), /^timestampMs is 1767225600, which looks like seconds/);
+  });
+
+  test("credentials replace tls, with a warning", async () => {
+    const own = { credentials: credentials.createInsecure() };
+    const warningsWith = (options: object): Promise<string[]> =>
+      warningsOf(async () => {
+        await using client = connect(server.address, options);
+        await client.offsets();
+      });
+    assert.deepEqual(await warningsWith(own), []);
+    assert.match((await warningsWith({ ...own, tls: {} })).join(), /^the option "tls" is ignored/);
   });
 
   test("the topic of connect has two names, and warns too", async () => {

@@ -658,3 +658,47 @@ test("a KAFKA_ variable gets a warning unless its equivalent is set", async () =
 test("a nested setting gets a hint with its flat name", async () => {
   assert.match(await refusal(loadWithFile("a.yaml", "kafka:\n  port: 9092\n")), /use kafka-port\)/);
 });
+
+describe("an invisible character", () => {
+  const NO_BREAK = "a no-break space (U+00A0)";
+
+  test("is named with its line if the file cannot be understood", async () => {
+    const files = [
+      ["a.yaml", "rpc-port:\u00a08400\n", `line 1 contains ${NO_BREAK}`],
+      ["a.yaml", "# a\u00a0b\nrack: a\nrpc-port:\u00a08400\n", `line 3 contains ${NO_BREAK}`],
+      ["a.yaml", "rack: a\n\u00a0\u00a0rpc-port: 8400\n", `line 2 contains ${NO_BREAK}`],
+      ["a.yaml", "rack: a\n\ufeffrpc-port: 1\n", "line 2 contains a byte-order mark (U+FEFF)"],
+      ["a.json", '{\n\u2003"rack": "a"}', "line 2 contains a special space (U+2003)"],
+    ] as const;
+    for (const [name, content, expected] of files) {
+      const lines = (await refusal(loadWithFile(name, content))).match(/line \d contains .*\)/g);
+      assert.deepEqual(lines, [expected]);
+    }
+  });
+
+  test("is named in values and names from every source", async () => {
+    const errors = [
+      [{ flags: { segmentBytes: "64\u00a0MiB" } }, /bytes: the value contains a no-break space/],
+      [{ env: { PROGLOG_RPC_PORT: "8400\u200b" } }, /PORT: the value contains a zero-width space/],
+      [{ env: { "PROGLOG_RACK\u200e": "a" } }, /name contains an invisible character \(U\+200E\)/],
+      [{ configFile: "missing\u00ad.yaml" }, /the path contains a soft hyphen/],
+    ] as const;
+    for (const [sources, expected] of errors) {
+      assert.match(await refusal(loadConfig(sources)), expected);
+    }
+  });
+
+  test("gets a warning where it is accepted and changes the meaning", async () => {
+    const warnings: string[] = [];
+    const content = "data-dir: /data\u00a0# old\nrpc-port: 1\u00a0\nrack: a # b\u00a0c\n";
+    const config = await loadWithFile("a.yaml", content, {
+      env: { "\u200bPROGLOG_HTTP_PORT": "2" },
+      onWarning: (text) => warnings.push(text.replace(/^.*a\.yaml: |\):.*/g, "")),
+    });
+    assert.deepEqual([config.dataDir, config.rpcPort], ["/data\u00a0# old", 1]);
+    assert.deepEqual(warnings, [
+      "data-dir: the value contains a no-break space (U+00A0",
+      "PROGLOG_HTTP_PORT is ignored, because its name contains a zero-width space (U+200B",
+    ]);
+  });
+});

@@ -4,12 +4,15 @@ import {
   asMeant,
   decodeText,
   findKafkaSetting,
+  invisibleLines,
+  invisibleProblem,
   isUnlimited,
   misconfigured,
   nearest,
   pathAsMeant,
   ProglogError,
   serverSettingHint,
+  withoutInvisible,
   zeroKeepsAll,
 } from "#base";
 import * as authLimits from "../../server/auth/limits.ts";
@@ -97,14 +100,18 @@ export async function loadConfig(sources: ConfigSources): Promise<AgentConfig> {
   const configFile = sources.configFile ?? (asMeant(env["PROGLOG_CONFIG_FILE"] ?? "") || undefined);
   if (configFile !== undefined) {
     const file = pathAsMeant(configFile, PATH_LOOKUP);
-    takeFile(await readConfigFile(file), file, gathered);
+    const text = await readConfigFile(file);
+    takeFile(await parseConfigFile(text, file), file, gathered);
+    if (gathered.problems.length > 0) gathered.problems.push(...linesWithInvisible(text, file));
   }
   takeVariables(env, gathered);
   takeNamed(sources.flags ?? {}, (name) => `--${keyOf(name)}`, gathered);
   readAsMeant(gathered);
   checkRackFlag(gathered);
   const warnings = [...checkAmbiguous(gathered), ...ignoredKafkaVariables(env, gathered)];
-  const config = finish(gathered, sources.defaults);
+  const invisible = invisibleValues(gathered);
+  warnings.push(...invisible, ...invisibleVariables(env));
+  const config = finish(gathered, sources.defaults, invisible);
   const { onWarning = (text: string) => process.emitWarning(text, "ProglogWarning") } = sources;
   for (const text of warnings) onWarning(text);
   return config;
@@ -133,6 +140,25 @@ function checkAmbiguous({ given, problems }: Gathered): string[] {
     (withoutUnit === "refuse" ? problems : warnings).push(text);
   }
   return warnings;
+}
+
+/** Names the invisible characters in values. A valid value with one, such as a path, is probably a mistake too. */
+function invisibleValues({ given }: Gathered): string[] {
+  return [...given].flatMap(([name, { value, source }]) => {
+    const result = SETTINGS[name].schema.safeParse(value);
+    const texts = [result.success ? result.data : value].flat();
+    const problem = invisibleProblem(texts.filter((each) => typeof each === "string").join());
+    return problem === undefined ? [] : [`${source}: the value ${problem}`];
+  });
+}
+
+/** Warns of variables that only seem to begin with `PROGLOG_`. */
+function invisibleVariables(env: NodeJS.ProcessEnv): string[] {
+  return Object.keys(env)
+    .filter((name) => !name.startsWith("PROGLOG_") && withoutInvisible(name).startsWith("PROGLOG_"))
+    .map(
+      (name) => `${withoutInvisible(name)} is ignored, because its name ${invisibleProblem(name)}`,
+    );
 }
 
 /** Rejects an empty `--rack`. It means that a lookup of the zone has failed, which would otherwise go unnoticed. */
@@ -169,7 +195,7 @@ function readAsMeant({ given, problems }: Gathered): void {
   }
 }
 
-async function readConfigFile(file: string): Promise<unknown> {
+async function readConfigFile(file: string): Promise<string> {
   const name = `the configuration file ${file}`;
   let content: Buffer;
   try {
@@ -179,13 +205,21 @@ async function readConfigFile(file: string): Promise<unknown> {
     }
     content = await readFile(file);
   } catch (cause) {
+    const invisible = invisibleProblem(file);
+    const advice =
+      invisible === undefined
+        ? "check the path in --config-file or PROGLOG_CONFIG_FILE"
+        : `the path ${invisible}`;
     const problem =
       (cause as NodeJS.ErrnoException).code === "ENOENT"
-        ? "does not exist (ENOENT): check the path in --config-file or PROGLOG_CONFIG_FILE"
+        ? `does not exist (ENOENT): ${advice}`
         : `cannot be read: ${ProglogError.from(cause).message}`;
     throw misconfigured(`${name} ${problem}`, cause);
   }
-  const text = decodeText(content, name, "CONFIGURATION");
+  return decodeText(content, name, "CONFIGURATION");
+}
+
+async function parseConfigFile(text: string, file: string): Promise<unknown> {
   if (isProperties(text)) return text;
   try {
     if (file.toLowerCase().endsWith(".json")) return JSON.parse(text);
@@ -194,8 +228,18 @@ async function readConfigFile(file: string): Promise<unknown> {
     // The parser's warnings would print lines of the file, which may be secret, on standard error.
     return parse(text, { logLevel: "error" });
   } catch (cause) {
-    throw misconfigured(`${name}: ${withoutExcerpt(ProglogError.from(cause).message)}`);
+    const problem = withoutExcerpt(ProglogError.from(cause).message);
+    throw allOf([`the configuration file ${file}: ${problem}`, ...linesWithInvisible(text, file)]);
   }
+}
+
+function linesWithInvisible(text: string, file: string): string[] {
+  return invisibleLines(text).map((problem) => `${file}: ${problem}`);
+}
+
+function allOf(problems: readonly string[]): ProglogError {
+  const cause = new AggregateError(problems.map((problem) => new Error(problem)));
+  return new ProglogError("CONFIGURATION", problems.join("\n"), { cause });
 }
 
 /**
@@ -308,7 +352,12 @@ function takeNamed(named: object, spell: (name: string) => string, gathered: Gat
   }
 }
 
-function finish({ given, problems }: Gathered, defaults: Partial<AgentConfig> = {}): AgentConfig {
+/** `causes` are added to the error if there are problems. */
+function finish(
+  { given, problems }: Gathered,
+  defaults: Partial<AgentConfig> = {},
+  causes: readonly string[] = [],
+): AgentConfig {
   const config: Record<string, unknown> = {};
   for (const name of NAMES) {
     const { schema, fallback, isSecret = false } = SETTINGS[name];
@@ -330,10 +379,7 @@ function finish({ given, problems }: Gathered, defaults: Partial<AgentConfig> = 
     config.kafkaTopicRetentionBytes ||= config.topicRetentionBytes;
   }
   if (problems.length === 0) problems.push(...conflictsOf(config as unknown as AgentConfig));
-  if (problems.length > 0) {
-    const cause = new AggregateError(problems.map((problem) => new Error(problem)));
-    throw new ProglogError("CONFIGURATION", problems.join("\n"), { cause });
-  }
+  if (problems.length > 0) throw allOf([...problems, ...causes]);
   return config as unknown as AgentConfig;
 }
 
@@ -342,7 +388,8 @@ function unknownSetting(
   known: Iterable<string>,
   spell: (key: string) => string,
 ): string {
-  const hint = serverSettingHint(word, spell);
+  const invisible = invisibleProblem(word);
+  const hint = invisible === undefined ? serverSettingHint(word, spell) : `the name ${invisible}`;
   if (hint !== undefined) return `unknown setting ${word} (${hint})`;
   const meant = nearest(word, known);
   return `unknown setting ${word}${meant === undefined ? "" : ` (did you mean ${meant}?)`}`;

@@ -19,7 +19,7 @@ interface SettingHint {
  * `commands` is a comma-separated list of the proglog commands for which it is shown (default: all). The first matching
  * hint is used.
  */
-type WordHint = readonly [names: string, hint: string, commands?: string];
+export type WordHint = readonly [names: string, hint: string, commands?: string];
 
 interface KafkaHints {
   readonly settings: readonly SettingHint[];
@@ -374,10 +374,19 @@ export function commandLineHint(
   word: string,
   command: string,
 ): string | undefined {
+  return wordHint(KAFKA_HINTS[kind], word, command);
+}
+
+/** The first of `hints` for a word that follows `command`. */
+export function wordHint(
+  hints: readonly WordHint[],
+  word: string,
+  command: string,
+): string | undefined {
   const applies = (commands: string): boolean =>
     commands.split(",").some((each) => `${command} `.startsWith(`${each} `));
   const [, hint] =
-    KAFKA_HINTS[kind].find(
+    hints.find(
       ([names, , commands = command]) => names.split(" ").includes(word) && applies(commands),
     ) ?? [];
   return hint;

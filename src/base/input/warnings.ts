@@ -1,6 +1,7 @@
 import { warningsMax } from "../limits.ts";
 import { rejectDelayField, rejectDelayOption } from "./misplaced-delay.ts";
 import { nearest } from "./nearest.ts";
+import { timestampWarning } from "./timestamp-unit.ts";
 import { unknownOptions } from "./unknown-options.ts";
 
 const FIELDS: readonly string[] = ["value", "key", "headers", "timestampMs"];
@@ -66,16 +67,16 @@ export class Warnings {
   }
 
   /**
-   * Warns about unknown fields in a record. Throws instead if a field appears to request a delay. `topicCall`, such as
-   * `client.topic`, is the function that the warning recommends for a `topic` or `partition` field.
+   * Warns about unknown fields in a record, and about a timestamp in the wrong unit. Throws instead if a field appears
+   * to request a delay. `topicCall`, such as `client.topic`, is the function that the warning recommends for a `topic`
+   * or `partition` field.
    */
   ofFields(record: unknown, topicCall: string): void {
     if (typeof record !== "object" || Array.isArray(record) || ArrayBuffer.isView(record)) return;
     for (const name in record) {
-      if (name === "value" || name === "key" || name === "headers" || name === "timestampMs") {
-        continue;
-      }
-      this.#checkField(record as Record<string, unknown>, name, topicCall);
+      if (name === "value" || name === "key" || name === "headers") continue;
+      if (name === "timestampMs") this.#checkTimestamp(record as Record<string, unknown>);
+      else this.#checkField(record as Record<string, unknown>, name, topicCall);
     }
   }
 
@@ -86,6 +87,12 @@ export class Warnings {
       'the settings in "create" are ignored: use createTopic(name, { ifMissing: true, … })',
     );
     return true;
+  }
+
+  /** A record with an offset is a copy, whose timestamp the program has not chosen. */
+  #checkTimestamp(record: Record<string, unknown>): void {
+    const text = timestampWarning("timestampMs", record["timestampMs"]);
+    if (text !== undefined && !("offset" in record)) this.once(text, "timestampMs");
   }
 
   #checkField(record: Record<string, unknown>, name: string, topicCall: string): void {

@@ -30,6 +30,7 @@ import {
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { watchOrigins } from "../copied-record.ts";
 import { addDelayOptions, type DelayChoice, produceScheduled, scheduleOf } from "../delays.ts";
+import { watchTimestamps } from "../input-timestamps.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { JSON_LINE_BYTES_MAX, readTextLines, watchLineEnds } from "../lines.ts";
 import { notice, noticeOnce } from "../output/notice.ts";
@@ -308,10 +309,11 @@ type LineReader = (line: Uint8Array, where: string) => RecordInput | undefined;
 function readerOf(context: Context, format: Format, keySeparator: string | undefined): LineReader {
   if (format === "json") {
     const watch = watchOrigins(context);
+    const timed = watchTimestamps(context);
     return (line, where) => {
       watch(line, where);
       const record = readRecordLine(line, where);
-      return record?.isErased === true ? undefined : record;
+      return record === undefined || record.isErased === true ? undefined : timed(record, where);
     };
   }
   const decode = (bytes: Uint8Array, where: string): Uint8Array =>

@@ -40,7 +40,7 @@ export interface ConnectOptions extends PasswordOptions, TokenOptions {
    * would call a token function, and at least once a minute while it makes calls.
    */
   readonly tokenFile?: string | undefined;
-  /** `@grpc/grpc-js` channel credentials. Cannot be combined with `tls`, a password or a token. */
+  /** `@grpc/grpc-js` channel credentials. They replace `tls`, and cannot be combined with a password or a token. */
   readonly credentials?: ChannelCredentials | undefined;
   /**
    * The topic for methods that are called directly on the client, such as `client.produce()`. These methods use

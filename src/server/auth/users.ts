@@ -1,6 +1,6 @@
 import { createHash, createHmac, pbkdf2, randomBytes } from "node:crypto";
 import { promisify } from "node:util";
-import { invalid, misconfigured } from "#base";
+import { invalid, invisibleProblem, misconfigured } from "#base";
 import { COMPUTE_FLOW, scheduled } from "#threads";
 import { isClientName } from "./identity.ts";
 import * as limits from "./limits.ts";
@@ -87,7 +87,10 @@ export class Users {
       if (line === "" || line.startsWith("#")) continue;
       // Messages must not quote the line: it has secret keys, or a password that was written by hand.
       const reject = (why: string): never => {
-        throw misconfigured(`${file}: line ${index + 1} ${why}`);
+        const invisible = invisibleProblem(line);
+        throw misconfigured(
+          `${file}: line ${index + 1} ${why}${invisible ? `. It ${invisible}` : ""}`,
+        );
       };
       const [name = "", ...verifiers] = line.split(",").map((field) => field.trim());
       const keys = verifiers.map(readVerifier);

@@ -185,6 +185,11 @@ export class Connection {
       const secret = tokens === undefined ? "password" : "token";
       throw misconfigured(`a ${secret} cannot be used with the option "credentials": use "tls"`);
     }
+    if (tls !== undefined && credentials !== undefined) {
+      warnings.once(
+        'the option "tls" is ignored, because "credentials" decides whether and how the connection is encrypted: remove one of them',
+      );
+    }
     if (tls === undefined || credentials !== undefined) {
       const plaintextOptions = credentials === undefined ? { [PLAINTEXT_OPTION]: 1 } : {};
       const known = ownCredentials(credentials ?? grpcCredentials.createInsecure());

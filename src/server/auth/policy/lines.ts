@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import * as limits from "../limits.ts";
-import { misconfigured } from "#base";
+import { invisibleProblem, misconfigured } from "#base";
 import { shown } from "../untrusted-text.ts";
 import { fieldChecksOf, nameFieldsOf } from "./fields.ts";
 import type { PolicyModel } from "./model.ts";
@@ -29,7 +29,10 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
     if (/^[\s,]*$/.test(line) || line.startsWith("#")) continue;
     const position = { number: index + 1, text: line };
     const reject = (why: string): never => {
-      throw misconfigured(`${shownPosition(position)} ${why}`);
+      const invisible = invisibleProblem(line);
+      throw misconfigured(
+        `${shownPosition(position)} ${why}${invisible ? `. It ${invisible}` : ""}`,
+      );
     };
     if (position.number % limits.policyLinesPerTurn === 0) await nextTurn();
     if (lines.length >= limits.policyLinesMax) {

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { misconfigured, ProglogError } from "#base";
+import { invisibleLines, misconfigured, ProglogError } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { shown } from "../untrusted-text.ts";
@@ -103,7 +103,7 @@ export async function parsePolicy(
   previous?: Policy,
   files: { readonly model?: string; readonly policy?: string } = {},
 ): Promise<Policy> {
-  const model = await inFile(files.model, parseModel(modelText));
+  const model = await inFile(files.model, parseModel(modelText), invisibleLines(modelText)[0]);
   return inFile(files.policy, makePolicy(model, policyText, previous));
 }
 
@@ -129,13 +129,20 @@ async function makePolicy(
   return policy;
 }
 
-/** Prefixes the error message with the file's path. */
-async function inFile<T>(file: string | undefined, reading: Promise<T>): Promise<T> {
+/** Prefixes the error message with the file's path, and adds its likely cause. */
+async function inFile<T>(
+  file: string | undefined,
+  reading: Promise<T>,
+  likelyCause?: string,
+): Promise<T> {
   try {
     return await reading;
   } catch (caught) {
     if (file === undefined || !(caught instanceof ProglogError)) throw caught;
-    throw misconfigured(`${file}: ${caught.message}`, caught);
+    throw misconfigured(
+      `${file}: ${caught.message}${likelyCause ? `; ${likelyCause}` : ""}`,
+      caught,
+    );
   }
 }
 

@@ -1,0 +1,118 @@
+/** Hints for commands and flags that a new user may guess. They are not aliases, so that each thing keeps one name. */
+import type { Command } from "commander";
+import { type WordHint, wordHint } from "#base";
+
+export const GUESSED_COMMANDS: readonly WordHint[] = [
+  [
+    "queue queues",
+    "a queue is a topic with a consumer group: use proglog topic list, proglog group list or proglog job list",
+  ],
+  [
+    "dlq dead dead-letter dead-letters failed",
+    "use proglog job list GROUP --topic TOPIC --state dead, and proglog group redrive GROUP",
+  ],
+  ["worker workers consumers lag members", "use proglog group describe GROUP", "group,job,topic"],
+  ["worker workers consumer consumers subscription subscriptions lag", "use proglog group list"],
+  ["stream streams", "use proglog topic"],
+  ["offsets partitions size count", "use proglog topic describe NAME", "topic"],
+  ["offsets", "use proglog group describe GROUP", "group"],
+  ["replay rewind", "use proglog group reset, or proglog group redrive for dead letters"],
+  ["add create submit enqueue push", "a job is a record: use proglog produce", "job"],
+  ["delete remove rm", "use proglog job cancel, or proglog group discard for dead letters", "job"],
+  ["purge clear", "use proglog group discard for dead letters, or proglog group reset", "group"],
+  ["ls show get rm", "name the resource first, as in proglog topic list", ""],
+  ["cron schedule", "use proglog topic schedules NAME"],
+  ["delayed", "use proglog topic pending NAME"],
+  ["search grep find", "use proglog consume --search TEXT"],
+  ["export import", "use proglog log export or proglog log import", "topic,cluster"],
+  ["list ls", "use proglog servers", "cluster"],
+  ["node nodes", "use proglog servers"],
+  ["status health healthcheck ping info stats leader", "use proglog cluster status", ""],
+  ["up", "to start a server, use proglog dev or proglog agent", ""],
+  [
+    "console ui dashboard",
+    "open the address that proglog dev prints, or add --console to proglog agent",
+  ],
+  ["version", "use proglog --version", ""],
+];
+
+export const GUESSED_FLAGS: readonly WordHint[] = [
+  [
+    "--key --keys -k --print-key --print-keys",
+    "use --search TEXT --in key to find keys that contain a text, or --key-separator to print keys",
+    "consume",
+  ],
+  [
+    "--value --header --headers -H",
+    "use --search TEXT --in value,headers to find records, or --format json to print all fields",
+    "consume",
+  ],
+  ["--file --input", "pass the file on standard input", "produce"],
+  ["--dead --dlq --failed", "use --state dead", "job list"],
+  ["--dead --dlq --failed", "use proglog group redrive GROUP for dead letters", "group"],
+  ["--port -p", "use --rpc-port, --http-port or --kafka-port", "agent,dev"],
+  ["--name", "pass the name as an argument", "topic,group"],
+];
+
+/** Each line has words of similar meaning. A hint names the first one that exists. */
+const SYNONYMS: readonly (readonly string[])[] = [
+  "list ls",
+  "describe show state status get info inspect details stats health healthcheck check ping",
+  "create add register new make",
+  "set update edit change config configure",
+  "delete remove rm del drop destroy",
+  "truncate purge clear empty flush",
+  "consume read tail cat peek subscribe sub watch records messages",
+  "produce publish pub send write append put push enqueue",
+  "redrive requeue",
+  "pause stop suspend",
+  "resume unpause start",
+  "--address --host --port --server --servers --url --addr --endpoint",
+  "--topic --queue --stream",
+  "--group --consumer --consumer-group",
+  "--value --message --data --body --payload",
+  "--search --filter --grep --match --contains --query",
+  "--from --since --start --beginning",
+  "--limit --count --max --head",
+  "--last --tail",
+  "--follow --watch",
+  "--format --json --output -o",
+  "--state --status",
+  "--job-id --id --job",
+  "--retention --ttl --max-age",
+  "--data-dir --dir --data",
+].map((line) => line.split(" "));
+
+function synonymsOf(word: string): string[] {
+  return [word, ...SYNONYMS.filter((line) => line.includes(word)).flat()];
+}
+
+/** The hint for a word that is no subcommand of `command`, which `path` names. All commands must be loaded. */
+export function guessedCommandHint(
+  word: string,
+  command: Command,
+  path: string,
+): string | undefined {
+  const listed = wordHint(GUESSED_COMMANDS, word, path);
+  if (listed !== undefined) return listed;
+  const program = command.parent ?? command;
+  const named = (parent: Command): string | undefined =>
+    synonymsOf(word).find((name) => parent.commands.some((each) => each.name() === name));
+  const own = command === program ? undefined : named(command);
+  if (own !== undefined) return `use proglog ${path} ${own}`;
+  const top = named(program);
+  if (top !== undefined) return `use proglog ${top}`;
+  const others = program.commands
+    .filter((parent) => parent.commands.some((each) => each.name() === word))
+    .map((parent) => `proglog ${parent.name()} ${word}`);
+  // A verb of several commands, such as delete, would act on something else than what the user has named.
+  if (others.length === 0 || (others.length > 1 && command !== program)) return undefined;
+  return `did you mean ${others.join(" or ")}?`;
+}
+
+/** The hint for a flag that `command`, which `path` names, does not have. */
+export function guessedFlagHint(word: string, command: Command, path: string): string | undefined {
+  if (!word.startsWith("-")) return undefined;
+  const flag = synonymsOf(word).find((name) => command.options.some(({ long }) => long === name));
+  return wordHint(GUESSED_FLAGS, word, path) ?? (flag && `use ${flag}`);
+}
