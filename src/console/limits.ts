@@ -38,6 +38,12 @@ export const rateSpanMs = 7_000;
  * window must be long, because Kafka clients commit only every five seconds by default.
  */
 export const commitRateSpanMs = 31_000;
+/**
+ * A group's lag must be watched for `lagTrendMsMin` before it can count as growing. That is longer than the 30 s between
+ * the commits of Kafka Streams. Samples are kept for `lagTrendMsMax`.
+ */
+export const lagTrendMsMin = 32_000;
+export const lagTrendMsMax = 300_000;
 /** A chart has a gap where two samples are further apart than this. */
 export const chartGapMs = 12_000;
 

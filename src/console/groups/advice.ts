@@ -12,10 +12,14 @@ const CONTROLS: ReadonlyMap<string, string> = new Map([
 ]);
 
 export function withControls(advice: string): string {
-  const text = advice.replace(/\brun (?=proglog group )/g, "use ");
-  return text.replace(/proglog group ([a-z-]+)/g, (command, verb: string, at: number) => {
-    const control = CONTROLS.get(verb) ?? command;
-    const beginsSentence = at === 0 || text.endsWith(". ", at);
-    return beginsSentence ? control.replace(/^the/, "The") : control;
+  const commands = /(?:\b([Rr]un|with) )?proglog group ([a-z-]+)/g;
+  return advice.replace(commands, (all, before: string | undefined, verb: string, at: number) => {
+    const control = CONTROLS.get(verb);
+    if (control === undefined) return all;
+    const isPage = !control.includes("button");
+    const lead = before === "with" ? (isPage ? "on" : "with") : isPage ? "open" : "use";
+    const text = before === undefined ? control : `${lead} ${control}`;
+    const beginsSentence = at === 0 || advice.endsWith(". ", at);
+    return beginsSentence ? text.charAt(0).toUpperCase() + text.slice(1) : text;
   });
 }

@@ -1,7 +1,7 @@
 /** The dialogs that change a group. */
 import type { ComponentChildren, VNode } from "preact";
 import { useState } from "preact/hooks";
-import { printable } from "#base";
+import { CONTROLS_LEVEL, printable } from "#base";
 import type { GroupDetails, GroupPosition } from "#clients/browser";
 import {
   ConfirmDialog,
@@ -16,12 +16,21 @@ import {
 } from "../kit/index.ts";
 import { hrefOf, navigate } from "../state/router.ts";
 import { log } from "../state/server.ts";
+import { useSession } from "../state/session.ts";
 import { memberCount } from "./group-tables.tsx";
 
 interface GroupDialogProps {
   readonly group: GroupDetails;
   readonly onClose: () => void;
 }
+
+/** A feature level, and the newest release that lacks it. */
+interface Raise {
+  readonly level: number;
+  readonly release: string;
+}
+
+export const CONTROLS_RAISE: Raise = { level: CONTROLS_LEVEL, release: "0.3" };
 
 /** An action on a consumer group whose dialog asks only for confirmation, and has no input fields. */
 export interface Control {
@@ -32,22 +41,33 @@ export interface Control {
   /** Identifies what the action changes. */
   readonly subject?: VNode;
   readonly dismissal?: string;
-  /** If the action can raise the cluster's feature level: the newest release that lacks that level. */
-  readonly blocksRelease?: string | undefined;
+  /** Set if the action needs a feature level that the cluster may not have reached. */
+  readonly raises?: Raise | undefined;
   /** Resolves with the message that reports the change. */
   readonly run: (signal: AbortSignal) => Promise<string>;
 }
 
 export function ControlDialog(props: Control & { readonly onClose: () => void }): VNode {
-  const { subject, text, blocksRelease, run, ...form } = props;
+  const { subject, text, raises, run, ...form } = props;
   return (
     <FormDialog {...form} onSubmit={async (signal) => toast(await run(signal))}>
       {subject}
       <p>{text}</p>
-      {blocksRelease && (
-        <p class="hint">Afterwards, you cannot downgrade the servers to release {blocksRelease}.</p>
-      )}
+      {raises && <DowngradeHint {...raises} />}
     </FormDialog>
+  );
+}
+
+/** The cluster's level is unknown without the `monitor` permission. */
+function DowngradeHint({ level, release }: Raise): VNode | null {
+  const current = useSession().monitored.data?.status.featureLevel;
+  if (current !== undefined && current >= level) return null;
+  return (
+    <p class="hint">
+      {current === undefined
+        ? `If the servers can still be downgraded to release ${release}, this action prevents that.`
+        : `Afterwards, you cannot downgrade the servers to release ${release}.`}
+    </p>
   );
 }
 
@@ -56,7 +76,7 @@ export function pausing(group: string, topics: readonly string[], paused: boolea
   return {
     title: `${action} this group?`,
     action,
-    blocksRelease: paused ? "0.3" : undefined,
+    raises: paused ? CONTROLS_RAISE : undefined,
     text: paused
       ? `The group will not receive records from ${topics.join(", ")} until you resume it. Running handlers can finish. Retention will continue to delete old records.`
       : `The group will start receiving records from ${topics.join(", ")} again.`,

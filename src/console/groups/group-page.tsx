@@ -32,6 +32,7 @@ import {
 } from "./group-dialogs.tsx";
 import { Members, memberCount, Offsets } from "./group-tables.tsx";
 import { JobsCard } from "./jobs-card.tsx";
+import { lagTrends } from "./lag-trend.ts";
 import { stuckKeysIn } from "./lanes.ts";
 import { GroupState, KIND_NAMES } from "./names.tsx";
 import { type Rates, ratesOf } from "./rates.ts";
@@ -49,6 +50,7 @@ async function load(
 ): Promise<Loaded> {
   const group = await log.describeGroup(name, { signal });
   const rates = ratesOf(group, performance.now(), before?.rates);
+  lagTrends.add([group], performance.now());
   const atMs = Date.now();
   return {
     group,
@@ -87,6 +89,7 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
         isStuck={
           total(group, stuckKeysIn) > 0 || partitions.some(({ problem }) => problem !== null)
         }
+        isLagging={lagTrends.isGrowing(group)}
         isBadge
       />
       {group.kind === "kafka" && <Badge>{KIND_NAMES.kafka}</Badge>}

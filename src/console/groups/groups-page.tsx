@@ -22,6 +22,7 @@ import { consumeExamples } from "../state/examples.ts";
 import { useLatest, usePoll } from "../state/poll.ts";
 import { groupHref, usePaging } from "../state/router.ts";
 import { log } from "../state/server.ts";
+import { lagTrends } from "./lag-trend.ts";
 import { GroupState, KIND_COLUMN, OnlyKafka } from "./names.tsx";
 
 function trouble(count: number, tone: Tone): VNode {
@@ -40,7 +41,12 @@ const COLUMNS: readonly Column<GroupSummary>[] = [
     width: "l",
     hiddenOn: "phone",
     cell: (row) => (
-      <GroupState state={row.state} isPaused={row.paused === true} isStuck={stuckKeysOf(row) > 0} />
+      <GroupState
+        state={row.state}
+        isPaused={row.paused === true}
+        isStuck={stuckKeysOf(row) > 0}
+        isLagging={lagTrends.isGrowing(row)}
+      />
     ),
   },
   countColumn("Members", (row) => row.members, { sort: "members", width: "xs", hiddenOn: "phone" }),
@@ -64,7 +70,11 @@ const COLUMNS: readonly Column<GroupSummary>[] = [
 
 export function GroupsPage(): VNode {
   const { page, key, filter, setFilter, sorting, previous, next } = usePaging(GROUP_SORTS);
-  const polled = usePoll(key, (signal) => log.groupPage({ ...page, signal }));
+  const polled = usePoll(key, async (signal) => {
+    const response = await log.groupPage({ ...page, signal });
+    lagTrends.add(response.groups, performance.now());
+    return response;
+  });
   const data = useLatest(polled.data);
   const groups = data?.groups;
   const last = groups?.at(-1);

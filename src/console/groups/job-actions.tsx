@@ -1,9 +1,9 @@
 /** The actions on jobs: who may use which, and their confirmations. */
 import type { VNode } from "preact";
-import { type ChangeGroupRequest, rejected, stuckKeysOf } from "#base";
+import { CANCEL_LEVEL, type ChangeGroupRequest, rejected, stuckKeysOf } from "#base";
 import { formatCount, formatZonedTime, type IconName, plural } from "../kit/index.ts";
 import { log } from "../state/server.ts";
-import type { Control } from "./group-dialogs.tsx";
+import { type Control, CONTROLS_RAISE } from "./group-dialogs.tsx";
 import { type Job, positionOf } from "./job.ts";
 import type { Queue } from "./job-sources.ts";
 
@@ -13,9 +13,6 @@ export interface JobAction extends Control {
 }
 
 type Stored = NonNullable<Job["stored"]>;
-
-/** The downgrade that the controls for groups rule out. */
-const CONTROLS = { blocksRelease: "0.3" };
 
 export function mayRedrive({ topic: { topic, deadTopic }, may }: Queue): boolean {
   return [topic, deadTopic].every((name) => may.get(name)?.changeGroups === true);
@@ -79,7 +76,7 @@ function cancel(
     action: "Cancel job",
     dismissal: "Keep job",
     isDangerous: true,
-    blocksRelease: isDelayed ? undefined : "0.7",
+    raises: isDelayed ? undefined : { level: CANCEL_LEVEL, release: "0.7" },
     text: isDelayed
       ? "A job that is still delayed is cancelled for all groups. This cannot be undone."
       : "This group will not run it, unless you reset the group. Other groups are not affected.",
@@ -136,6 +133,7 @@ export function retryAll(queue: Queue): Control {
         This immediately retries {plural(stuckKeysOf(queue.topic), "failing job")}
         {postponedLanes > 0 && <strong> and {plural(postponedLanes, "postponed job")}</strong>}.
         Each failure counts toward the attempt limit.
+        {queue.topic.deadRecords > 0 && " Dead jobs are not retried: redrive them."}
       </>
     ),
   };
@@ -146,7 +144,7 @@ function retrying(
   change: Pick<ChangeGroupRequest, "retry" | "retryAll">,
 ): Omit<Control, "title" | "text"> {
   return {
-    ...CONTROLS,
+    raises: CONTROLS_RAISE,
     action: "Retry now",
     run: async (signal) => {
       const { retried, paused } = await log.changeGroup(group, { topic, ...change, signal });
@@ -170,7 +168,7 @@ export function redriveAll({ group, topic: { topic, deadRecords } }: Queue): Con
 function redrive({ group, topic: { topic } }: Queue, job: Job, { offset }: Stored): JobAction {
   const ranges = [{ from: offset, to: offset + 1 }];
   return {
-    ...CONTROLS,
+    raises: CONTROLS_RAISE,
     button: "Redrive",
     icon: "redo",
     title: "Redrive this job?",
@@ -191,7 +189,7 @@ function discard(
 ): JobAction {
   const ranges = [{ from: offset, to: offset + 1 }];
   return {
-    ...CONTROLS,
+    raises: CONTROLS_RAISE,
     button: "Discard",
     icon: "close",
     title: "Discard this job?",

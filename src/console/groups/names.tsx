@@ -20,10 +20,11 @@ export function OnlyKafka({ problem }: { readonly problem: string | undefined })
   return <Notice tone="warning">Only Kafka consumer groups are listed: {problem}</Notice>;
 }
 
-/** All states except `Paused` and `Degraded` have Kafka's names, as on the command line. */
+/** All states except `Paused`, `Degraded` and `Lagging` have Kafka's names, as on the command line. */
 const STATES: ReadonlyMap<string, readonly [meaning: string, tone?: Tone]> = new Map([
   ["Stable", ["The group has members", "good"]],
   ["Degraded", ["The group has workers, but some records are stuck", "warning"]],
+  ["Lagging", ["The group has members, but its lag keeps growing", "warning"]],
   ["Paused", ["An operator has paused the group", "warning"]],
   ["Empty", ["The group has no members"]],
   ["PreparingRebalance", ["Waiting for members to join", "warning"]],
@@ -36,14 +37,17 @@ export function GroupState({
   state,
   isPaused,
   isStuck,
+  isLagging,
   isBadge,
 }: {
   readonly state: string;
   readonly isPaused: boolean;
   readonly isStuck: boolean;
+  readonly isLagging: boolean;
   readonly isBadge?: boolean;
 }): VNode {
-  const shown = isPaused ? "Paused" : isStuck && state === "Stable" ? "Degraded" : state;
+  const running = isStuck ? "Degraded" : isLagging ? "Lagging" : state;
+  const shown = isPaused ? "Paused" : state === "Stable" ? running : state;
   const [meaning, tone] = STATES.get(shown) ?? [];
   return (
     <span class={`${isBadge ? "badge" : "row"} with-dot ${tone ?? "muted"}`} title={meaning}>

@@ -74,6 +74,13 @@ export function matchesIn(text: string, filter: Filter | undefined, field: Searc
   return ranges;
 }
 
+/** Whether the first match covers the record's key. */
+export function hasWholeKey({ key }: Pick<HttpRecord, "key">, filter: Filter): boolean {
+  const text = (key && exactText(key)) ?? "";
+  const [start, end] = matchesIn(text, filter, "key")[0] ?? [];
+  return start === 0 && end === text.length;
+}
+
 /** Whether the server decoded the key or value to JSON, or added a header that explains why it could not. */
 export function isDecoded({ headers }: Pick<HttpRecord, "headers">): boolean {
   return headers.some(({ key }) => /^proglog-(key|value)-(schema|undecoded)$/.test(key));

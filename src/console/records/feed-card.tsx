@@ -2,7 +2,7 @@
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { SEARCH_FIELDS } from "#base";
-import type { TopicInfo } from "#clients/browser";
+import type { FoundRecord, TopicInfo } from "#clients/browser";
 import {
   Badge,
   Button,
@@ -20,12 +20,12 @@ import { appendExamples } from "../state/examples.ts";
 import { usePoll } from "../state/poll.ts";
 import { isReachable, log } from "../state/server.ts";
 import { useStore } from "../state/store.ts";
-import type { Filter } from "./content.ts";
+import { type Filter, hasWholeKey } from "./content.ts";
 import { DownloadButton } from "./download.tsx";
 import { RecordFeed, type FeedState, type Gap, idOf, type Item } from "./feed.ts";
 import type { Appendable } from "./record-details.tsx";
 import { ColumnTitles, RecordRow } from "./record-list.tsx";
-import type { View } from "./view.ts";
+import { type View, WHOLE_KEY } from "./view.ts";
 
 interface FeedCardProps extends Appendable {
   readonly topic: TopicInfo;
@@ -40,12 +40,17 @@ function open(
   view: View,
 ): { readonly feed: RecordFeed; readonly filter: Filter | undefined } {
   const { partition, text, field, matchesCase, anchor } = view;
-  const filter = { text, ignoreCase: !matchesCase, fields: field ? [field] : SEARCH_FIELDS };
+  const fields = field ? [field === WHOLE_KEY ? "key" : field] : SEARCH_FIELDS;
+  const filter = { text, ignoreCase: !matchesCase, fields };
+  const accepts =
+    field === WHOLE_KEY && text !== ""
+      ? (record: FoundRecord) => hasWholeKey(record, filter)
+      : undefined;
   const source =
     partition === undefined
       ? log.topic(topic, { partition: "all" })
       : log.topic(topic, { partition });
-  const feed = new RecordFeed({ source, firstPartition: partition ?? 0, filter, anchor });
+  const feed = new RecordFeed({ source, firstPartition: partition ?? 0, filter, accepts, anchor });
   return { feed, filter: text === "" ? undefined : filter };
 }
 
@@ -296,11 +301,12 @@ function Nothing({
 }: Pick<FeedCardProps, "topic" | "view"> & { readonly mayProduce: boolean }): VNode {
   if (view.text !== "") {
     const where = view.field === undefined ? "key, value or header" : view.field.replace(/s$/, "");
+    const problem = view.field === WHOLE_KEY ? "No key equals" : `No ${where} contains`;
     return (
       <Empty
         icon="search"
         title="No matches"
-        text={`No ${where} contains this text. Wildcards and regular expressions are not supported.`}
+        text={`${problem} this text. Wildcards and regular expressions are not supported.`}
       />
     );
   }

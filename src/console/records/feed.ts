@@ -57,6 +57,8 @@ export interface FeedOptions {
   /** Offset arrays, such as `head`, have one element per partition, starting with this partition. */
   readonly firstPartition: number;
   readonly filter: Pick<SearchOptions, "text" | "ignoreCase" | "fields">;
+  /** Narrows the server's matches, for conditions that a search cannot express. */
+  readonly accepts?: ((record: FoundRecord) => boolean) | undefined;
   /** The list begins around this offset or time. Default: at the newest record. */
   readonly anchor: number | Date | undefined;
 }
@@ -74,6 +76,8 @@ export class RecordFeed {
   #hasResponse = false;
   #hasDropped = false;
   #gaps = 0;
+  /** How many of the server's matches the last page had for each accepted one. Requests ask for that many times more. */
+  #matchesPerAccepted = 1;
 
   constructor(options: FeedOptions) {
     this.#options = options;
@@ -176,13 +180,14 @@ export class RecordFeed {
     return page.records.length;
   }
 
-  async #ask(range: SearchOptions, signal: AbortSignal): Promise<Page> {
-    const { source, filter } = this.#options;
+  async #ask(range: SearchOptions & { limit: number }, signal: AbortSignal): Promise<Page> {
+    const { source, filter, accepts } = this.#options;
     const { value } = await source
       .search({
         ...MAY_BE_INCOMPLETE,
         ...filter,
         ...range,
+        limit: range.limit * this.#matchesPerAccepted,
         decode: true,
         recordBytesMax: limits.rowBytes,
         // Allow stale reads, so that the page works even while the cluster has no leader.
@@ -193,7 +198,10 @@ export class RecordFeed {
     signal.throwIfAborted();
     const page = value as Page;
     if ((range.to ?? "end") === "end") this.#change({ isHeldBack: page.heldBack !== undefined });
-    return page;
+    if (accepts === undefined || page.records.length === 0) return page;
+    const records = page.records.filter(accepts);
+    this.#matchesPerAccepted = Math.round(page.records.length / Math.max(1, records.length));
+    return { ...page, records };
   }
 
   async #mayRetry(error: ProglogError, signal: AbortSignal): Promise<boolean> {

@@ -2,14 +2,14 @@
 import "./records.css";
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { SearchField, TopicInfo } from "#clients/browser";
+import type { TopicInfo } from "#clients/browser";
 import { Button, SearchBox } from "../kit/index.ts";
 import { useRoute } from "../state/router.ts";
 import type { TopicPermissions } from "../state/session.ts";
 import { AppendDialog, JumpDialog, PartitionSelect } from "./dialogs.tsx";
 import type { Original } from "./draft.ts";
 import { FeedCard } from "./feed-card.tsx";
-import { hrefOfView, showView, type View, viewOf } from "./view.ts";
+import { hrefOfView, showView, type View, viewOf, WHOLE_KEY } from "./view.ts";
 
 export interface RecordsProps {
   /** Reloaded every two seconds. */
@@ -45,11 +45,12 @@ export function Records({ topic, may }: RecordsProps): VNode {
             aria-label="Where to search"
             value={view.field ?? ""}
             onChange={(event) =>
-              refine({ field: (event.currentTarget.value || undefined) as SearchField | undefined })
+              refine({ field: (event.currentTarget.value || undefined) as View["field"] })
             }
           >
             <option value="">Anywhere</option>
             <option value="key">In keys</option>
+            <option value={WHOLE_KEY}>Whole key</option>
             <option value="value">In values</option>
             <option value="headers">In headers</option>
           </select>

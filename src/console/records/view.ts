@@ -3,12 +3,14 @@ import { SEARCH_FIELDS } from "#base";
 import type { SearchField } from "#clients/browser";
 import { navigate, topicHref } from "../state/router.ts";
 
+export const WHOLE_KEY = "whole-key";
+
 export interface View {
   /** The partition to show, or undefined for all partitions. */
   readonly partition: number | undefined;
   readonly text: string;
-  /** The field to search, or undefined for all fields. */
-  readonly field: SearchField | undefined;
+  /** The field to search, or undefined for all fields. With `WHOLE_KEY`, the key must equal the text. */
+  readonly field: SearchField | typeof WHOLE_KEY | undefined;
   readonly matchesCase: boolean;
   /** The offset or time to jump to, or undefined to show the newest records. */
   readonly anchor: number | Date | undefined;
@@ -28,7 +30,7 @@ export function viewOf(query: URLSearchParams): View {
   return {
     partition: numberIn("partition") ?? (offset === undefined ? undefined : 0),
     text: query.get("search") ?? "",
-    field: SEARCH_FIELDS.find((field) => field === query.get("in")),
+    field: ([...SEARCH_FIELDS, WHOLE_KEY] as const).find((field) => field === query.get("in")),
     matchesCase: query.get("case") === "match",
     anchor: offset ?? (Number.isNaN(time.getTime()) ? undefined : time),
   };

@@ -79,6 +79,50 @@ export function groupTests(): void {
     await page.locator(".badge.good", { hasText: "Stable" }).waitFor();
   });
 
+  test("a Kafka group whose lag keeps growing is marked until it catches up", async (t) => {
+    await using server = await startTestServer({ topics: ["orders"] });
+    const kafka = new Kafka({ brokers: [server.kafka], logLevel: logLevel.NOTHING });
+    const member = kafka.consumer({ groupId: "slow", maxWaitTimeInMs: 50 });
+    t.after(() => member.disconnect());
+    await member.subscribe({ topic: "orders" });
+    await member.run({ autoCommit: false, eachMessage: () => Promise.resolve() });
+    await using visitor = await visit(`${server.httpUrl}/console/groups`);
+    const { page } = visitor;
+    await page.getByRole("row", { name: "slow Kafka Stable" }).waitFor();
+
+    // Each poll finds one more record, and the page's clock runs ten times as fast.
+    const orders = server.client().topic("orders");
+    let next = 0;
+    await page.route(/\/v1\/group/, async (route) => {
+      next = (await orders.produce({ value: "an order" })).offset + 1;
+      await route.continue();
+    });
+    await page.evaluate(`const now = performance.now.bind(performance);
+      void (performance.now = () => 10 * now())`);
+    await page.getByRole("row", { name: "slow Kafka Lagging" }).waitFor();
+    await page.getByRole("link", { name: "slow" }).click();
+    await page.locator(".badge.warning", { hasText: "Lagging" }).waitFor();
+    await page.unrouteAll({ behavior: "wait" });
+    await member.commitOffsets([{ topic: "orders", partition: 0, offset: String(next) }]);
+    await page.locator(".badge.good", { hasText: "Stable" }).waitFor();
+    await member.disconnect();
+  });
+
+  test("a dialog warns of a downgrade only while one is possible", async () => {
+    await using server = await startTestServer({ topics: ["jobs"] });
+    const jobs = server.client().topic("jobs");
+    await jobs.produce({ value: "bad" });
+    await jobs.consumer("work", { follow: false }).run((record) => record.reject("no"));
+    await using visitor = await visit(`${server.httpUrl}/console/group?group=work&state=dead`);
+    const { page } = visitor;
+    await page.getByRole("button", { name: /^Redrive (?!all)/ }).click();
+    const hint = page.getByRole("dialog").getByText(/downgrade/);
+    await hint.getByText("you cannot downgrade the servers to release 0.3").waitFor();
+    await server.client().changeGroup("work", { paused: true });
+    await hint.waitFor({ state: "detached" });
+    await page.getByRole("heading", { name: "Redrive this job?" }).waitFor();
+  });
+
   test("a dead letter shows when it failed, not the timestamp of its record", async () => {
     await using server = await startTestServer({ topics: ["jobs"] });
     const jobs = server.client().topic("jobs");

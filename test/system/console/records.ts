@@ -10,6 +10,22 @@ import { runCli } from "../../support/server.ts";
 import { CLIPBOARD, copiedBy, expectAccessible, MARKUP, visit } from "./rig.ts";
 
 export function recordTests(): void {
+  test("a search for a whole key leaves out longer keys", async () => {
+    await using server = await startTestServer({ topics: ["orders"] });
+    const keys = ["User-1", "user-1", ...Array.from({ length: 300 }, (_, at) => `user-1${at}`)];
+    const records = keys.map((key) => ({ key, value: "user-1" }));
+    await server.client().produceAll([{ topic: "orders", records }]);
+    await using visitor = await visit(`${server.httpUrl}/console/topic?topic=orders&search=user-1`);
+    const { page } = visitor;
+    await page.getByLabel("Where to search").selectOption("Whole key");
+    await page.getByText("2 matches in all 302 records").waitFor();
+    await page.getByRole("button", { name: "match case" }).click();
+    await page.reload();
+    await page.getByText("1 match in all 302 records").waitFor();
+    await page.getByRole("searchbox").fill("user-");
+    await page.getByText("No key equals this text").waitFor();
+  });
+
   test("a person appends a record, reads it, and copies it; its text stays text", async () => {
     await using server = await startTestServer({ topics: ["orders"] });
     const orders = server.client().topic("orders");
