@@ -185,8 +185,14 @@ export interface AppendedBatch {
 /** A record to produce. Strings are stored as UTF-8. */
 export interface ProducerRecord<Bytes = string | Uint8Array> extends Omit<
   RecordInput<Bytes>,
-  "headers"
+  "value" | "headers"
 > {
+  /** Null is stored as null, which is different from an empty value. For an object, use `typed()`. */
+  readonly value:
+    | Bytes
+    // This member adds no values. It puts its advice into the compiler's error for an object.
+    | (Extract<Bytes, Uint8Array> & { "for an object, use typed() or JSON.stringify()": never })
+    | null;
   /** `{ kind: "a" }`, or a list of `{ key, value }`, in which a key may occur several times. */
   readonly headers?:
     readonly RecordHeader<Bytes>[] | Readonly<Record<string, Bytes | null | undefined>> | undefined;

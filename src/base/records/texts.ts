@@ -45,12 +45,12 @@ function describeField(name: FieldName): string {
 function isText(field: string | Uint8Array | null, name: FieldName): field is string {
   if (typeof field === "string") return true;
   if (isBytes(field)) return false;
-  const message = `${describeField(name)} must be a string, a Uint8Array or null, not ${kindOf(field)}`;
+  const message = `${describeField(name)} must be a string, a Uint8Array or null, not ${kindOf(field, name)}`;
   throw rejected(message);
 }
 
 /** For an error message: describes the type of an invalid record field, and suggests how to convert it. */
-function kindOf(field: unknown): string {
+function kindOf(field: unknown, name: FieldName): string {
   if (typeof field !== "object") return describeType(field);
   // `instanceof` fails for objects of another realm, as in Jest.
   const tag = Object.prototype.toString.call(field);
@@ -59,7 +59,11 @@ function kindOf(field: unknown): string {
   if (ArrayBuffer.isView(field)) {
     return `a ${field.constructor.name}: pass new Uint8Array(view.buffer, view.byteOffset, view.byteLength)`;
   }
-  return `${describeType(field)}: convert it ${tag === "[object Object]" || Array.isArray(field) ? "with JSON.stringify()" : "to a string or bytes"}`;
+  if (tag !== "[object Object]" && !Array.isArray(field)) {
+    return `${describeType(field)}: convert it to a string or bytes`;
+  }
+  const typed = name === "value" ? ", or use the Node client's topic.typed()" : "";
+  return `${describeType(field)}: convert it with JSON.stringify()${typed}`;
 }
 
 /** UTF-8 cannot encode an unpaired surrogate: it would be stored as U+FFFD. */
