@@ -1,6 +1,6 @@
 /**
  * Builds the console into `console/`: `index.html`, and `assets/` with a hash in each name, so that
- * browsers can keep them for ever. They are compressed with gzip.
+ * browsers can keep them forever. They are compressed with gzip.
  */
 import * as fs from "node:fs";
 import * as path from "node:path";

@@ -147,7 +147,7 @@ export class WorkerProcess {
     return false;
   }
 
-  /** Nothing fails for ever in a group without dead letters. Half of the letters fail again. */
+  /** Nothing fails forever in a group without dead letters. Half of the letters fail again. */
   #natureOf({ id, isLetter, starts, failures }: Item, nature: Nature): Nature {
     const isLasting = nature === "fails" || nature === "poison";
     const isEndless = this.checker.plan.attempts === Infinity;

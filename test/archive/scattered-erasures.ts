@@ -70,7 +70,7 @@ export async function eraseScattered(
   await using client = connect(`ipv4:${leader.rpcAddress}`, {
     retry: { attemptsMax: 1, delayMsMin: 10, delayMsMax: 10 },
   });
-  await client.topic("settings", { create: true }).produce({ value: "kept for ever" });
+  await client.topic("settings", { create: true }).produce({ value: "kept forever" });
   await client.createTopic(TOPIC, { settings: { "retention.ms": "1000" } });
   const partition = replica.topicTable.named(TOPIC)?.partitions[0] ?? assert.fail();
   const append = (wave: number): Promise<unknown> => {
@@ -134,7 +134,7 @@ export async function eraseScattered(
     await using reader = connect(`ipv4:${rpcAddress}`);
     const values: string[] = [];
     for await (const record of reader.topic("settings").records()) values.push(record.text());
-    assert.deepEqual(values, ["kept for ever"]);
+    assert.deepEqual(values, ["kept forever"]);
   }
   return { ...figures, seconds, cleanSeconds };
 }

@@ -25,7 +25,7 @@ const FREEING_SECONDS_MAX = 180;
 const LEFT_BYTES_MAX = 160 * MB;
 
 /**
- * A server with default settings, one record that is kept for ever, and a slow topic that is kept too. So
+ * A server with default settings, one record that is kept forever, and a slow topic that is kept too. So
  * no segment can be deleted, and all space of a busy topic must come back by rewrites.
  */
 async function run({ directory, quick }: RowContext): Promise<RowResult[]> {

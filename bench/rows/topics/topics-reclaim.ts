@@ -22,7 +22,7 @@ const APPENDS_PER_SECOND = 200;
 const ROUND_END_BYTES = 0.15 * GB;
 
 /**
- * A topic that is kept for ever, with expired records behind its first one: what appends wait while
+ * A topic that is kept forever, with expired records behind its first one: what appends wait while
  * their space is given back, how much that is, and what it does to reads of the topic.
  */
 async function run(context: RowContext): Promise<RowResult[]> {
@@ -57,7 +57,7 @@ async function run(context: RowContext): Promise<RowResult[]> {
       {
         row: `space reclaimed from ${place}`,
         unit: "%",
-        note: `a topic with ${KEPT_RECORDS} records between them is kept for ever`,
+        note: `a topic with ${KEPT_RECORDS} records between them is kept forever`,
       },
       percent,
       { is: ">=", bound: 85 },

@@ -3,7 +3,7 @@ import { ReplicaLab } from "./replica-lab.ts";
 
 /**
  * A follower that was down needs entries that its leader has deleted. The marker that replaces them
- * is lost without a broken connection. The leader must send it again instead of waiting for ever.
+ * is lost without a broken connection. The leader must send it again instead of waiting forever.
  */
 export async function lostMarker(): Promise<readonly Violation[]> {
   const lab = new ReplicaLab(3);

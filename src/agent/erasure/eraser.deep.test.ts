@@ -323,7 +323,7 @@ test("a key that this disk has merged away is erased in the archive", async (t) 
   const agent = await servers.start("a", SMALL);
   const replica = replicaBehind(agent.replica);
   await using client = connect(agent.rpcAddress);
-  await client.topic("settings", { create: true }).produce({ value: "kept for ever" });
+  await client.topic("settings", { create: true }).produce({ value: "kept forever" });
   const people = client.topic(topic, { create: true });
   await people.produce({ key: KEY, value: MARKER });
   for (let n = 0; n < 5; n++) await people.produce({ value: FILLER });

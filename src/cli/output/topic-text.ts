@@ -50,9 +50,9 @@ function retentionInWords(topic: TopicInfo): string {
   const { state } = compactionOf(storedSettings(topic));
   const age = retentionMs < 0 ? "" : `${retentionMs} ms`;
   const size = retentionBytes < 0 ? "" : `${retentionBytes} bytes`;
-  const forEver = age + size === "" && state !== "enabled" ? "for ever" : "";
+  const forever = age + size === "" && state !== "enabled" ? "forever" : "";
   const kept = keepsUnfinished(topic.settings) ? "keeps unfinished" : "";
-  return [age, size, forEver, kept, STATES[state]].filter((part) => part !== "").join(", ");
+  return [age, size, forever, kept, STATES[state]].filter((part) => part !== "").join(", ");
 }
 
 /** Explains why compaction is stopped or late on a compacted topic, and what to do. Undefined if nothing is wrong. */

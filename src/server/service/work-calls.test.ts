@@ -112,7 +112,7 @@ test("polls that are all answered at once stay within the memory, and no connect
   assert.deepEqual([...reports], ["limit.reached read_memory"]);
   assert.equal(meter.free, 2 * MiB);
   nowMs += limits.workResponsePatienceMs;
-  assert.equal(await poll(), "answered", "memory that others hold does not stop workers for ever");
+  assert.equal(await poll(), "answered", "memory that others hold does not stop workers forever");
 });
 
 test("a decoded request counts against the memory until it is finished, even without a connection", async () => {

@@ -23,7 +23,7 @@ function stable(lab: Lab, count: number): { ids: string[]; generation: number } 
 }
 
 describe("a rebalance", () => {
-  test("the first one waits for members that start together, but not for ever", () => {
+  test("the first one waits for members that start together, but not forever", () => {
     const lab = new Lab(3_000);
     const first = lab.enter({ rebalanceTimeoutMs: 8_000 });
     lab.pass(2_000);

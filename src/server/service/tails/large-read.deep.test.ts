@@ -123,7 +123,7 @@ test("a record that is erased while it is sent is not completed", async () => {
   await assert.rejects(reader.step(), { code: "UNAVAILABLE" });
 });
 
-test("large answers wait for room, but not for ever", async () => {
+test("large answers wait for room, but not forever", async () => {
   const server = new Server();
   const partition = new Partition();
   await new Reader(server, partition).step();

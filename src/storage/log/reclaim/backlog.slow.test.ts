@@ -231,7 +231,7 @@ test("a segment of tiny records is rewritten again for its second topic, also af
   assert.deepEqual([rig.onDisk("a"), rig.onDisk("b")], [[], []]);
 });
 
-test("segments wait for their deletion instead of a rewrite, but not for ever", async () => {
+test("segments wait for their deletion instead of a rewrite, but not forever", async () => {
   const rig = await Rig.with(["busy"]);
   await rig.fill(20, { busy: 3_900 });
   await rig.remove("busy");
