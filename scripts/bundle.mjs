@@ -120,6 +120,7 @@ const GENERATED = {
   globals: `
     const { ${TIMERS}, queueMicrotask, Date, now, monotonicNow, nextTick } = require("real-timers");
     export { ${TIMERS}, queueMicrotask, Date };
+    export { performance } from "node:perf_hooks";
     export { now as "Date.now", monotonicNow as "performance.now", nextTick as "process.nextTick" };`,
   // An application's own bundler may leave no `__filename`, and the client does not need it.
   location: `
