@@ -56,6 +56,7 @@ describe("a client of three servers", () => {
     const producer = client.producer({ batchBytesMax: 400 });
     const sent: Sent[] = [];
     const load = new AbortController();
+    t.after(() => load.abort());
     const loading = (async () => {
       while (!load.signal.aborted) {
         sent.push(await producer.send({ value: Buffer.from(String(count)) }));

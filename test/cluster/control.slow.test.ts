@@ -147,7 +147,8 @@ describe("a cluster and its operator", () => {
     let isOver = false;
     const appending = addresses.concat(addresses.join()).map(async (address) => {
       await using client = connect(address);
-      while (!isOver) {
+      // The signal ends the loop if the test fails.
+      while (!isOver && !t.signal.aborted) {
         await client.produce({ value: bytes("x") }).catch((caught: unknown) => {
           const { notAppended, message } = ProglogError.from(caught);
           if (!notAppended) unknown.push(message);

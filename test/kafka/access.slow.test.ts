@@ -86,6 +86,8 @@ async function secured(t: TestContext, more: Partial<AgentConfig> = {}) {
       brokers: [address],
       ssl: { ca: made.authority.cert },
       retry: { retries: 0 },
+      // With the default of one second, a slow handshake would look like a rejection.
+      connectionTimeout: 60_000,
       logLevel: kafkajs.logLevel.NOTHING,
       ...config,
     });
