@@ -81,6 +81,7 @@ export type RowName =
   | "fair-writers"
   | "backfill-cluster"
   | `memory-${256 | 512 | 1024}`
+  | "memory-soak"
   | "cluster-tails"
   | "backup"
   | "archive-appends"
@@ -431,6 +432,13 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
   "memory-256": memoryRow(256),
   "memory-512": memoryRow(512),
   "memory-1024": memoryRow(1024),
+  "memory-soak": {
+    subject: "Memory",
+    title:
+      "with --full, three servers with 256 MiB each for an hour and 20 GB: their peak, and leaks",
+    load: () => import("./memory/soak.ts"),
+    minutesMax: 150,
+  },
   "cluster-tails": {
     subject: "Replication",
     title: "the leader's event loop while 10,000 streams follow the log there",

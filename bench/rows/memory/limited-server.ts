@@ -13,6 +13,11 @@ const JEMALLOC = {
   LD_PRELOAD: "libjemalloc.so.2",
   MALLOC_CONF: "background_thread:true,narenas:1",
 };
+/** Responds to each message with the size of the main thread's heap after a full collection. */
+const REPORT_HEAP = `process.on("message", () => {
+  gc();
+  process.send(process.memoryUsage().heapUsed);
+});`;
 
 /** That of the image, if it is installed. An empty `LD_PRELOAD` selects the system's. */
 export const ALLOCATOR: { readonly name: string; readonly env: object } = spawnSync(
@@ -56,9 +61,17 @@ export class LimitedServer implements AsyncDisposable {
   ): Promise<LimitedServer> {
     const ports = [await freePort(), await freePort(), await freePort()] as const;
     const preload = join(directory, `${name}-limit.cjs`);
-    writeFileSync(preload, `process.constrainedMemory = () => ${limitMiB * 2 ** 20};`);
+    writeFileSync(
+      preload,
+      `process.constrainedMemory = () => ${limitMiB * 2 ** 20};\n${REPORT_HEAP}`,
+    );
     const args = [
-      ...["--require", preload, `--max-old-space-size=${Math.floor(0.6 * limitMiB)}`],
+      ...[
+        "--require",
+        preload,
+        "--expose-gc",
+        `--max-old-space-size=${Math.floor(0.6 * limitMiB)}`,
+      ],
       // Node 24 chooses this young generation under such a limit.
       `--max-semi-space-size=${limitMiB > 512 ? 16 : 1}`,
       ...[mainOf(), "agent", "--node-name", name, "--data-dir", join(directory, name), ...flags],
@@ -69,10 +82,13 @@ export class LimitedServer implements AsyncDisposable {
       ],
     ];
     const env = { UV_THREADPOOL_SIZE: "8", ...ALLOCATOR.env, ...process.env };
-    const child = spawn(process.execPath, args, { env, stdio: ["ignore", "ignore", "pipe"] });
+    const child = spawn(process.execPath, args, {
+      env,
+      stdio: ["ignore", "ignore", "pipe", "ipc"],
+    });
     const server = new LimitedServer(child, ports);
     await new Promise<unknown>((resolve) => {
-      child.stderr.setEncoding("utf8").on("data", (text: string) => {
+      child.stderr?.setEncoding("utf8").on("data", (text: string) => {
         server.#output = (server.#output + text).slice(-OUTPUT_CHARS_MAX);
         if (/(?<!not yet) ready: /.test(server.#output)) resolve(undefined);
       });
@@ -87,6 +103,14 @@ export class LimitedServer implements AsyncDisposable {
     if (this.#hasExited) return 0;
     const status = readFileSync(`/proc/${this.#child.pid}/status`, "latin1");
     return Number(/^RssAnon:\s*(\d+)/m.exec(status)?.[1] ?? 0) / 1_024;
+  }
+
+  /** Forces a garbage collection. */
+  async liveHeapMiB(): Promise<number> {
+    this.assertRunning();
+    this.#child.send("heap");
+    const [bytes] = (await once(this.#child, "message")) as [number];
+    return bytes / 2 ** 20;
   }
 
   /** The name includes its labels. */

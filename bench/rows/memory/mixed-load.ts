@@ -2,30 +2,19 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../../src/clients/node/index.ts";
-import type { Client } from "../../../src/clients/node/index.ts";
-import { Child } from "../../processes/child.ts";
 import { ratedAgainst } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 import { Bucket, BUCKET_NOTE, proglog, withoutSeaweed } from "../archive/bucket.ts";
 import { ALLOCATOR, LimitedServer } from "./limited-server.ts";
-import { EVENTS, Writers } from "./writers.ts";
+import { assertEvidence, runLoad, tieringFlags, untilVoters, writeBacklog } from "./load.ts";
 
-const MiB = 2 ** 20;
 const CONSUMERS = 50;
 const CHECK_LIMIT_MIB = 4_096;
-const POLL_MS = 200;
-/** A server keeps eight segments on its disk, and the backlog begins with twelve. */
 const SIZES = {
   whole: { segmentMiB: 128, loadMs: 300_000, restMs: 120_000 },
   quick: { segmentMiB: 32, loadMs: 70_000, restMs: 80_000 },
 } as const;
-/** The row fails unless each of these has grown. */
-const EVIDENCE = [
-  "tiering_fetches_total",
-  'reads_total{from="disk"}',
-  "compaction_removed_records_total",
-];
 
 export function rowFor(limitMiB: number): Row {
   return {
@@ -37,11 +26,7 @@ export function rowFor(limitMiB: number): Row {
 async function run(limitMiB: number, { directory, quick }: RowContext): Promise<RowResult[]> {
   const { segmentMiB, loadMs, restMs } = quick ? SIZES.quick : SIZES.whole;
   await using bucket = await Bucket.start();
-  const flags = [
-    `--archive=${bucket.location("log")}`,
-    `--segment-bytes=${segmentMiB}MiB`,
-    `--local-bytes=${8 * segmentMiB}MiB`,
-  ];
+  const flags = tieringFlags(bucket, segmentMiB);
   await using first = await LimitedServer.start(directory, "a", limitMiB, flags);
   flags.push(`--start-join-addrs=${first.gossipAddress}`);
   await using second = await LimitedServer.start(directory, "b", limitMiB, flags);
@@ -49,14 +34,12 @@ async function run(limitMiB: number, { directory, quick }: RowContext): Promise<
   const servers = [first, second, third];
   await using client = connect(servers.map(({ address }) => address).join(","));
   await untilVoters(client, servers.length);
-  const writers = new Writers(client);
-  await writers.createTopics();
-  await writers.updateKeys(() => true);
-  await writers.overGrpc(() => writers.events * EVENTS.valueBytes >= 12 * segmentMiB * MiB);
-  while ((await first.metric("tiering_cold_bytes")) === 0) await sleep(POLL_MS);
+  const writers = await writeBacklog(client, first, segmentMiB);
 
   const { term } = await client.servers();
-  const load = runLoad(servers, writers, loadMs);
+  const endMs = performance.now() + loadMs;
+  const isOver = (): boolean => performance.now() >= endMs;
+  const load = runLoad(servers, writers, { consumers: CONSUMERS, isOver });
   const backup = proglog("backup", join(directory, "backup"), "--address", first.address);
   const work = Promise.all([load, backup]);
   await Promise.race([work, sleep(loadMs / 2)]);
@@ -98,58 +81,4 @@ async function run(limitMiB: number, { directory, quick }: RowContext): Promise<
       { is: "<=", bound: 0.5 },
     ),
   ];
-}
-
-/** Resolves with a description of the work that was done. */
-async function runLoad(
-  servers: readonly LimitedServer[],
-  writers: Writers,
-  loadMs: number,
-): Promise<string> {
-  const endMs = performance.now() + loadMs;
-  const isOver = (): boolean => performance.now() >= endMs;
-  const kafkaAddresses = servers.map(({ kafkaAddress }) => kafkaAddress);
-  const backlog = writers.events;
-  const records = (0.9 * backlog) / EVENTS.partitions;
-  const read = async (): Promise<number[]> => {
-    await using consumers = await Child.start("catching-up-consumers");
-    await consumers.call("start", {
-      ...EVENTS,
-      address: servers[0]?.address,
-      kafkaAddresses,
-      records,
-      consumers: CONSUMERS,
-    });
-    await sleep(endMs - performance.now());
-    return (await consumers.call("receivedBytes")) as number[];
-  };
-  const [received] = await Promise.all([
-    read(),
-    writers.overGrpc(isOver),
-    writers.overKafka(kafkaAddresses, isOver),
-    writers.overKafka(kafkaAddresses, isOver),
-    writers.runJobs(isOver),
-    writers.updateKeys(isOver),
-  ]);
-  const mb = (bytes: number): string => `${Math.round(bytes / 1e6)} MB`;
-  const slowest = Math.min(...received);
-  if (slowest < MiB) throw new Error(`a consumer has received only ${slowest} bytes`);
-  return (
-    `in ${loadMs / 1_000} s, producers appended ${mb((writers.events - backlog) * EVENTS.valueBytes)} and ${writers.jobs} validated jobs; ` +
-    `${CONSUMERS} consumers read ${mb(received.reduce((sum, bytes) => sum + bytes))}, the slowest ${mb(slowest)}`
-  );
-}
-
-/** The row's time limit ends the wait. */
-async function untilVoters(client: Client, count: number): Promise<void> {
-  while ((await client.servers()).servers.filter(({ role }) => role === "voter").length < count) {
-    await sleep(POLL_MS);
-  }
-}
-
-async function assertEvidence(servers: readonly LimitedServer[]): Promise<void> {
-  for (const name of EVIDENCE) {
-    const values = await Promise.all(servers.map((server) => server.metric(name)));
-    if (values.every((value) => value === 0)) throw new Error(`${name} is 0 on all servers`);
-  }
 }

@@ -1,5 +1,6 @@
 /** The clients that write in the mixed load, and the check of what they were told. */
 import { randomBytes } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
 import kafkajs from "kafkajs";
 import { z } from "zod";
 import type { Client } from "../../../src/clients/node/index.ts";
@@ -8,6 +9,9 @@ export const EVENTS = { topic: "events", partitions: 12, valueBytes: 1_024 } as 
 const FILLER = randomBytes(EVENTS.valueBytes);
 const RECORDS_PER_CALL = 600;
 const KEYS = 200_000;
+const JOB_TEXT = "job ".repeat(200);
+/** The approximate size of a key and its value. */
+const UPDATE_BYTES = 16;
 
 /** Each method runs until `isOver`, and rejects if a call fails. */
 export class Writers {
@@ -17,9 +21,21 @@ export class Writers {
   jobs = 0;
   readonly finishedJobs: Set<number> = new Set();
   #updates = 0;
+  #pace = { fromMs: 0, fromBytes: 0, bytesPerMs: Infinity };
 
   constructor(client: Client) {
     this.#client = client;
+  }
+
+  get appendedBytes(): number {
+    return (
+      this.events * EVENTS.valueBytes + this.jobs * JOB_TEXT.length + this.#updates * UPDATE_BYTES
+    );
+  }
+
+  /** Limits the average rate of all writers together, from now on. */
+  limitRate(bytesPerMs: number): void {
+    this.#pace = { fromMs: performance.now(), fromBytes: this.appendedBytes, bytesPerMs };
   }
 
   async createTopics(): Promise<void> {
@@ -33,7 +49,10 @@ export class Writers {
 
   async overGrpc(isOver: () => boolean): Promise<void> {
     await using producer = this.#client.topic(EVENTS.topic, { partition: "all" }).producer();
-    while (!isOver()) await producer.send(this.#nextEvent());
+    while (!isOver()) {
+      for (let n = 0; n < RECORDS_PER_CALL; n++) await producer.send(this.#nextEvent());
+      await this.#keepPace();
+    }
     await producer.flush();
   }
 
@@ -44,6 +63,7 @@ export class Writers {
     while (!isOver()) {
       const messages = Array.from({ length: RECORDS_PER_CALL }, () => this.#nextEvent());
       await producer.send({ topic: EVENTS.topic, messages });
+      await this.#keepPace();
     }
     await producer.disconnect();
   }
@@ -63,9 +83,11 @@ export class Writers {
       await Promise.all([running, until?.then(() => worker.close())]);
     };
     const produce = async (): Promise<void> => {
-      const next = (): Promise<unknown> =>
-        topic.produce({ id: this.jobs++, text: "job ".repeat(200) });
-      while (!isOver()) await Promise.all(Array.from({ length: 64 }, next));
+      const next = (): Promise<unknown> => topic.produce({ id: this.jobs++, text: JOB_TEXT });
+      while (!isOver()) {
+        await Promise.all(Array.from({ length: 64 }, next));
+        await this.#keepPace();
+      }
     };
     await work(true, produce());
     await work(false);
@@ -78,6 +100,7 @@ export class Writers {
         await producer.send({ key: `key-${this.#updates % KEYS}`, value: String(this.#updates) });
       }
       await producer.flush();
+      await this.#keepPace();
     }
   }
 
@@ -93,6 +116,12 @@ export class Writers {
     }
     const found = isFound.reduce((sum, each) => sum + each, this.finishedJobs.size + latest.size);
     return this.events + this.jobs + KEYS - found;
+  }
+
+  async #keepPace(): Promise<void> {
+    const { fromMs, fromBytes, bytesPerMs } = this.#pace;
+    const aheadMs = fromMs + (this.appendedBytes - fromBytes) / bytesPerMs - performance.now();
+    if (aheadMs > 0) await sleep(aheadMs);
   }
 
   #nextEvent(): { key: string; value: Buffer } {
