@@ -26,7 +26,7 @@ export const BATCH_BUGS: readonly Mistake[] = [
   {
     name: "full-credit-after-failover",
     file: "src/groups/consumers/core/dispatcher.ts",
-    find: "      group.rateUsedUntilMs = this.context.nowMs;\n",
+    find: "      group.rateUsedUntilMs = this.context.elapsedMs;\n",
     replace: "",
     why: "each election lets a group exceed its rate",
   },

@@ -365,6 +365,7 @@ function startServices(startup: Startup, { data, security }: Storage, cluster: C
   const { observer } = telemetry;
   const { replica, links, appendDrain, ownRemoval } = cluster;
   const topics = openClusterLog({ replica, calls: links.calls, appendDrain }, observer, {
+    clock: seam?.clock,
     trace: (call) => spans.begin(() => call.child("log.append")),
     resumeTrace: (traceparent) =>
       spans.begin(() => telemetry.resumeTrace(traceparent, "log.forwarded")),

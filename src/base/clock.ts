@@ -13,9 +13,24 @@ export interface Clock {
   /**
    * Returns how far a test has fast-forwarded `now`, relative to `monotonic` and the timers. Only test servers
    * implement this. Code that measures delays or ages must treat the skipped time as elapsed, not as a clock
-   * correction. The value decreases while the test keeps `now` frozen.
+   * correction. The value decreases while the test freezes a clock that otherwise runs.
    */
   skippedMs?(): number;
+  /** Whether `now` moves only when a test skips time. `monotonic` and the timers still run in real time. */
+  readonly isManual?: boolean;
+}
+
+/** The time for measuring delays and ages. It is the monotonic time, except that it follows the clock of a test. */
+export function elapsedMs(clock: Clock): number {
+  return (clock.isManual === true ? 0 : clock.monotonic()) + (clock.skippedMs?.() ?? 0);
+}
+
+/**
+ * How much later the time can be than `now` reports. A running clock omits the fraction of a millisecond, so a period
+ * has certainly ended only a millisecond after its last reading. A manual clock is exact.
+ */
+export function uncertaintyMs(clock: Clock): number {
+  return clock.isManual === true ? 0 : 1;
 }
 
 export const systemClock: Clock = {

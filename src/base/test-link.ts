@@ -54,7 +54,7 @@ export interface LinkedServer {
   readonly onThrown?: (thrown: unknown) => void;
   /** Receives worker errors that no `onError` listener has handled. Test servers before 0.7.0 lack this callback. */
   readonly onUnhandled?: (worker: string, error: unknown, describe: () => string) => void;
-  /** Returns the test server's time, if its `fakeDate` option is set. proglog's own code still sees the real `Date`. */
+  /** Returns the test server's time, if it has a manual clock or `fakeDate`. proglog's own code sees the real `Date`. */
   readonly fakeNow?: (() => number) | undefined;
   /** A clock that runs in real time, even if the test has installed fake timers. */
   readonly clock: Clock;

@@ -20,6 +20,7 @@
  * - In the package, fake timers of a test runner do not affect the server (`real-timers.ts`).
  * - Any number of servers can run concurrently, each with its own time.
  * - `advance` moves only the wall clock (`test-clock.ts`), so leases, sessions and elections are unaffected.
+ * - A manual clock stops only the wall clock. Code that measures a delay or an age uses `elapsedMs`, which follows it.
  * - `reset` starts new agents behind the same ports (`held-ports.ts`), so no server state survives a reset.
  * - `clear` keeps the agents, and only moves offsets forward (`clear.ts`), so clients' offsets stay usable.
  * - The unfinished work and the crashes of Kafka consumers are inferred from their requests (`kafka/`).

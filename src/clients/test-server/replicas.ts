@@ -10,20 +10,18 @@ import { watchRecovery } from "./kafka/recovery.ts";
 import { KafkaTraffic } from "./kafka/traffic.ts";
 import * as limits from "./limits.ts";
 import { scratchDisk } from "./scratch-disk.ts";
-import { TestClock } from "./test-clock.ts";
+import { TestClock, type TestClockOptions } from "./test-clock.ts";
 import { createTopics, type TestTopic } from "./topics.ts";
 
 type Seam = NonNullable<AgentOptions[typeof TEST_SEAM]>;
 export type Controls = Parameters<Seam["attach"]>[0];
 
-export interface ReplicasOptions {
+export interface ReplicasOptions extends TestClockOptions {
   readonly count: number;
   /** The agents' configuration. Its addresses and ports apply to the first replica. */
   readonly config: Partial<AgentConfig>;
   readonly listener: AgentOptions["kafkaListener"];
   readonly topics: readonly TestTopic[];
-  /** The time at the start and after a reset. Defaults to the real time. */
-  readonly startMs: number | undefined;
   readonly interceptsKafka: boolean;
 }
 
@@ -75,7 +73,7 @@ export class Replicas {
 
   constructor(options: ReplicasOptions) {
     this.#options = options;
-    this.clock = new TestClock(options.startMs);
+    this.clock = new TestClock(options);
     this.#replicas = Array.from({ length: options.count }, () => {
       const ports = new HeldPorts((port, socket) => {
         if (options.interceptsKafka && port.startsWith("kafka")) this.kafka.noteConnection(socket);
@@ -119,7 +117,7 @@ export class Replicas {
     this.#previousTerm = Math.max(0, ...this.up.map(({ replica }) => replica.consensus.term));
     await Promise.all(this.#replicas.map((replica) => this.#crash(replica, "wait")));
     const previous = this.#directory;
-    this.clock = new TestClock(this.#options.startMs);
+    this.clock = new TestClock(this.#options);
     this.kafka = new KafkaTraffic(() => this.wake());
     await this.start().finally(() => this.#remove(previous));
   }

@@ -1,4 +1,5 @@
 import { ProglogError } from "#base";
+import { unfakedNow } from "./fake-date.ts";
 import * as limits from "./limits.ts";
 import type { TestClock } from "./test-clock.ts";
 
@@ -14,7 +15,7 @@ export class SelfScheduling {
   #topic: string | undefined;
   /** How many records scheduled with `at` in the current step were due immediately. */
   #overdue = 0;
-  #creep: { readonly skippedMs: number; readonly sinceMs: number; steps: number } | undefined;
+  #creep: { readonly aheadMs: number; readonly sinceMs: number; steps: number } | undefined;
 
   constructor(clock: TestClock, patienceMs: number) {
     this.#clock = clock;
@@ -42,13 +43,13 @@ export class SelfScheduling {
     this.#topic = undefined;
     this.#overdue = 0;
     if (topic === undefined) return;
-    const skippedMs = this.#clock.skippedMs();
+    const aheadMs = this.#clock.now() - unfakedNow();
     const nowMs = this.#clock.monotonic();
     if (
       this.#creep === undefined ||
-      Math.abs(skippedMs - this.#creep.skippedMs) > limits.creepToleranceMs
+      Math.abs(aheadMs - this.#creep.aheadMs) > limits.creepToleranceMs
     ) {
-      this.#creep = { skippedMs, sinceMs: nowMs, steps: 0 };
+      this.#creep = { aheadMs, sinceMs: nowMs, steps: 0 };
     }
     this.#creep.steps += 1;
     if (

@@ -1,17 +1,26 @@
 import { type Clock, systemClock } from "#base";
 import { unfakedNow } from "./fake-date.ts";
 
+export interface TestClockOptions {
+  /** The time at the start and after a reset. Defaults to the real time. */
+  readonly startMs: number | undefined;
+  readonly isManual: boolean;
+}
+
 /**
  * A clock that a test can move forward. Only the wall-clock time (`now`) jumps. Leases, sessions and elections use
  * monotonic time and timers, so they are unaffected.
  */
 export class TestClock implements Clock {
-  readonly #startOffsetMs: number;
+  readonly isManual: boolean;
+  readonly #startMs: number;
+  readonly #realStartMs = unfakedNow();
   #skippedMs = 0;
   #heldAtMs: number | undefined;
 
-  constructor(startMs?: number) {
-    this.#startOffsetMs = startMs === undefined ? 0 : startMs - unfakedNow();
+  constructor({ startMs, isManual }: TestClockOptions) {
+    this.isManual = isManual;
+    this.#startMs = startMs ?? this.#realStartMs;
   }
 
   now(): number {
@@ -40,7 +49,7 @@ export class TestClock implements Clock {
 
   /**
    * Lets the clock run again after `holdAt`. It continues from the frozen time, or from the time that it would have
-   * reached without the freeze, whichever is later.
+   * reached without the freeze, whichever is later. A manual clock stays at the frozen time.
    */
   release(): void {
     this.#skippedMs = Math.max(this.#skippedMs, this.skippedMs());
@@ -48,6 +57,6 @@ export class TestClock implements Clock {
   }
 
   #unskippedMs(): number {
-    return unfakedNow() + this.#startOffsetMs;
+    return this.#startMs + (this.isManual ? 0 : unfakedNow() - this.#realStartMs);
   }
 }

@@ -86,7 +86,17 @@ export interface TestServerOptions {
    */
   readonly ignoreCrashesOf?: readonly string[] | undefined;
   /**
-   * The server's time on startup and after `reset`.
+   * With `"manual"`, the server's time moves only with `advance`, and retries have no jitter. Delays,
+   * retries, schedules, deduplication, `ratePerSecond` and retention are then exact to the millisecond, and
+   * independent of the machine's speed. Leases, sessions, elections, quotas and timeouts still use real time.
+   * As in production, a new leader starts without credit for `ratePerSecond`, and remembers ended job ids
+   * for another day.
+   * @defaultValue `"real"`: the clock also runs by itself
+   */
+  readonly clock?: "real" | "manual" | undefined;
+  /**
+   * The server's time on startup and after `reset`. To restart a server with `dataDir` at the time at which
+   * it stopped, pass `new Date(previous.now())`.
    * @defaultValue the real time
    */
   readonly now?: Date | undefined;
@@ -130,6 +140,8 @@ export interface TestRecordsOptions {
   readonly timeoutMs?: number | undefined;
 }
 
+const CLOCKS: readonly unknown[] = ["real", "manual"];
+
 const OPTIONS: Readonly<Record<keyof TestServerOptions, true>> = {
   topics: true,
   kafkaPort: true,
@@ -140,6 +152,7 @@ const OPTIONS: Readonly<Record<keyof TestServerOptions, true>> = {
   strict: true,
   failOnError: true,
   ignoreCrashesOf: true,
+  clock: true,
   now: true,
   fakeDate: true,
 };
@@ -294,7 +307,8 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     );
   }
   checkReplicas(count, settings);
-  const { failOnError = false, strict = failOnError, fakeDate = false, now } = options;
+  const { failOnError = false, strict = failOnError, fakeDate = false } = options;
+  const { clock = "real", now } = options;
   for (const [name, value] of Object.entries({ failOnError, strict, fakeDate })) {
     if (typeof value !== "boolean") {
       throw invalid(`"${name}" must be true or false, not ${describeValue(value)}`);
@@ -302,6 +316,9 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
   }
   if (failOnError && !strict) {
     throw invalid('"failOnError" implies "strict": remove "strict: false"');
+  }
+  if (!CLOCKS.includes(clock)) {
+    throw invalid(`"clock" must be "real" or "manual", not ${describeValue(clock)}`);
   }
   if (now !== undefined && !(types.isDate(now) && now.getTime() >= 0)) {
     throw invalid(`"now" must be a valid Date in 1970 or later, not ${String(now)}`);
@@ -333,6 +350,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     listener,
     topics,
     startMs: now?.getTime(),
+    isManual: clock === "manual",
     interceptsKafka,
     strict,
     failOnError,
@@ -365,14 +383,14 @@ function checkReplicas(count: unknown, settings: Partial<AgentConfig> = {}): voi
 }
 
 function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptions): TestServer {
-  const { count, config, fakeDate } = planned;
+  const { count, config, fakeDate, isManual } = planned;
   const now = (): number => replicas.clock.now();
   const restoreDate = fakeDate ? installFakeDate(now) : undefined;
   const { agents } = replicas;
   const first = agents[0] as Agent;
   const address = agents.map(({ rpcAddress }) => rpcAddress).join(",");
   const link = new ServerLink();
-  if (fakeDate) link.fakeNow = now;
+  if (fakeDate || isManual) link.fakeNow = now;
   const unlink = linkTestServer(
     link,
     agents.flatMap((each) =>

@@ -1,6 +1,6 @@
 /** Implements `idle` and `advance`. Both poll until workers, Kafka consumers and tables have no work left. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { foregroundClock, type LinkedWorker, ProglogError } from "#base";
+import { foregroundClock, type LinkedWorker, ProglogError, uncertaintyMs } from "#base";
 import type { Failures, FailuresOptions } from "./failures.ts";
 import { kafkaBacklog, stableKafkaGroups } from "./kafka/backlog.ts";
 import * as limits from "./limits.ts";
@@ -78,8 +78,8 @@ export class Waits {
     const { clock } = this.#replicas;
     clock.holdAt(clock.now());
     try {
-      // Add 1 ms, because `dedupeId` windows and retention periods include their last millisecond.
-      const endMs = clock.now() + Math.ceil(ms) + 1;
+      // On a running clock, `dedupeId` windows and retention periods include their last millisecond.
+      const endMs = clock.now() + Math.ceil(ms) + uncertaintyMs(clock);
       const { strict, fakeDate } = this.#options;
       const selfScheduling = new SelfScheduling(
         clock,
@@ -204,6 +204,7 @@ export class Waits {
     const { clock } = this.#replicas;
     for (let rest = first; clock.now() < endMs;) {
       const atMs = Math.min(endMs, Math.max(Math.ceil(rest.nextAtMs), clock.now() + 1));
+      if (clock.isManual) await rest.leader.consumers.noteEndedJobs();
       // Apply retention first: a record that expires before its next attempt must not be retried.
       clock.holdAt(atMs - 1);
       await applyRetention(rest.leader);
@@ -285,13 +286,15 @@ export class Waits {
       yield () => "no leader has loaded the consumer state yet";
       return;
     }
-    const nowMs = this.#replicas.clock.now();
+    const { clock } = this.#replicas;
+    const nowMs = clock.now();
+    const isFrozen = clock.isManual || wait.call === "advance()";
     const spared = wait.spared(activity);
     for (const { running } of activity.groups) {
       for (const { id, text } of running) if (!spared.has(id)) yield () => text;
     }
     for (const each of activity.groups) {
-      const isThrottled = wait.call === "advance()" && (each.throttledUntilMs ?? 0) > nowMs;
+      const isThrottled = isFrozen && (each.throttledUntilMs ?? 0) > nowMs;
       const isFull = each.running.some(({ id }) => spared.has(id)) && !this.#hasFreeSlot(each);
       if (each.retryAtMs <= nowMs || (each.hasRecords && !isThrottled && !isFull)) {
         yield () => describeRecordsOf(each);

@@ -109,7 +109,15 @@ export class ClusterLog {
     this.#clock = clock;
     this.#observer = observer;
     this.#trace = options.trace ?? (() => undefined);
-    this.#forwarder = new Forwarder({ local: replica, ask, clock, random, observer, schedule });
+    this.#forwarder = new Forwarder({
+      local: replica,
+      ask,
+      // Clients' deadlines are in real time, even if `clock` is that of a test server.
+      clock: systemClock,
+      random,
+      observer,
+      schedule,
+    });
     this.forwarded = new ForwardedAppends({
       local: replica,
       clock,

@@ -55,17 +55,17 @@ async function appendEncoded(
   options: AppendOptions,
 ): Promise<AppendResponse> {
   const builder = new BatchBuilder({ capacityBytes: BATCH_OVERHEAD_BYTES + recordSize(record) });
-  const nowMs = Date.now();
-  builder.add(record, nowMs);
-  const givenMs = record.timestampMs;
-  return topics.appendBatch(builder.finish({ stamp: options.stamp }), options).then((result) => {
-    if (replacesTimestamps(topics, result)) return result;
-    // If this append is a retry that was deduplicated, the stored record got its timestamp during the first attempt.
-    // Report that attempt's append time as an approximation.
-    const timestampMs = givenMs || (result.duplicate ? result.timestampMs : nowMs);
-    const { baseOffset, recordCount, term, duplicate, topicEpoch, receipt } = result;
-    return { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch, receipt };
-  });
+  builder.add(record, 0);
+  const { timestampMs = 0 } = record;
+  const batch = builder.finish({ stamp: options.stamp });
+  if (timestampMs === 0) {
+    return topics.appendBatch(batch, withFields(options, { assignsTimes: true }));
+  }
+  return topics
+    .appendBatch(batch, options)
+    .then((result) =>
+      replacesTimestamps(topics, result) ? result : withFields(result, { timestampMs }),
+    );
 }
 
 /** Appends several records that arrived already encoded as one batch (`RecordAppend.batch`). */

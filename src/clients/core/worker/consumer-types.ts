@@ -36,7 +36,8 @@ export interface ConsumerOptions
    */
   readonly attempts?: number | undefined;
   /**
-   * Exponential backoff: the delay after a failure doubles from `delayMsMin` to `delayMsMax`.
+   * Exponential backoff: the delay after a failure doubles from `delayMsMin` to `delayMsMax`. Jitter
+   * changes each delay by up to 20%, but never beyond `delayMsMax`.
    * @defaultValue 1 s to 5 min
    */
   readonly backoff?:

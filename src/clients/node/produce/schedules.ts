@@ -9,6 +9,7 @@ import {
   Deferred,
   Deque,
   ProglogError,
+  TestLink,
   throwToCaller,
   unlessAborted,
   withFields,
@@ -49,6 +50,7 @@ type Target = Omit<ScheduleRequest, "changes">;
 
 /** The part of a client's `Calls` that is needed here. */
 interface Calls {
+  readonly address: string;
   readonly connection: Connection;
   readonly timeoutMs: number;
   readonly appends: Semaphore;
@@ -109,7 +111,7 @@ export class Schedules {
     // Generate the id here, because the server would generate a different id for each attempt.
     const needsId =
       (given.id ?? given.dedupeId ?? given.jobId ?? given.cron) === undefined &&
-      safeRetryMs(given) > this.#calls.timeoutMs;
+      safeRetryMs(given, this.#calls) > this.#calls.timeoutMs;
     const change = needsId
       ? withFields(given, { id: randomBytes(ID_BYTES).toString("hex") })
       : given;
@@ -136,7 +138,7 @@ export class Schedules {
     const result = new Deferred<ScheduleResult>();
     const { timeoutMs, connection } = this.#calls;
     const deadline = new Deadline(timeoutMs, connection.throttled.appends);
-    const retryMs = safeRetryMs(change);
+    const retryMs = safeRetryMs(change, this.#calls);
     const isIdempotent = retryMs > timeoutMs;
     const retryUntilMs = performance.now() + retryMs;
     const bytes = encodeChange(change);
@@ -237,9 +239,10 @@ export class Schedules {
  * For how long the change can be retried safely. The retry of a delayed record replaces the pending record with the
  * same id, but creates a duplicate once that record has been appended.
  */
-function safeRetryMs({ jobId, dedupeId, cron, cancel, delayMs, atMs = 0 }: ScheduleChange): number {
+function safeRetryMs(change: ScheduleChange, { address }: Calls): number {
+  const { jobId, dedupeId, cron, cancel, delayMs, atMs = 0 } = change;
   if ((jobId ?? dedupeId ?? cron) !== undefined || cancel === true) return Infinity;
-  return (delayMs ?? atMs - Date.now()) - limits.scheduleRepeatMarginMs;
+  return (delayMs ?? atMs - new TestLink(address).now()) - limits.scheduleRepeatMarginMs;
 }
 
 function takeGroup(queue: Deque<Waiting>): Waiting[] {

@@ -1,11 +1,13 @@
 import {
   backoffMs,
   ColdRead,
+  elapsedMs,
   firstIndexWhere,
   isInternalTopic,
   labelsBy,
   problemOf,
   ProglogError,
+  uncertaintyMs,
 } from "#base";
 import type { CompactionRule, Fields } from "#base";
 import type { Partition, PartitionId } from "#storage/log";
@@ -44,7 +46,7 @@ interface FirstBatch {
   /** The index of the log entry that contains the batch. */
   readonly index: number;
   readonly appendedAt: number;
-  /** The monotonic time at which the compactor read the batch. It gives a lower bound on the batch's age. */
+  /** The `elapsedMs` at which the compactor read the batch. It gives a lower bound on the batch's age. */
   readonly readAtMs: number;
 }
 
@@ -289,8 +291,9 @@ export class Compactor {
     const { rule } = compaction;
     const nowMs = this.#deps.clock.now();
     if (hasWaiting && partition.lastAppendedAt > nowMs) this.#checkpoint(candidate, rule);
-    const sinceMs = partition.copy?.state.tombstones?.sinceMs ?? nowMs;
-    if (relocates || Math.abs(nowMs - sinceMs) > rule.deleteRetentionMs) return true;
+    const sinceMs = partition.copy?.state.tombstones?.sinceMs;
+    const keptMs = rule.deleteRetentionMs + uncertaintyMs(this.#deps.clock);
+    if (relocates || (sinceMs !== undefined && Math.abs(nowMs - sinceMs) >= keptMs)) return true;
     if (!hasWaiting) return false;
     const { first, retry, needsFetch } = this.#notesOf(candidate);
     if (retry !== undefined || needsFetch === true) return true;
@@ -513,7 +516,7 @@ export class Compactor {
     const notes = this.#notesOf(candidate);
     if (notes.first?.offset !== offset) {
       const { index, appendedAt } = await this.#batchAt(partition, offset, reads);
-      notes.first = { offset, index, appendedAt, readAtMs: clock.monotonic() };
+      notes.first = { offset, index, appendedAt, readAtMs: elapsedMs(clock) };
     }
     const { first } = notes;
     if (first.appendedAt >= appendedBefore) {
@@ -543,7 +546,7 @@ export class Compactor {
     const { ownLowestOffset, nextOffset, ownBytes, copy } = candidate.partition;
     const { skipped } = this.#notesOf(candidate);
     const bytes = (ownBytes * (endOffset - ownLowestOffset)) / (nextOffset - ownLowestOffset);
-    const ageMs = Math.max(clock.now() - first.appendedAt, clock.monotonic() - first.readAtMs);
+    const ageMs = Math.max(clock.now() - first.appendedAt, elapsedMs(clock) - first.readAtMs);
     const waiting = { bytes, endOffset, ageMs, copyBytes: copy?.ownBytes ?? 0 };
     const inVain = skipped?.copyId === copy?.topicId ? skipped : undefined;
     const cause = causeOf(rule, waiting, given, inVain, clock.monotonic());

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Offered } from "./offer.ts";
+import { applyResult } from "./results.ts";
 import { Fixture } from "./testing/fixture.ts";
 
 const fronts = (offered: readonly Offered[]): number[] => offered.map(({ from }) => from);
@@ -42,6 +43,51 @@ test("the backoff doubles up to its limit, with jitter, and the last attempt doo
   }
   fixture.report(only(fixture.lease({ maxLeases: 1 })), "fail");
   assert.equal(fixture.group.doomed.first?.failures, 3);
+});
+
+test("jitter spreads the retries below delayMsMax", () => {
+  const fixture = new Fixture("none");
+  fixture.records.keys = new Array<number>(50).fill(1);
+  const policy = { delayMsMin: 1_000, delayMsMax: 1_000 };
+  for (const { token, from } of fixture.lease({ maxLeases: 50 })) {
+    applyResult(fixture.group, { lease: token, offset: from, outcome: "fail" }, policy);
+  }
+  const lanes = [...(fixture.group.partitions[0]?.lanes.values() ?? [])];
+  const delays = lanes.map(({ notBeforeMs }) => notBeforeMs - fixture.nowMs);
+  assert.ok(delays.every((ms) => ms >= 800 && ms <= 1_000) && new Set(delays).size > 35);
+});
+
+test("with a manual clock, real time ends leases, but sets no timer for retries or rates", () => {
+  const fixture = new Fixture("none");
+  fixture.records.keys = [1, 2, 3];
+  fixture.manualMs = 5_000;
+  fixture.begin();
+  fixture.report(only(fixture.lease({ maxLeases: 1 })), "fail");
+  assert.deepEqual(fronts(fixture.lease({ ratePerSecond: 1 })), [1]);
+  fixture.pass(60_000);
+  assert.deepEqual(fixture.lease({ ratePerSecond: 1 }), []);
+  assert.equal(fixture.core.nextAtMs, Infinity);
+  assert.deepEqual(fronts(fixture.lease()), [1, 2]);
+  fixture.manualMs += 99;
+  fixture.pass(0);
+  assert.deepEqual(fixture.lease(), []);
+  fixture.manualMs += 1;
+  fixture.pass(0);
+  assert.deepEqual(fronts(fixture.lease()), [0]);
+});
+
+test("a second gives exactly ratePerSecond records, despite rounding errors", () => {
+  for (const ratePerSecond of [3, 6, 7, 9, 11]) {
+    const fixture = new Fixture("none");
+    fixture.records.keys = new Array<number>(20).fill(1);
+    fixture.failOver();
+    let count = 0;
+    for (let step = 0; step < 10; step++) {
+      fixture.pass(100);
+      count += fixture.lease({ ratePerSecond }).length;
+    }
+    assert.equal(count, ratePerSecond);
+  }
 });
 
 for (const order of ["key", "partition"] as const) {

@@ -32,6 +32,8 @@ export interface Moment {
   readonly offset: number;
   /** How far a test server has fast-forwarded its clock. See `Clock.skippedMs`. */
   readonly skippedMs?: number | undefined;
+  /** See `Clock.isManual`. */
+  readonly isManual?: boolean | undefined;
 }
 
 export interface StateRecord {
@@ -109,13 +111,16 @@ export class Dispatcher {
     for (const byTopic of this.#groups.values()) yield* byTopic.values();
   }
 
-  begin({ nowMs, wallMs, offset, skippedMs = 0 }: Moment): void {
+  begin({ nowMs, wallMs, offset, skippedMs = 0, isManual = false }: Moment): void {
     const skipMs = skippedMs - this.#skippedMs;
-    const passedMs = nowMs - this.context.nowMs + skipMs;
+    const elapsedMs = (isManual ? 0 : nowMs) + skippedMs;
+    const passedMs = elapsedMs - this.context.elapsedMs;
     const stepMs = Math.round(wallMs - this.context.wallMs - passedMs);
     if (Math.abs(stepMs) > limits.clockStepMsMin) this.#followClock(stepMs);
     this.context.nowMs = nowMs;
     this.context.wallMs = Math.floor(wallMs);
+    this.context.elapsedMs = elapsedMs;
+    this.context.hasManualClock = isManual;
     this.context.serial = offset + 1;
     this.#skippedMs = skippedMs;
     if (skipMs !== 0) this.#skip(skipMs);
@@ -126,14 +131,13 @@ export class Dispatcher {
    * Leases keep their remaining time, because handlers had no chance to run.
    */
   #skip(skipMs: number): void {
-    const { timers, nowMs, wallMs } = this.context;
+    const { context } = this;
     for (const group of this.all()) {
-      group.rateUsedUntilMs -= skipMs;
-      group.rateAllowsAtMs -= skipMs;
       if (skipMs > 0) group.wake();
       for (const { lanes } of group.sources) {
         for (const lane of lanes.values()) {
-          if (waitsForAttempt(lane)) timers.set(lane, nowMs + lane.notBeforeMs - wallMs);
+          if (!waitsForAttempt(lane)) continue;
+          context.timers.set(lane, context.endOfWait(lane.notBeforeMs - context.wallMs));
         }
       }
     }
@@ -158,7 +162,7 @@ export class Dispatcher {
     for (const { value, sources } of stored.values()) {
       const group = this.#add(value);
       // Start without rate limit credit, because the previous leader may have just spent it all.
-      group.rateUsedUntilMs = this.context.nowMs;
+      group.rateUsedUntilMs = this.context.elapsedMs;
       const partitions = sources.size - (sources.has(DEAD_LETTERS) ? 1 : 0);
       this.#addSources(group, new Array<number>(partitions).fill(0));
       for (const [partition, { value: values, lanes, cancelled }] of sources) {

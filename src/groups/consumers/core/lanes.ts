@@ -331,7 +331,7 @@ export function requeue(lane: Lane): void {
   const waitMs = Math.min(lane.notBeforeMs - context.wallMs, baseLimits.laneDelayMsMax);
   if (!lane.hasHead) group.starved.push(lane);
   else if (lane.isDoomed) group.doomed.push(lane);
-  else if (waitMs > 0) context.timers.set(lane, context.nowMs + waitMs);
+  else if (waitMs > 0) context.timers.set(lane, context.endOfWait(waitMs));
   else makeReady(lane);
 }
 

@@ -42,7 +42,7 @@ export const sharedProcessCheckMs = 100;
 export const expiriesBeforeProbe = 2;
 /** A record is dead-lettered once its lease has expired this many times while it ran alone (see `probes.ts`). */
 export const expiredProbesMax = 2;
-/** A backoff varies by up to this fraction in either direction, so that retries are spread out. */
+/** To spread out retries, a backoff varies by up to this fraction either way, but never exceeds `delayMsMax`. */
 export const backoffJitterRatio = 0.2;
 /**
  * If a group has more lanes than this, the records in each block of `sharedJitterOffsets` offsets get the same backoff
@@ -63,6 +63,8 @@ export const rateBurstMs = 250;
  * soon as one record is allowed, and every batch would hold a single record.
  */
 export const rateBatchMs = 100;
+/** A tolerance for rounding errors. Without it, three thirds of a second could end a millisecond late. */
+export const rateRoundingMs = 0.000_1;
 
 /**
  * Once an entry reaches this size, no further state changes are added to it. The last change can overshoot, so this

@@ -244,13 +244,17 @@ export function doom(lane: Lane, reason: string): void {
 function retryDelayMs(lane: Lane, failures: number, policy: RetryPolicy): number {
   const doubled = backoffMs(failures, policy.delayMsMin, policy.delayMsMax);
   const { group, partition } = lane.source;
+  const spreadMs = group.context.hasManualClock ? 0 : limits.backoffJitterRatio * doubled;
+  const shortestMs = doubled - spreadMs;
+  // Narrow the range instead of capping the result. Otherwise half of the retries would be due at the same time.
+  const longestMs = Math.min(doubled + spreadMs, policy.delayMsMax);
   const drawnFor =
     group.laneCount > limits.ownJitterLanesMax
       ? [partition, Math.floor(lane.from / limits.sharedJitterOffsets)]
       : [lane.key, lane.from];
   const chance = hashNumbers([group.epoch, ...drawnFor, failures]) / 2 ** 53;
-  const jitter = 1 + limits.backoffJitterRatio * (2 * chance - 1);
-  return Math.min(Math.round(doubled * jitter), baseLimits.laneDelayMsMax);
+  const delayMs = Math.round(shortestMs + chance * (longestMs - shortestMs));
+  return Math.min(delayMs, baseLimits.laneDelayMsMax);
 }
 
 const encoder = new TextEncoder();

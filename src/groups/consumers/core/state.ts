@@ -236,11 +236,11 @@ export class Group implements GroupValue {
   /** When the group's timer fires, in monotonic time; Infinity if none is set. */
   wakeAtMs: number = Infinity;
   /**
-   * The monotonic time up to which the group has used its rate allowance. Each leased record adds 1 / `ratePerSecond`
+   * The `elapsedMs` up to which the group has used its rate allowance. Each leased record adds 1 / `ratePerSecond`
    * seconds. The further this time lies in the past, the more records the group may lease now, up to a burst limit.
    */
   rateUsedUntilMs: number = -Infinity;
-  /** The monotonic time at which the most recently rate-limited poll may receive records again. */
+  /** The `elapsedMs` at which the most recently rate-limited poll may receive records again. */
   rateAllowsAtMs: number = -Infinity;
 
   constructor(context: Context, value: GroupValue) {
@@ -386,6 +386,10 @@ export class Context {
   /** The monotonic time, for timers, and the wall-clock time, for stored timestamps. */
   nowMs = 0;
   wallMs = 0;
+  /** The time for rate limits. It equals `nowMs`, except that it follows the clock of a test server. */
+  elapsedMs = 0;
+  /** See `Clock.isManual`. */
+  hasManualClock = false;
   /** The serial number of the next entry: the offset of its state record, plus one. */
   serial = 1;
   changes: Changes = new Changes();
@@ -407,6 +411,14 @@ export class Context {
 
   constructor(laneLimits: LaneLimits = LANE_LIMITS) {
     this.limits = laneLimits;
+  }
+
+  /**
+   * The monotonic time at which a retry delay or a rate limit ends, if `waitMs` of it remain. With a manual clock, real
+   * time ends no such wait: `Dispatcher.begin` revises the timers when the clock has moved.
+   */
+  endOfWait(waitMs: number): number {
+    return this.hasManualClock && waitMs > 0 ? Infinity : this.nowMs + waitMs;
   }
 }
 

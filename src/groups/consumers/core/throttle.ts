@@ -26,14 +26,14 @@ export function leasesAllowed(group: Group, poll: Throttle): number {
  */
 export function recordsAllowed(group: Group, { maxRecords, ratePerSecond }: Throttle): number {
   if (ratePerSecond === undefined) return maxRecords ?? Infinity;
-  const { nowMs } = group.context;
+  const { elapsedMs } = group.context;
   const recordMs = 1_000 / ratePerSecond;
-  const sinceMs = creditSinceMs(group, recordMs);
-  const credit = Math.floor((nowMs - sinceMs) / recordMs);
+  const sinceMs = creditSinceMs(group, recordMs) - limits.rateRoundingMs;
+  const credit = Math.floor((elapsedMs - sinceMs) / recordMs);
   const least = Math.min(maxRecords ?? 1, Math.ceil(limits.rateBatchMs / recordMs));
   if (credit >= least) return Math.min(credit, maxRecords ?? Infinity);
-  group.rateAllowsAtMs = Math.max(sinceMs + least * recordMs, nowMs + 1);
-  group.wakeAt(group.rateAllowsAtMs);
+  group.rateAllowsAtMs = Math.max(sinceMs + least * recordMs, elapsedMs + 1);
+  group.wakeAt(group.context.endOfWait(group.rateAllowsAtMs - elapsedMs));
   return 0;
 }
 
@@ -44,5 +44,5 @@ export function chargeRate(group: Group, { ratePerSecond }: Throttle, records: n
 }
 
 function creditSinceMs({ rateUsedUntilMs, context }: Group, recordMs: number): number {
-  return Math.max(rateUsedUntilMs, context.nowMs - limits.rateBurstMs - recordMs);
+  return Math.max(rateUsedUntilMs, context.elapsedMs - limits.rateBurstMs - recordMs);
 }

@@ -85,7 +85,7 @@ function hasWorkers(groups: ActiveGroups, group: Group): boolean {
 }
 
 function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
-  const { nowMs, wallMs } = group.context;
+  const { elapsedMs, wallMs } = group.context;
   const running: RunningHandler[] = [];
   let retryAtMs = Infinity;
   for (const source of group.sources) {
@@ -103,7 +103,7 @@ function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
     }
   }
   const canResume = groups.waitingResults.canResume(group, roomIn(groups.deps.topics));
-  const throttledMs = group.rateAllowsAtMs - nowMs;
+  const throttledMs = group.rateAllowsAtMs - elapsedMs;
   return {
     topic: group.topic,
     group: group.name,

@@ -70,5 +70,10 @@ async function dropIds(delays: Delays, topic: DelayedTopic): Promise<void> {
     .earliest(() => true)
     .map(({ key }) => markers.tombstone(key))
     .concat(rows?.cleared() ?? []);
-  while (all.length > 0) await delays.write(topic, all.splice(0, limits.clearedPerEntryMax));
+  if (rows !== undefined) rows.isClearing = true;
+  try {
+    while (all.length > 0) await delays.write(topic, all.splice(0, limits.clearedPerEntryMax));
+  } finally {
+    if (rows !== undefined) rows.isClearing = false;
+  }
 }

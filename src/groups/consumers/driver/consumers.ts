@@ -287,6 +287,11 @@ export class Consumers implements ConsumerControl, WorkControl {
     await clearWork((await this.#state.loaded()).leadership);
   }
 
+  /** Notes which jobs have ended by now, because a test server is about to move its clock. */
+  async noteEndedJobs(): Promise<void> {
+    await this.#current?.leadership.delays.topics.jobRoom.review();
+  }
+
   /** Checks for due work immediately, because a test server has moved its clock. */
   followClock(): void {
     this.#current?.leadership.sweepSoon();

@@ -214,8 +214,7 @@ export class Leadership {
     const nowMs = deps.clock.monotonic();
     if (this.#ended !== undefined || nowMs < notBeforeMs) return;
     this.#reads = [];
-    const skippedMs = deps.clock.skippedMs?.();
-    core.begin({ nowMs, wallMs: deps.clock.now(), offset: log.next, skippedMs });
+    log.begin(core, nowMs);
     const { changes, wallMs } = core.context;
     this.#rewriter.step();
     if (nowMs >= this.#sweepAtMs) this.#sweep(nowMs);

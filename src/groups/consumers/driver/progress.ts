@@ -249,7 +249,7 @@ export function countLetters(topics: Topics, letters: PartitionReader, ranges: R
 
 /** The current wall-clock time, extrapolated from the latest round so that it is consistent with lane timestamps. */
 function wallMsOf({ context }: Group, nowMs: number): number {
-  return context.wallMs + nowMs - context.nowMs;
+  return context.hasManualClock ? context.wallMs : context.wallMs + nowMs - context.nowMs;
 }
 
 function workersOf(groups: ActiveGroups, group: Group): string[] {

@@ -60,7 +60,7 @@ test("in a large group, neighbouring records are due together, and others are no
     const count = consumerLimits.ownJitterLanesMax + consumerLimits.sharedJitterOffsets;
     await rig.produce(new Array(count).fill({ value: null }));
     await failAll(rig, count);
-    await rig.pass(9_000);
+    await rig.pass(8_500);
     const due = offsetsOf(await rig.lease({ maxLeases: 1_000, waitMs: 30_000 }));
     const runs = new Set(
       due.map((offset) => Math.floor(offset / consumerLimits.sharedJitterOffsets)),

@@ -63,15 +63,22 @@ export class StateLog {
     const steps = dispatcher.restore(stored, -this.#setBackUntil(Math.floor(clock.now())));
     for (;;) {
       signal.throwIfAborted();
-      dispatcher.begin({
-        nowMs: clock.monotonic(),
-        wallMs: clock.now(),
-        offset: this.next,
-        skippedMs: clock.skippedMs?.(),
-      });
+      this.begin(dispatcher, clock.monotonic());
       if (steps.next().done === true) return dispatcher;
       await nextTurn(this.#deps);
     }
+  }
+
+  /** Makes `dispatcher` begin the next state record, at the monotonic time `nowMs`. */
+  begin(dispatcher: Dispatcher, nowMs: number): void {
+    const { clock } = this.#deps;
+    dispatcher.begin({
+      nowMs,
+      wallMs: clock.now(),
+      offset: this.next,
+      skippedMs: clock.skippedMs?.(),
+      isManual: clock.isManual,
+    });
   }
 
   /**

@@ -33,6 +33,8 @@ export interface BatchRetentionPass {
   /** Returns false to stop the pass early, for example at shutdown. */
   readonly mayContinue: () => boolean;
   readonly finished: FinishedOffsets;
+  /** If set, batches are removed as soon as they have expired, without the usual slack. */
+  readonly isExact?: boolean | undefined;
 }
 
 interface Pass extends BatchRetentionPass {
@@ -113,9 +115,10 @@ export class BatchRetention {
     this.#random = random;
   }
 
-  async planRemovals({ olderThan, mayContinue, finished }: BatchRetentionPass): Promise<Removal[]> {
+  async planRemovals(given: BatchRetentionPass): Promise<Removal[]> {
+    const { finished } = given;
     const leftBytes = limits.retentionReadBytesMax;
-    const pass: Pass = { olderThan, mayContinue, finished, leftBytes, states: new Map() };
+    const pass: Pass = { ...given, leftBytes, states: new Map() };
     const planned: { removal: Removal; isCurrent: () => boolean }[] = [];
     const resumeAfter = this.#resumeAfter;
     this.#resumeAfter = DEFAULT_PARTITION;
@@ -359,7 +362,7 @@ function canRead({ leftBytes, mayContinue }: Pass): boolean {
 }
 
 /** Computes a topic's retention limits for this retention pass. Returns undefined if it has no time or size limit. */
-function ruleOf(settings: TopicSettings, { olderThan }: Pass): Rule | undefined {
+function ruleOf(settings: TopicSettings, { olderThan, isExact }: Pass): Rule | undefined {
   const { retentionMs, retentionBytes } = retentionOf(settings);
   if (retentionMs < 0 && retentionBytes < 0) return undefined;
   // The slack is how far a partition may exceed a limit before retention acts. Kafka exceeds a limit by at most one
@@ -372,14 +375,15 @@ function ruleOf(settings: TopicSettings, { olderThan }: Pass): Rule | undefined 
     retentionMs,
     retentionBytes,
     old: retentionMs < 0 ? NEVER : olderThan(retentionMs),
-    slackMs: Math.min(slackMsOf(retentionMs), segmentOf("segment.ms")),
+    slackMs: Math.min(slackMsOf(retentionMs, isExact), segmentOf("segment.ms")),
     slackBytes: Math.min(slackBytes, segmentOf("segment.bytes")),
     laterBytes: 0,
     endOffset: Infinity,
   };
 }
 
-function slackMsOf(retentionMs: number): number {
+function slackMsOf(retentionMs: number, isExact = false): number {
+  if (isExact) return 0;
   return Math.min(retentionMs * limits.retentionSlackFraction, limits.retentionSlackMsMax);
 }
 
@@ -412,14 +416,16 @@ export async function expiredEnd(
     readonly retentionMs: number;
     readonly limitOffset: number;
     readonly commitIndex: number;
+    readonly isExact?: boolean | undefined;
   },
 ): Promise<number | undefined> {
-  const { retentionMs, limitOffset, commitIndex } = bounds;
+  const { retentionMs, limitOffset, commitIndex, isExact } = bounds;
   const { lowestOffset } = records;
   if (lowestOffset >= limitOffset || old.to <= old.from) return undefined;
   try {
     const first = await records.entryAt(lowestOffset);
-    const isOverdue = first !== undefined && first.appendedAt < old.to - slackMsOf(retentionMs);
+    const slackMs = slackMsOf(retentionMs, isExact);
+    const isOverdue = first !== undefined && first.appendedAt < old.to - slackMs;
     if (!isOverdue) return undefined;
     const end = Math.min(limitOffset, (await records.offsetAtTime(old.to)) ?? limitOffset);
     const last = end > lowestOffset ? await records.entryAt(end - 1) : undefined;

@@ -146,7 +146,8 @@ export class LogRetention {
     finished: FinishedOffsets = NOTHING_FINISHED,
   ): Promise<Removal[]> {
     const olderThan = (limitMs: number): TimeRange => this.olderThan(limitMs, nowMs);
-    return this.#batches.planRemovals({ olderThan, mayContinue, finished });
+    const isExact = this.#deps.options.clock.isManual;
+    return this.#batches.planRemovals({ olderThan, mayContinue, finished, isExact });
   }
 
   /** When a record was appended. For a cold or damaged record, returns the time of the last append to its segment. */
@@ -175,7 +176,8 @@ export class LogRetention {
     if (retentionMs === 0) return undefined;
     const old = this.olderThan(retentionMs, nowMs);
     const limitOffset = segments.forOffset(records.lowestOffset)?.end.offset ?? 0;
-    return expiredEnd(records, old, { retentionMs, limitOffset, commitIndex });
+    const isExact = this.#deps.options.clock.isManual;
+    return expiredEnd(records, old, { retentionMs, limitOffset, commitIndex, isExact });
   }
 
   /**

@@ -1,4 +1,4 @@
-import type { Clock, Observer } from "#base";
+import { type Clock, elapsedMs, type Observer } from "#base";
 import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 
@@ -72,6 +72,8 @@ export class SegmentAges {
    * is not trusted. `latestMs` is the timestamp of the last entry.
    */
   olderThan(latestMs: number, nowMs: number, limitMs: number): TimeRange {
+    // A manual clock is never wrong, and it is exact, so an entry expires as soon as its age reaches the limit.
+    if (this.#clock.isManual === true) return { from: 0, to: nowMs - limitMs + 1 };
     const skippedMs = this.#clock.skippedMs?.() ?? 0;
     const isPlausible = nowMs - latestMs <= limits.clockErrorMsMin + skippedMs;
     const isKnown = isPlausible && this.#trusts(latestMs, limitMs);
@@ -112,11 +114,6 @@ function agesByTimes(times: readonly number[], nowMs: number): number[] {
     nextMs = timeMs;
   }
   return ages.reverse();
-}
-
-/** The monotonic time, plus the time by which a test server has advanced its clock. */
-function elapsedMs(clock: Clock): number {
-  return clock.monotonic() + (clock.skippedMs?.() ?? 0);
 }
 
 /** Logs a warning if the wall clock jumps relative to the monotonic clock, or is behind the log's timestamps. */

@@ -74,6 +74,8 @@ export class Fixture {
   readonly log: Uint8Array[] = [];
   lowest = 0;
   nowMs = 1_000;
+  /** If set, the wall clock is manual, and shows this time. */
+  manualMs: number | undefined;
 
   constructor(order: ConsumerOrder, partitionCount = 1) {
     this.partitions = Array.from({ length: partitionCount }, () => new ArrayRecords());
@@ -95,7 +97,9 @@ export class Fixture {
     this.partitions[partition] ?? this.letters;
 
   begin(): void {
-    this.core.begin({ nowMs: this.nowMs, wallMs: this.nowMs, offset: this.log.length });
+    const { nowMs, manualMs } = this;
+    const manual = { isManual: manualMs !== undefined, skippedMs: manualMs };
+    this.core.begin({ nowMs, wallMs: manualMs ?? nowMs, offset: this.log.length, ...manual });
   }
 
   commit(): StateEntry {

@@ -128,8 +128,8 @@ export class DelayedTopic {
       this.#start("fetch", () => this.#fetch());
     }
     // Set a timer only if the record is due soon. The periodic `sweep` calls this method again and recomputes longer
-    // waits, which also corrects them after a clock jump.
-    else if (waitMs <= 2 * limits.consumerSweepMs) {
+    // waits, which also corrects them after a clock jump. A test server triggers a sweep when it moves its clock.
+    else if (waitMs <= 2 * limits.consumerSweepMs && deps.clock.isManual !== true) {
       this.#cancelTimer = deps.clock.after(waitMs, () => this.advance());
     }
   }

@@ -68,7 +68,12 @@ export class JobRoom {
   async make(topic: Topic, rows: JobRows, count: number): Promise<void> {
     if (this.#admitsSoon(topic, rows, count)) return;
     if (this.#deps.clock.monotonic() < this.#nextReviewAtMs) return;
-    await (this.#review ??= this.#reviewAll().finally(() => (this.#review = undefined)));
+    await this.review();
+  }
+
+  /** Searches all topics for jobs that have ended unnoticed. */
+  review(): Promise<void> {
+    return (this.#review ??= this.#reviewAll().finally(() => (this.#review = undefined)));
   }
 
   sweep(): void {

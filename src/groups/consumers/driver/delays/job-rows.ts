@@ -41,6 +41,11 @@ export class JobRows implements AttachmentIndex {
   /** Rows may be neither looked up nor written before this is set. */
   isLoaded = false;
   forgotten: Forgotten = { createdMs: 0, index: 0 };
+  /**
+   * Set while a test server removes all rows. The removal then casts no doubt on retries (see `Claim.checkRetry`),
+   * because that doubt would last for as long as a manual clock stands still.
+   */
+  isClearing = false;
   readonly #options: JobRowsOptions;
   readonly #table: RowTable;
   /** The next offset to load, and afterwards the offset of the next record. */
@@ -191,10 +196,10 @@ export class JobRows implements AttachmentIndex {
 
   /** Returns tombstones for up to `count` jobs that are gone, or that ended a day ago. */
   expired(count: number): Attachment[] {
-    const beforeSeconds = (this.#options.deps.clock.now() - limits.endedRowMs) / 1000;
+    const beforeMs = this.#options.deps.clock.now() - limits.endedRowMs;
     const table = this.#table;
     const isOld = (slot: number): boolean =>
-      table.listOf(slot) === GONE || table.sinceSeconds(slot) <= beforeSeconds;
+      table.listOf(slot) === GONE || table.sinceMs(slot) <= beforeMs;
     return this.#tombstones([GONE, ENDED], count, isOld);
   }
 
@@ -258,7 +263,7 @@ export class JobRows implements AttachmentIndex {
     const list =
       ending === "ended" ? ENDED : ending === "gone" ? GONE : table.read(slot, firstListOf);
     if (list !== table.listOf(slot)) {
-      table.move(slot, list, Math.ceil(this.#options.deps.clock.now() / 1000));
+      table.move(slot, list, Math.ceil(this.#options.deps.clock.now()));
     }
     return ending;
   }
@@ -266,7 +271,9 @@ export class JobRows implements AttachmentIndex {
   #noteForgotten(row: Row | undefined): void {
     if (row === undefined) return;
     const { forgotten } = this;
-    if (row.hasToken) forgotten.createdMs = Math.max(forgotten.createdMs, row.createdMs);
+    if (row.hasToken && !this.isClearing) {
+      forgotten.createdMs = Math.max(forgotten.createdMs, row.createdMs);
+    }
     if (row.wasDelayed) forgotten.index = Math.max(forgotten.index, row.entry.index);
   }
 

@@ -2,7 +2,14 @@
  * Computes the records to append when a delayed record is scheduled, changed, cancelled or released to its topic. Such
  * a plan takes effect only when the caller adds its records to an entry.
  */
-import { encodeReceipt, limitError, ProglogError, rejected, withTraceLink } from "#base";
+import {
+  encodeReceipt,
+  limitError,
+  ProglogError,
+  rejected,
+  uncertaintyMs,
+  withTraceLink,
+} from "#base";
 import type { RecordInput, ScheduleChange } from "#base";
 import type { Dispatcher } from "#groups/consumers/core";
 import { entryBytesOf, placeOutput, placeRecord } from "../attachments.ts";
@@ -82,7 +89,7 @@ export function planChanges(
     if (first !== undefined) return { ...first, id: id ?? first.id, duplicate: true };
     const key = keyOf(dedupeId);
     const marker = markers.table.get(key);
-    if (marker !== undefined && marker.atMs >= nowMs) {
+    if (marker !== undefined && nowMs < marker.atMs + uncertaintyMs(context.deps.clock)) {
       return { id: id ?? "", atMs: nowMs, duplicate: true, markerOffset: marker.offset };
     }
     const result = planUnlessHeld(change, claim);

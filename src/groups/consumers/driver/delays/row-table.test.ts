@@ -36,6 +36,16 @@ test("the table agrees with a Map while it grows and shrinks", () => {
   }
 });
 
+test("a row keeps its list and the millisecond of its move, also in another slot", () => {
+  const table = new RowTable(2, 7);
+  const nowMs = Date.UTC(2100, 0, 1) + 999;
+  const first = table.put(keyOf("a"), 0, 0);
+  table.move(table.put(keyOf("b"), 0, 0), 1, nowMs);
+  table.remove(first);
+  const slot = table.find(keyOf("b"));
+  assert.deepEqual([table.listOf(slot), table.sinceMs(slot)], [1, nowMs]);
+});
+
 test("a row has the documented bytes", () => {
   const entry = { cluster: "ab", index: 6, term: 7 };
   const fields = { holdsId: true, partition: 1, offset: 2, atMs: 4, keyHash: -1, timestampMs: 2 };

@@ -12,6 +12,8 @@ const NEXT = CHAIN + 2;
 const LIST = CHAIN + 3;
 const SINCE = CHAIN + 4;
 const WORDS = CHAIN + 5;
+/** `SINCE` has room only for seconds, so the milliseconds are stored in `LIST`, above this many bits. */
+const LIST_BITS = 8;
 
 /** Pages are small, because each of thousands of topics may have one. */
 const PAGE_BITS = 6;
@@ -111,19 +113,20 @@ export class RowTable {
     if (length > PAGE_SLOTS && last < length / 4) this.#rehash(length / 2);
   }
 
-  /** Makes the row the last of `list`, and notes the time for `sinceSeconds`. */
-  move(slot: number, list: number, nowSeconds: number): void {
+  /** Makes the row the last of `list`, and notes the time for `sinceMs`. */
+  move(slot: number, list: number, nowMs: number): void {
     this.#unlink(slot);
     this.#link(slot, list);
-    this.#set(slot, SINCE, nowSeconds);
+    this.#set(slot, SINCE, Math.floor(nowMs / 1000));
+    this.#set(slot, LIST, list | ((nowMs % 1000) << LIST_BITS));
   }
 
-  sinceSeconds(slot: number): number {
-    return this.#get(slot, SINCE) >>> 0;
+  sinceMs(slot: number): number {
+    return 1000 * (this.#get(slot, SINCE) >>> 0) + (this.#get(slot, LIST) >> LIST_BITS);
   }
 
   listOf(slot: number): number {
-    return this.#get(slot, LIST);
+    return this.#get(slot, LIST) & ((1 << LIST_BITS) - 1);
   }
 
   sizeOf(list: number): number {
