@@ -13,7 +13,7 @@ const WORKER = fileURLToPath(new URL("worker.mjs", import.meta.url));
 const ACCOUNTS = 100;
 const PAYMENTS = 1_000;
 
-async function start(t) {
+async function start(t, clock = "manual") {
   const postgres = await startPostgres();
   const { PGHOST: host, PGPORT: port, PGUSER: user, PGDATABASE: database } = postgres.env;
   const pool = new pg.Pool({ host, port, user, database });
@@ -21,6 +21,7 @@ async function start(t) {
   pool.on("error", () => {});
   t.after(() => pool.end().finally(postgres.close));
   const server = await startTestServer({
+    clock,
     failOnError: true,
     topics: [{ name: "payments", partitions: 3 }],
   });
@@ -52,6 +53,7 @@ test("the id identifies a payment, even if a restored log reuses offsets", async
   const { pool, payments } = await start(t);
   await pool.query(SCHEMA);
   const restored = await startTestServer({
+    clock: "manual",
     failOnError: true,
     topics: [{ name: "payments", partitions: 3 }],
   });
@@ -71,8 +73,9 @@ test("the id identifies a payment, even if a restored log reuses offsets", async
   assert.deepEqual(await balancesOf(pool), { ada: 15 });
 });
 
-test("balances are exact although workers are killed", { timeout: 120_000 }, async (t) => {
-  const { pool, payments, env } = await start(t);
+test("balances are exact although workers are killed", async (t) => {
+  // A payment whose lease keeps expiring is retried after a delay, so the clock has to run.
+  const { pool, payments, env } = await start(t, "real");
   const expected = {};
   const producer = payments.producer();
   for (let cents = 1; cents <= PAYMENTS; cents++) {

@@ -6,7 +6,7 @@ import { scenarios } from "./scenarios.mjs";
 
 for (const { name, run, expected } of scenarios) {
   test(name, async (t) => {
-    const server = await startTestServer({ failOnError: true });
+    const server = await startTestServer({ clock: "manual", failOnError: true });
     t.after(() => server.close());
     assert.deepEqual(await run(await openQueue(server.client(), "jobs")), expected);
   });

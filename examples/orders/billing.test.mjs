@@ -4,7 +4,11 @@ import { startTestServer } from "proglog/testing";
 import { bill } from "./billing.mjs";
 
 test("bills the order after a bad one", async (t) => {
-  const server = await startTestServer({ failOnError: true, topics: ["orders", "invoices"] });
+  const server = await startTestServer({
+    clock: "manual",
+    failOnError: true,
+    topics: ["orders", "invoices"],
+  });
   t.after(() => server.close());
   const client = server.client();
   const orders = client.topic("orders");

@@ -5,7 +5,11 @@ import { startTestServer } from "proglog/testing";
 import { createWebServer } from "./web-server.mjs";
 
 async function startShop(t) {
-  const server = await startTestServer({ failOnError: true, topics: ["orders", "invoices"] });
+  const server = await startTestServer({
+    clock: "manual",
+    failOnError: true,
+    topics: ["orders", "invoices"],
+  });
   const client = server.client();
   const webServer = createWebServer(client).listen(0, "127.0.0.1");
   t.after(() => {

@@ -1,10 +1,12 @@
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 
+const DAY_MS = 86_400_000;
+
 const recordOf = (event) => ({ key: event.customer, value: JSON.stringify(event) });
 
-export async function startWebhooks(client, { urlOf, store, remindMs = 86_400_000 }) {
-  const retention = { ms: 7 * 86_400_000, keepUnfinished: true };
+export async function startWebhooks(client, { urlOf, store, onError }) {
+  const retention = { ms: 7 * DAY_MS, keepUnfinished: true };
   for (const name of ["events", "results"]) {
     await client.createTopic(name, { ifMissing: true, retention });
   }
@@ -22,7 +24,7 @@ export async function startWebhooks(client, { urlOf, store, remindMs = 86_400_00
     if (event.type === "paid") record.cancel("events", event.invoice);
     if (event.type === "created") {
       const reminder = recordOf({ ...event, id: `${event.id}-reminder`, type: "reminder" });
-      record.produce("events", reminder, { id: event.invoice, delayMs: remindMs });
+      record.produce("events", reminder, { id: event.invoice, delayMs: DAY_MS });
     }
     const request = { method: "POST", body: record.text(), signal: record.signal };
     const { ok, status, body } = await fetch(urlOf(event), request);
@@ -32,7 +34,7 @@ export async function startWebhooks(client, { urlOf, store, remindMs = 86_400_00
   }
 
   const running = Promise.all([
-    events.consumer("send", { ratePerSecond: 10 }).run(send, { timeoutMs: 10_000 }),
+    events.consumer("send", { ratePerSecond: 10 }).run(send, { timeoutMs: 10_000, onError }),
     client.topic("results").consumer("store").runBatch(store, { size: 100 }),
   ]).finally(() => front.close());
   return { front, running };

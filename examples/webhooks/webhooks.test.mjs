@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { EventEmitter, once } from "node:events";
+import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { startTestServer } from "proglog/testing";
@@ -10,18 +10,14 @@ async function listen(server) {
   return `http://127.0.0.1:${server.address().port}`;
 }
 
-async function start(t, { statuses = [], remindMs }) {
-  const server = await startTestServer({ failOnError: true });
+async function start(t, { statuses = [], onError } = {}) {
+  const server = await startTestServer({ clock: "manual", failOnError: true });
   const client = server.client();
   const receiver = createServer((_, response) => response.writeHead(statuses.shift() ?? 200).end());
   const url = await listen(receiver);
-  const ids = [];
-  const database = new EventEmitter();
-  const store = (records) => {
-    ids.push(...records.map((record) => record.json().id));
-    database.emit("change");
-  };
-  const { front, running } = await startWebhooks(client, { urlOf: () => url, store, remindMs });
+  const stored = [];
+  const store = (records) => stored.push(...records.map((record) => record.json().id));
+  const { front, running } = await startWebhooks(client, { urlOf: () => url, store, onError });
   const frontUrl = await listen(front);
   t.after(async () => {
     await Promise.all([client.close(), running]);
@@ -29,27 +25,27 @@ async function start(t, { statuses = [], remindMs }) {
     await server.close();
   });
   return {
+    server,
     client,
+    stored,
     async post(id, type, invoice) {
       const body = JSON.stringify({ id, type, invoice, customer: "ada" });
       assert.equal((await fetch(frontUrl, { method: "POST", body })).status, 200);
-    },
-    async stored(count) {
-      while (ids.length < count) {
-        await once(database, "change", { signal: AbortSignal.timeout(30_000) });
-      }
-      return ids;
     },
   };
 }
 
 test("drops a duplicate, retries in order, and cancels the reminder of a paid invoice", async (t) => {
-  const { client, post, stored } = await start(t, { statuses: [500] });
+  const { server, client, post, stored } = await start(t, { statuses: [500], onError() {} });
   await post("e1", "created", "i1");
   await post("e1", "created", "i1");
   await post("e2", "created", "i2");
   await post("e3", "paid", "i1");
-  assert.deepEqual(await stored(3), ["e1", "e2", "e3"]);
+  await server.idle();
+  assert.deepEqual(stored, []);
+
+  await server.advance(1_000);
+  assert.deepEqual(stored, ["e1", "e2", "e3"]);
   const { records } = await client.delayed("events");
   assert.deepEqual(
     records.map(({ id }) => id),
@@ -57,8 +53,12 @@ test("drops a duplicate, retries in order, and cancels the reminder of a paid in
   );
 });
 
-test("sends a reminder for an open invoice", async (t) => {
-  const { post, stored } = await start(t, { remindMs: 50 });
+test("sends a reminder for an invoice that is open after a day", async (t) => {
+  const { server, post, stored } = await start(t);
   await post("e1", "created", "i1");
-  assert.deepEqual(await stored(2), ["e1", "e1-reminder"]);
+  await server.advance(86_400_000 - 1);
+  assert.deepEqual(stored, ["e1"]);
+
+  await server.advance(1);
+  assert.deepEqual(stored, ["e1", "e1-reminder"]);
 });
