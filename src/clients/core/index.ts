@@ -32,6 +32,7 @@ export type * from "./worker/consumer-types.ts";
 export { failDelivery, unshared } from "./worker/delivery.ts";
 export { GroupConsumer } from "./worker/group-consumer.ts";
 export { nextWorkerName } from "./worker/names.ts";
+export { outputCodecs } from "./worker/output-codecs.ts";
 export { checkRecordBytesMax, checkWholeTopic } from "./worker/options.ts";
 export type {
   HandlerSpan,

@@ -117,6 +117,8 @@ export type {
   DecodingTableOptions,
   Delivery,
   OutputOptions,
+  OutputTopic,
+  TypedOutputOptions,
   Job,
   JobIdOptions,
   JobInfo,

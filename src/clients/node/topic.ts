@@ -433,7 +433,7 @@ export class Topic {
    */
   typed<Input, Output>(codec: Codec<Input, Output>): TypedLog<Input, Output>;
   typed(codec: Codec<never, unknown> = json()): unknown {
-    return new TypedLog(this, codecOf(codec), this.#calls);
+    return new TypedLog(this, codecOf(codec), this.#calls, this.#target.partition);
   }
 
   /**

@@ -155,6 +155,14 @@ export interface OutputOptions extends DelayOptions, JobIdOptions, PriorityOptio
   readonly partition?: number | undefined;
 }
 
+/** A typed topic, as `topic.typed()` returns it. */
+export interface OutputTopic {
+  readonly name: string;
+  toRecord(value: never): Promise<ProducerRecord>;
+}
+
+export interface TypedOutputOptions extends OutputOptions, Omit<ProducerRecord, "value"> {}
+
 /** A record for a handler. `postpone`, `reject` and `produce` take effect when the handler returns. */
 export interface Delivery extends LeasedRecord, ValueReader {
   /** The consumer's topic, or the dead-letter topic for a redriven record. */
@@ -199,8 +207,28 @@ export interface Delivery extends LeasedRecord, ValueReader {
    * ```
    */
   produce(topic: string, record: ProducerRecord, options?: OutputOptions): void;
+  /**
+   * Validates a value for a typed topic, and appends it in the commit that finishes this record. The key determines the
+   * partition, unless the topic or the options name one. If the codec is asynchronous, the worker waits for it after
+   * the handler has returned, and an invalid value fails the attempt then.
+   *
+   * @throws `INVALID_ARGUMENT` for an invalid value or option.
+   * @example
+   * ```ts
+   * const mails = client.topic("mails").typed<{ to: string }>();
+   * await client.topic("orders").consumer("mailer").run((record) => {
+   *   record.produce(mails, { to: record.keyText() }, { key: record.key });
+   * });
+   * ```
+   */
+  produce<Topic extends string | OutputTopic>(
+    // The compiler may report only the last overload, so this one covers a name too.
+    topic: Topic,
+    value: Topic extends OutputTopic ? Parameters<Topic["toRecord"]>[0] : ProducerRecord,
+    options?: Topic extends OutputTopic ? TypedOutputOptions : OutputOptions,
+  ): void;
   /** Cancels the delayed record or schedule with this id in `topic`, in the commit that finishes the current record. */
-  cancel(topic: string, id: string): void;
+  cancel(topic: string | OutputTopic, id: string): void;
 }
 
 /**

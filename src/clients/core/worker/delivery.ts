@@ -25,8 +25,15 @@ import {
   type WorkOutput,
 } from "#base";
 import { delayOf, isScheduled, withoutRepeatedDelay } from "../schedule.ts";
-import type { Delivery, OutputOptions, PriorityOptions } from "./consumer-types.ts";
+import type {
+  Delivery,
+  OutputOptions,
+  OutputTopic,
+  PriorityOptions,
+  TypedOutputOptions,
+} from "./consumer-types.ts";
 import { checkNames, checkWhole, mustBe } from "./options.ts";
+import { type OutputCodec, outputCodecs } from "./output-codecs.ts";
 import type { HandlerSpan, WorkerPorts } from "./ports.ts";
 import { describeRecord } from "./problems.ts";
 
@@ -38,6 +45,7 @@ const PRODUCE_OPTIONS = {
   delayMs: true,
   at: true,
 } as const;
+const TYPED_OPTIONS = { key: true, headers: true, timestampMs: true, ...PRODUCE_OPTIONS } as const;
 /** The bytes that the server stores for a delayed output, in addition to its record and its id. */
 const DELAY_BYTES = 200;
 
@@ -60,6 +68,8 @@ export class Handling {
   outputs: PrioritizedOutput[] | undefined;
   /** An upper bound for the size of the outputs in a `Work` call. */
   outputsBytes = 0;
+  /** Each resolves once an asynchronous codec has filled in the value of an output. */
+  encodings: Promise<void>[] | undefined;
   hasReturned = false;
   /** True once the record's outcome is final. A timeout sets this flag while the handler is still running. */
   isDecided = false;
@@ -96,6 +106,29 @@ export class Handling {
     return recordSize(record) + topic.length + framing + delayBytes;
   }
 
+  /** Adds an output, or replaces the one at the position `at`. */
+  putOutput(output: PrioritizedOutput, at: number = this.outputs?.length ?? 0): void {
+    if (output.delay !== undefined) checkChange(changeOfOutput(output, output.delay));
+    const { recordBytesMax = limits.recordBytesMax } = this.ports;
+    const bytesMax =
+      recordBytesMax > limits.recordBytesMax
+        ? batchLimitOf(recordBytesMax)
+        : limits.workOutputsBytesMax;
+    const outputs = (this.outputs ??= []);
+    const replaced = outputs[at];
+    const count = Math.max(outputs.length, at + 1);
+    const bytes = this.outputsBytes + this.sizeOf(output) - (replaced ? this.sizeOf(replaced) : 0);
+    if (count > limits.workOutputsMax || bytes > bytesMax) {
+      throw new ProglogError(
+        "BATCH_TOO_LARGE",
+        `one record can have at most ${limits.workOutputsMax} outputs and ${bytesMax} output bytes, but this one has ${count} ${count === 1 ? "output" : "outputs"} and ${bytes} bytes: use a producer to append more`,
+        { notAppended: true },
+      );
+    }
+    outputs[at] = output;
+    this.outputsBytes = bytes;
+  }
+
   /** Adds trace headers to the outputs, unless that would make them too large for a `Work` call. */
   traceOutputs(): void {
     const { span, outputs } = this;
@@ -117,6 +150,15 @@ export class Handling {
     this.#abortReason ??= reason;
     this.#controller?.abort(reason);
   }
+}
+
+/**
+ * Call this when the handler has returned. Waits for the asynchronous codecs of its outputs, and rejects if one fails.
+ * The outputs of a postponed or rejected record are dropped, so their codecs do not matter.
+ */
+export async function finishEncodings(call: readonly Handling[]): Promise<void> {
+  for (const handling of call) handling.hasReturned = true;
+  await Promise.all(call.flatMap(({ verdict, encodings = [] }) => (verdict ? [] : encodings)));
 }
 
 class DeliveredRecord implements Delivery {
@@ -181,15 +223,51 @@ class DeliveredRecord implements Delivery {
     this.#running("reject").verdict = { outcome: "reject", reason };
   }
 
-  produce(topic: string, input: ProducerRecord, options?: OutputOptions): void {
+  produce(topic: string | OutputTopic, input: unknown, options?: TypedOutputOptions): void {
     const handling = this.#running("produce");
+    const codec = outputCodecs.get(topic as OutputTopic);
+    if (codec !== undefined) this.#produceValue(codec, input, options);
+    else handling.putOutput(this.#outputOf(topic as string, input as ProducerRecord, options));
+  }
+
+  #produceValue(codec: OutputCodec, value: unknown, options: TypedOutputOptions = {}): void {
+    const handling = this.#handling;
+    checkNames("produce()", options, TYPED_OPTIONS);
+    const { key, headers, timestampMs, partition = codec.partition, ...others } = options;
+    // Check and copy the other fields now. The output also keeps its position while an asynchronous codec runs.
+    const fields = { value: "", key, headers: codec.headersOf(headers), timestampMs };
+    const blank = this.#outputOf(codec.topic, fields, withFields(others, { partition }));
+    const at = handling.outputs?.length ?? 0;
+    const put = (bytes: Uint8Array): void => {
+      const record = this.#recordOf(withFields(blank.record, { value: bytes }));
+      handling.putOutput(withFields(blank, { record }), at);
+    };
+    const encoded = codec.encode(value, key);
+    if (ArrayBuffer.isView(encoded)) {
+      put(encoded);
+      return;
+    }
+    // The handler may throw or run for a long time, so a rejection must not count as unhandled.
+    encoded.catch(() => undefined);
+    handling.putOutput(blank);
+    const encoding = encoded.then(put);
+    encoding.catch(() => undefined);
+    (handling.encodings ??= []).push(encoding);
+  }
+
+  #recordOf(given: ProducerRecord): RecordInput {
+    const { ports } = this.#handling;
+    const record = unshared(ports.inBytes(given), given);
+    checkRecord(record, ports.recordBytesMax);
+    return record;
+  }
+
+  #outputOf(topic: string, input: ProducerRecord, options?: OutputOptions): PrioritizedOutput {
     checkOutputTopic(topic);
     if (options !== undefined) checkNames("produce()", options, PRODUCE_OPTIONS);
     const partition = options?.partition;
     checkWhole("partition", partition, 0, limits.topicPartitionsMax - 1);
-    const given = withoutRepeatedDelay(input, options);
-    const record = unshared(handling.ports.inBytes(given), given);
-    checkRecord(record, handling.ports.recordBytesMax);
+    const record = this.#recordOf(withoutRepeatedDelay(input, options));
     const isDelayed =
       options !== undefined && (isScheduled(options, topic) || options.id !== undefined);
     const output = isDelayed
@@ -203,34 +281,14 @@ class DeliveredRecord implements Delivery {
     ) {
       throw rejected(PRIORITY_WITH_PARTITION);
     }
-    this.#add(priority === undefined ? output : withFields(output, { priority }));
+    return priority === undefined ? output : withFields(output, { priority });
   }
 
-  cancel(topic: string, id: string): void {
-    this.#running("cancel");
+  cancel(given: string | OutputTopic, id: string): void {
+    const handling = this.#running("cancel");
+    const topic = outputCodecs.get(given as OutputTopic)?.topic ?? (given as string);
     checkOutputTopic(topic, "cancel");
-    this.#add({ topic, record: { value: null }, delay: { id, cancel: true } });
-  }
-
-  #add(output: WorkOutput): void {
-    if (output.delay !== undefined) checkChange(changeOfOutput(output, output.delay));
-    const handling = this.#handling;
-    const { recordBytesMax = limits.recordBytesMax } = handling.ports;
-    const bytesMax =
-      recordBytesMax > limits.recordBytesMax
-        ? batchLimitOf(recordBytesMax)
-        : limits.workOutputsBytesMax;
-    const outputs = (handling.outputs ??= []);
-    const bytes = handling.outputsBytes + handling.sizeOf(output);
-    if (outputs.length >= limits.workOutputsMax || bytes > bytesMax) {
-      throw new ProglogError(
-        "BATCH_TOO_LARGE",
-        `one record can have at most ${limits.workOutputsMax} outputs and ${bytesMax} output bytes, but this one has ${outputs.length + 1} ${outputs.length === 0 ? "output" : "outputs"} and ${bytes} bytes: use a producer to append more`,
-        { notAppended: true },
-      );
-    }
-    outputs.push(output);
-    handling.outputsBytes = bytes;
+    handling.putOutput({ topic, record: { value: null }, delay: { id, cancel: true } });
   }
 
   #running(method: string): Handling {
@@ -270,7 +328,7 @@ function progressText(value: unknown): string {
 
 function checkOutputTopic(topic: string, method = "produce"): void {
   if (typeof topic !== "string") {
-    throw mustBe(`the first argument of ${method}()`, "a topic", topic);
+    throw mustBe(`the first argument of ${method}()`, "a topic name or a typed topic", topic);
   }
   checkTopicName(topic);
   checkNotInternal(topic);

@@ -14,7 +14,7 @@ import {
 import { Batch, type BatchCall } from "./batch.ts";
 import { HANDLER_PREFIX, isCalledWithin, named } from "./call-stack.ts";
 import type { Delivery } from "./consumer-types.ts";
-import { Handling } from "./delivery.ts";
+import { finishEncodings, Handling } from "./delivery.ts";
 import { describeError, describeOrigin } from "./error-text.ts";
 import { type CompletedCall, WorkExchange, type WorkerIdentity } from "./exchange.ts";
 import { HeldLease } from "./held-lease.ts";
@@ -111,6 +111,7 @@ export class Worker {
       try {
         const span = (handling.span = ports.trace?.(record, options.group));
         await (span === undefined ? handler(record) : span.within(() => handler(record)));
+        if (handling.encodings !== undefined) await finishEncodings([handling]);
         handling.traceOutputs();
       } catch (thrown) {
         if (this.#handlerEnded(held, handling)) this.#threw(held, handling, thrown);
@@ -124,6 +125,7 @@ export class Worker {
         for (const each of call) each.span = ports.trace?.(each.record, options.group);
         const run = (): unknown => handler(call.map(({ record }) => record));
         await (call[0].span === undefined ? run() : call[0].span.within(run));
+        if (call.some(({ encodings }) => encodings !== undefined)) await finishEncodings(call);
         for (const each of call) each.traceOutputs();
       } catch (thrown) {
         failure = { thrown };

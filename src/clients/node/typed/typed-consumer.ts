@@ -7,15 +7,13 @@ import {
   isTemporary,
   notDecoded,
   type OutputOptions,
+  type OutputTopic,
   type RunBatchOptions,
   type RunOptions,
 } from "#clients/core";
 import type { Codec } from "./codec.ts";
 
-/**
- * A `Delivery` whose value has been decoded and validated. To produce a typed record from a handler, encode it with the
- * destination topic's `toRecord`.
- */
+/** A `Delivery` whose value has been decoded and validated. */
 export interface TypedDelivery<T> extends Omit<Delivery, "value" | "text" | "json"> {
   readonly value: T;
 }
@@ -145,7 +143,7 @@ class DeliveredValue<T> implements TypedDelivery<T> {
     this.#record.postpone(delayMs);
   }
 
-  cancel(topic: string, id: string): void {
+  cancel(topic: string | OutputTopic, id: string): void {
     this.#record.cancel(topic, id);
   }
 
@@ -153,7 +151,8 @@ class DeliveredValue<T> implements TypedDelivery<T> {
     this.#record.reject(reason);
   }
 
-  produce(topic: string, record: ProducerRecord, options?: OutputOptions): void {
-    this.#record.produce(topic, record, options);
+  produce(topic: string | OutputTopic, record: unknown, options?: OutputOptions): void {
+    // The casts only select an overload: both have the same implementation.
+    this.#record.produce(topic as string, record as ProducerRecord, options);
   }
 }

@@ -20,6 +20,7 @@ import {
   type JobReference,
   type JobsOptions,
   type ListedState,
+  outputCodecs,
   type PendingRecord,
   type PriorityOptions,
   type RescheduleOptions,
@@ -126,10 +127,17 @@ export class TypedLog<Input, Output = Input> {
     log: BytesMethods,
     codec: Codec<Input, Output>,
     policies: RetryPolicies = { retry: DEFAULT_RETRY, followRetry: FOLLOW_RETRY },
+    partition?: number,
   ) {
     this.#log = log;
     this.#codec = codec;
     this.#policies = policies;
+    outputCodecs.set(this, {
+      topic: log.name,
+      partition,
+      encode: (value, key) => encodeOrThrow(codec, value as Input, key),
+      headersOf: (given) => headersOf(codec, given),
+    });
   }
 
   /** The name of the topic. */
@@ -209,16 +217,9 @@ export class TypedLog<Input, Output = Input> {
   }
 
   /**
-   * Validates and encodes a value without sending it, for use as a handler's output.
+   * Validates and encodes a value without sending it, for calls that take records, such as `produceAll`.
    *
    * @throws `INVALID_ARGUMENT` if the value is invalid.
-   * @example
-   * ```ts
-   * const mails = client.topic("mails").typed<{ to: string }>();
-   * await client.topic("orders").consumer("mailer").run(async (record) => {
-   *   record.produce(mails.name, await mails.toRecord({ to: record.keyText() }));
-   * });
-   * ```
    */
   async toRecord(value: Input, meta: Meta = {}): Promise<ProducerRecord> {
     warnings.ofAppendOptions("toRecord()", meta, META_OPTIONS);
@@ -383,6 +384,18 @@ function encode<Input>(
   value: Input,
   key: ProducerRecord["key"],
 ): Uint8Array | Promise<Uint8Array> {
+  try {
+    return encodeOrThrow(codec, value, key);
+  } catch (error) {
+    return Promise.reject(ProglogError.from(error));
+  }
+}
+
+function encodeOrThrow<Input>(
+  codec: Codec<Input, unknown>,
+  value: Input,
+  key: ProducerRecord["key"],
+): Uint8Array | Promise<Uint8Array> {
   if (key === undefined && acceptsAnyValue(codec) && looksLikeRecord(value)) {
     warnings.once(
       "typed() stores the whole { key, value } object as the value of a record without a key. " +
@@ -394,7 +407,7 @@ function encode<Input>(
     if (ArrayBuffer.isView(bytes)) return bytes;
     return Promise.resolve(bytes).catch((cause: unknown) => Promise.reject(notEncoded(cause)));
   } catch (cause) {
-    return Promise.reject(notEncoded(cause));
+    throw notEncoded(cause);
   }
 }
 
