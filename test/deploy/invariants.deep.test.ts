@@ -348,6 +348,14 @@ describe("for all values", needsHelm, () => {
     }
   });
 
+  test("a resize of the memory restarts the server, and one of the CPU does not", async () => {
+    for (const { set } of await cases()) {
+      assert.deepEqual(podOf(set).container.resizePolicy, [
+        { resourceName: "memory", restartPolicy: "RestartContainer" },
+      ]);
+    }
+  });
+
   test("every pod meets the restricted security standard", async () => {
     for (const { objects, set } of await cases()) {
       const smoke = only(objects, "Pod").spec as ReturnType<typeof podOf>["spec"];

@@ -132,7 +132,7 @@ describe("the chart, rendered", needsHelm, () => {
   test("an older Kubernetes gets only features that it supports", async () => {
     const { code, stdout, stderr } = await template({ values: "default", kubeVersion: "1.27.0" });
     assert.equal(code, 0, stderr);
-    assert.doesNotMatch(stdout, /preStop/);
+    assert.doesNotMatch(stdout, /preStop|resizePolicy/);
     const older = await template({ values: "default", kubeVersion: "1.26.0" });
     assert.match(older.stderr, /requires kubeVersion: >=1\.27\.0-0/);
   });

@@ -330,6 +330,9 @@ spec:
             requests:
               cpu: 250m
               memory: 512Mi
+          resizePolicy:
+            - resourceName: memory
+              restartPolicy: RestartContainer
           volumeMounts:
             - name: data
               mountPath: /var/lib/proglog

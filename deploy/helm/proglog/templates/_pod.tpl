@@ -139,6 +139,12 @@ spec:
             seconds: {{ .Values.preStopSleepSeconds }}
       {{- end }}
       resources: {{- toYaml .Values.resources | nindent 8 }}
+      {{- if semverCompare ">=1.33.0-0" .Capabilities.KubeVersion.Version }}
+      # The server sizes its heap and caches at startup, so it would exceed a limit that is lowered while it runs.
+      resizePolicy:
+        - resourceName: memory
+          restartPolicy: RestartContainer
+      {{- end }}
       volumeMounts:
         - name: data
           mountPath: /var/lib/proglog
