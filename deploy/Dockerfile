@@ -3,7 +3,7 @@
 # builder, so images for several platforms need no emulation:
 #   docker buildx build -f deploy/Dockerfile --platform linux/amd64,linux/arm64 --provenance=mode=max --sbom=true .
 
-ARG NODE_MAJOR=24
+ARG NODE_MAJOR=26
 
 # Bundles src/ into dist/.
 FROM --platform=$BUILDPLATFORM docker.io/library/node:${NODE_MAJOR}-slim AS build
@@ -40,7 +40,7 @@ ENV NODE_COMPILE_CACHE=/app/code-cache
 RUN ["/nodejs/bin/node", "/app/dist/cli/main.js", "agent", "--help"]
 
 # A base without shell, package manager and root. Before you publish an image, verify the base and pin its digest:
-# cosign verify gcr.io/distroless/nodejs24-debian13:nonroot --certificate-oidc-issuer https://accounts.google.com \
+# cosign verify gcr.io/distroless/nodejs26-debian13:nonroot --certificate-oidc-issuer https://accounts.google.com \
 #   --certificate-identity keyless@distroless.iam.gserviceaccount.com
 FROM gcr.io/distroless/nodejs${NODE_MAJOR}-debian13:nonroot
 ARG VERSION=0.8.0-dev

@@ -8,7 +8,7 @@
 set -euo pipefail
 node_binary=$(readlink -f "$1")
 npm_folder=$(readlink -f "$2")
-major=${NODE_MAJOR:-24}
+major=$("$node_binary" --print 'process.versions.node.split(".")[0]')
 suite=${DEBIAN_SUITE:-bookworm}
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
@@ -19,7 +19,7 @@ root_of() {
 }
 
 # The build image: a shell, coreutils, apt, Node, and npm with this machine's registry settings.
-root_of apt,dpkg,tar,sed,grep,findutils,diffutils,mawk,bash,dash,coreutils,libc6,libstdc++6,libgcc-s1,base-files,ca-certificates,libssl3 builder
+root_of apt,dpkg,tar,sed,grep,findutils,diffutils,mawk,bash,dash,coreutils,libc6,libstdc++6,libgcc-s1,libatomic1,base-files,ca-certificates,libssl3 builder
 container=$(buildah from scratch)
 mount=$(buildah mount "$container")
 tar xf "$scratch/builder.tar" -C "$mount"
@@ -44,7 +44,7 @@ buildah config --workingdir / --env PATH=/usr/local/bin:/usr/bin:/bin "$containe
 buildah commit --quiet --rm "$container" "docker.io/library/node:$major-slim"
 
 # The runtime image: no shell, and a user without privileges.
-root_of libc6,libstdc++6,libgcc-s1,base-files,ca-certificates,netbase,tzdata,libssl3 runtime
+root_of libc6,libstdc++6,libgcc-s1,libatomic1,base-files,ca-certificates,netbase,tzdata,libssl3 runtime
 container=$(buildah from scratch)
 mount=$(buildah mount "$container")
 tar xf "$scratch/runtime.tar" -C "$mount"

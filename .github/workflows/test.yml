@@ -35,7 +35,7 @@ jobs:
           persist-credentials: false
       # Git and npm treat a checkout that belongs to another user differently.
       - run: chown -R root:root .
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         if: matrix.stage == 'deep' || matrix.stage == 'system'
         with:
           init-shell: none
@@ -51,7 +51,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [macos-latest, windows-latest]
-        node: [20, 24]
+        node: [20, 24, 26]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 45
     steps:

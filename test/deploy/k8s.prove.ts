@@ -70,7 +70,7 @@ export async function runPart(part: number, { steps, keepsImages }: Choice): Pro
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(folder);
   const hasMachines = part === USE;
-  if (hasMachines && !keepsImages) buildImages();
+  if (hasMachines && !keepsImages) await buildImages();
   const settings = hasMachines ? SETTINGS.filter(existsSync) : [];
   const before = settings.map((file) => [file, readFileSync(file)] as const);
   try {
@@ -93,12 +93,9 @@ export async function runPart(part: number, { steps, keepsImages }: Choice): Pro
 }
 
 function missingFor(part: number): string[] {
-  const isNodeOld = Number(process.versions.node.split(".")[0]) < 24;
   return [
     ...(isRoot() && process.platform === "linux" ? [] : ["root on Linux"]),
     ...(PROGRAMS[part] ?? []).filter((name) => !commandExists(name)),
-    // The image contains the Node that runs this test.
-    ...(part === USE && isNodeOld ? ["Node 24"] : []),
   ];
 }
 
@@ -106,11 +103,11 @@ function missingFor(part: number): string[] {
  * The image of the shipped Dockerfile, and the pause image, which only holds the namespaces of a
  * pod.
  */
-function buildImages(): void {
+async function buildImages(): Promise<void> {
   const containers = new Containers();
   const must = (...args: readonly string[]): string => containers.must("buildah", ...args).trim();
   try {
-    containers.build();
+    await containers.build();
     const idle = "process.on('SIGTERM', () => process.exit()); setInterval(() => 0, 1e9)";
     const container = must("from", "--pull-never", IMAGE);
     must("config", "--entrypoint", JSON.stringify(["/nodejs/bin/node", "-e", idle]), container);

@@ -37,9 +37,9 @@ describe("the image", needsContainers, () => {
   let containers: Containers;
   const gossipKey = randomBytes(32).toString("base64");
 
-  before(() => {
+  before(async () => {
     containers = new Containers();
-    containers.build();
+    await containers.build();
   });
   after(() => containers.close());
 

@@ -93,10 +93,7 @@ export class ComposeProject {
     for (const address of new Set(shipped.match(PUBLISHED))) {
       this.#published.set(address, `127.0.0.1:${await freePort()}`);
     }
-    const copy = shipped
-      .replaceAll(PUBLISHED, (address) => this.published(address))
-      // The image of the tests has the Node that runs them, which may be older than this option.
-      .replace("--max-old-space-size-percentage=60", "--max-old-space-size=600");
+    const copy = shipped.replaceAll(PUBLISHED, (address) => this.published(address));
     mkdirSync(this.folder);
     writeFileSync(join(this.folder, "compose.yaml"), copy);
     const lines = Object.entries(variables).map(([key, value]) => `${key}=${value}\n`);

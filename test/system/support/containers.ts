@@ -11,13 +11,14 @@ import { join } from "node:path";
 import { cleanEnvironment } from "../../support/program.ts";
 import { commandExists, isRoot, skipUnless } from "../../support/require.ts";
 import { root } from "../../support/root.ts";
+import { installNode } from "../interop/nodes/install.ts";
 
 const PROGRAMS = ["buildah", "podman", "runc", "mmdebstrap", "npm"];
 const missing = PROGRAMS.filter((name) => !commandExists(name));
 
 export const needsContainers: { skip?: string } = skipUnless(
-  process.platform === "linux" && isRoot() && missing.length === 0,
-  `root on Linux, and the programs ${PROGRAMS.join(", ")} (here: no ${missing.join(", ") || "root"})`,
+  process.platform === "linux" && process.arch === "x64" && isRoot() && missing.length === 0,
+  `root on Linux on x64, and the programs ${PROGRAMS.join(", ")} (here: no ${missing.join(", ") || "root"})`,
 );
 
 export const IMAGE = "localhost/proglog:test";
@@ -75,11 +76,12 @@ export class Containers {
   }
 
   /** Builds the image of deploy/Dockerfile. Throws with the complete output if that fails. */
-  build(): void {
+  async build(): Promise<void> {
+    const node = join(await installNode("26"), "node");
     // Not `npm root --global`, which is relative to Node: CI installs Node without npm.
     const npmCli = realpathSync(this.must("sh", "-c", "command -v npm").trim());
     const standins = join(root, "scripts", "image-standins.sh");
-    this.must(standins, process.execPath, join(npmCli, "..", ".."));
+    this.must(standins, node, join(npmCli, "..", ".."));
     this.must(
       ...["buildah", "bud", "--pull-never", "--isolation", "chroot", "--network", "host"],
       ...["--signature-policy", join(this.folder, "policy.json"), "--format", "docker"],
