@@ -3,7 +3,21 @@
 import { spawnSync } from "node:child_process";
 
 const compiler = "node_modules/typescript-native/bin/tsc";
-for (const project of ["tsconfig.json", "tsconfig.build.json", "src/console"]) {
-  const args = [compiler, "--project", project, "--noEmit"];
+const BUILD_INFO = "node_modules/.cache/annotations.tsbuildinfo";
+const RUNS = [
+  ["--project", "tsconfig.json"],
+  // The first run has checked these files. This one only finds exports that lack a type annotation.
+  [
+    "--project",
+    "tsconfig.build.json",
+    "--noCheck",
+    "--incremental",
+    "--tsBuildInfoFile",
+    BUILD_INFO,
+  ],
+  ["--project", "src/console"],
+];
+for (const options of RUNS) {
+  const args = [compiler, ...options, "--noEmit"];
   if (spawnSync(process.execPath, args, { stdio: "inherit" }).status !== 0) process.exitCode = 1;
 }
