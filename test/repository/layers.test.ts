@@ -107,6 +107,14 @@ describe("the rules detect violations", () => {
     ]);
   });
 
+  test("a file with too much code, however many comments and blank lines it has", () => {
+    const text = "/**\n * a\n *\n */\n// b\n\n*c() {} // d\n";
+    const violations = (lines: number): string[] =>
+      findStyleViolations([source("src/base/a.ts", text.repeat(lines))]);
+    assert.deepEqual(violations(800), []);
+    assert.deepEqual(violations(801), ["src/base/a.ts: 801 lines of code; at most 800"]);
+  });
+
   test("a folder without an index.ts", () => {
     assert.deepEqual(findClosedFolders([source("src/storage/log/a.ts", "")]), ["src/storage/log"]);
   });

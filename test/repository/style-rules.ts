@@ -1,7 +1,9 @@
 import { isTest, type Source } from "../support/sources.ts";
 import { layerOf } from "./layer-rules.ts";
 
-const LINES_MAX = 800;
+/** Only code counts, so that the limit is never a reason to shorten an explanation. */
+const CODE_LINES_MAX = 800;
+const BLANK_OR_COMMENT = /^\s*($|\/\/|\/\*|\*($|[ /]))/;
 /** In two parts, so that the rule does not match this file. */
 const REMINDERS = new RegExp(
   `\\b(${["TO" + "DO", "FIX" + "ME", "XX" + "X", "HA" + "CK"].join("|")})\\b`,
@@ -18,8 +20,8 @@ type Rule = (source: Source) => string | undefined;
 /** The rules of style for single files. */
 const RULES: readonly Rule[] = [
   ({ text }) => {
-    const lines = text.split("\n").length - 1;
-    return lines > LINES_MAX ? `${lines} lines; at most ${LINES_MAX}` : undefined;
+    const lines = text.split("\n").filter((line) => !BLANK_OR_COMMENT.test(line)).length;
+    return lines > CODE_LINES_MAX ? `${lines} lines of code; at most ${CODE_LINES_MAX}` : undefined;
   },
   ({ text }) => {
     const line = text.split("\n").findIndex((content) => REMINDERS.test(content));
