@@ -1,5 +1,6 @@
 /**
- * Divides the memory limit of a process. Every cache, buffer and thread pool of a server takes its size from here.
+ * Divides the memory limit of a process. The caches, buffers and thread pools of a server take their sizes from here,
+ * except small ones of at most 2 MiB.
  *
  * Only amounts that trade memory for speed belong in this file. Limits on records, stored batches and replicated
  * tables are in the `limits.ts` files, because all servers of a cluster must agree on them. A single entry may

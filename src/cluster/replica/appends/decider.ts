@@ -25,14 +25,14 @@
  *     arrival ──► queued ◄──► set aside    while its partition has a `Hold`, while its records
  *                   │                      are compared, or behind another that is set aside
  *                   ▼ a round decides
- *        ┌──────────┴────────────┐
- *     appended, or duplicate   rejected, or nothing to change
- *     waits in `PendingResponses`       waits in `PendingRejections`
- *        │          │            │
- *        │          ▼ deposed    │ `waitIndex` is committed, and
- *        │        held           │ a quorum confirms the leader
- *        │          │            │
- *        ▼          ▼            ▼
+ *        ┌──────────┴─────────────────┐
+ *     appended, or duplicate        rejected, or nothing to change
+ *     waits in `PendingResponses`   waits in `PendingRejections`
+ *        │          │                 │
+ *        │          ▼ deposed         │ `waitIndex` is committed, and
+ *        │        held                │ a quorum confirms the leader
+ *        │          │                 │
+ *        ▼          ▼                 ▼
  *                settled
  *
  * `waitIndex` is the last entry on which the result depends: the proposal's own entry or, for a duplicate, the entry of
