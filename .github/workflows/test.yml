@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [quick, simulation, deep, node20, system]
+        stage: [quick, simulation, deep, node20, node26, system]
     runs-on: ubuntu-latest
     timeout-minutes: 60
     # The stages install Debian's packages, and their tests create mounts, namespaces and containers.
