@@ -66,16 +66,18 @@ export function asZstd(bytes: Uint8Array, windowLog = 21): Uint8Array {
 /** A frame that decoders of lz4 and zstd ignore. */
 export const SKIPPABLE_FRAME: Uint8Array = Buffer.from("5a2a4d1803000000010203", "hex");
 
+const ENCODERS = { gzip: gzipSync, lz4: encodeLz4, zstd: asZstd } as const;
+
 /** A batch as Kafka's clients can write it: the size of its records is not checked. */
 export function packed(
   records: readonly RecordInput[],
-  codec: "lz4" | "zstd" = "lz4",
+  codec: keyof typeof ENCODERS = "lz4",
   baseOffset = 0,
 ): Uint8Array {
   const builder = new BatchBuilder({ bytesMax: 2 ** 30 });
   for (const record of records) builder.addChecked(record, 1);
   const plain = builder.finish();
-  const encode = codec === "lz4" ? encodeLz4 : asZstd;
+  const encode = ENCODERS[codec];
   const batch = compressed(plain, encode(plain.subarray(BATCH_OVERHEAD_BYTES)), BATCH_CODEC[codec]);
   stampBatch(batch, baseOffset, 1);
   return batch;
@@ -95,7 +97,7 @@ export function withStamp(batch: Uint8Array, { id, epoch, sequence }: ProducerSt
   header.writeBigInt64BE(BigInt(id), 43);
   header.writeInt16BE(epoch, 51);
   header.writeInt32BE(sequence, 53);
-  return compressed(header, batch.subarray(BATCH_OVERHEAD_BYTES));
+  return compressed(header, batch.subarray(BATCH_OVERHEAD_BYTES), header.readInt16BE(21));
 }
 
 /** About 16 KiB that decompress to almost 16 MiB, the maximum. */

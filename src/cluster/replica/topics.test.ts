@@ -1,6 +1,13 @@
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { test } from "node:test";
-import { asLz4, asSnappy, compressed } from "../../../test/support/compressed.ts";
+import {
+  asLz4,
+  asSnappy,
+  compressed,
+  packed,
+  withStamp,
+} from "../../../test/support/compressed.ts";
 import { JAVA_BATCHES } from "../../../test/support/compressed-samples.ts";
 import {
   BATCH_CODEC,
@@ -12,6 +19,7 @@ import {
   SPARSE_LEVEL,
 } from "#base";
 import type { AppendedBatch, AppendOptions, ProducerStamp } from "#base";
+import * as baseLimits from "../../base/limits.ts";
 import { recordsAt } from "./records-at.ts";
 import { inflateInChunks } from "#storage/compression";
 import { ENTRY_TYPE } from "#storage/log";
@@ -281,6 +289,43 @@ test("topics take batches with all codecs of Kafka as they came; default only pl
       await rejects(replica.appends.appendAll(together), "UNSUPPORTED_COMPRESSION", true);
       const withGarbage = [{ to: { topic: "orders", partition: 0 }, batch: garbage }];
       await rejects(replica.appends.appendAll(withGarbage), "CORRUPT_BATCH", true);
+    },
+    { inflate: inflateInChunks },
+  ));
+
+test("the size limit of a named topic applies to the compressed batch, with every codec", () =>
+  withReplica(
+    async ({ appends }) => {
+      const orders = { topic: "orders", partition: 0, create: true };
+      const large = [{ value: Buffer.alloc(baseLimits.recordBytesMax + 1) }];
+      const incompressible = [{ value: randomBytes(baseLimits.batchBytesMax) }];
+      for (const codec of ["gzip", "lz4", "zstd"] as const) {
+        const stamp = { ...(await appends.createProducer(codec)), sequence: 0 };
+        for (const isRepeated of [false, true]) {
+          const batch = withStamp(packed(large, codec), stamp);
+          assert.equal((await appends.appendBatch(batch, { to: orders })).duplicate, isRepeated);
+        }
+        await appends.appendAll([{ to: orders, batch: packed(large, codec) }]);
+        const tooLarge = appends.appendBatch(packed(incompressible, codec), { to: orders });
+        await rejects(tooLarge, "BATCH_TOO_LARGE", true);
+      }
+      await rejects(appends.appendBatch(packed(large, "gzip")), "RECORD_TOO_LARGE", true);
+    },
+    { inflate: inflateInChunks },
+  ));
+
+test("one record can fill a gzip batch up to the limit for its decompressed size", () =>
+  withReplica(
+    async ({ appends }) => {
+      const append = (bytes: number): Promise<unknown> =>
+        appends.appendBatch(
+          packed([{ value: Buffer.alloc(bytes) }], "gzip"),
+          to("orders", { create: true }),
+        );
+      const framingBytes = 13;
+      const bytesMax = baseLimits.inflatedBatchBytesMax - framingBytes;
+      await append(bytesMax);
+      await rejects(append(bytesMax + 1), "BATCH_TOO_LARGE", true);
     },
     { inflate: inflateInChunks },
   ));

@@ -4,7 +4,10 @@ import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { connect as connectOverHttp } from "../../../src/clients/browser/index.ts";
 import { connect } from "../../../src/clients/node/index.ts";
+import { sortedPacksIn } from "../../fixtures/level-7.ts";
+import { packed } from "../../support/compressed.ts";
 import { makeFolder } from "../../support/program.ts";
 import { until } from "../../support/until.ts";
 import { AgentProcess, proglog } from "../support/agent.ts";
@@ -19,6 +22,11 @@ async function metric(address: string, name: string): Promise<number> {
   return Number(new RegExp(`^proglog_${name} (\\S+)`, "m").exec(text)?.[1]);
 }
 
+function anonymousMiB({ pid }: AgentProcess): number {
+  const status = readFileSync(`/proc/${pid}/status`, "latin1");
+  return Number(/RssAnon:\s*(\d+)/.exec(status)?.[1]) / 1_024;
+}
+
 test("20 readers of the archive and a producer fit into 256 MiB, without any flag for Node", async (t) => {
   const folder = makeFolder(t);
   const flags = [
@@ -31,10 +39,7 @@ test("20 readers of the archive and a producer fit into 256 MiB, without any fla
   const address = await server.ready;
   await using client = connect(address);
   let peakMiB = 0;
-  using _sampling = setInterval(() => {
-    const status = readFileSync(`/proc/${server.pid}/status`, "latin1");
-    peakMiB = Math.max(peakMiB, Number(/RssAnon:\s*(\d+)/.exec(status)?.[1]) / 1_024);
-  }, 20);
+  using _sampling = setInterval(() => (peakMiB = Math.max(peakMiB, anonymousMiB(server))), 20);
   const value = randomBytes(10_000);
   const produce = async (count: number) => {
     await using producer = client.producer();
@@ -78,6 +83,72 @@ test("a record that is larger than every cache reaches a lagging follower and a 
   const worker = client.topic("large").consumer("workers", { follow: false });
   await worker.run(({ value }) => void found.push(value?.length), { concurrency: 1 });
   assert.deepEqual(found, [...sizes, ...sizes]);
+});
+
+test("records that decompress to 2.5 MiB are appended, sorted, evicted and read within 256 MiB", async (t) => {
+  const folder = makeFolder(t);
+  const archive = join(folder, "archive");
+  const flags = [LIMIT, `--archive=${archive}`, "--segment-bytes=512KiB", "--local-bytes=4MiB"];
+  await using server = new AgentProcess({ dataDir: join(folder, "data"), flags });
+  const address = await server.ready;
+  await using client = connect(address);
+  let peakMiB = 0;
+  using _sampling = setInterval(() => (peakMiB = Math.max(peakMiB, anonymousMiB(server))), 20);
+  const value = Buffer.alloc(2.5 * MiB, "x");
+  const codecs = ["gzip", "gzip", "gzip", "gzip", "lz4", "zstd"] as const;
+  const batches = codecs.map((codec) => packed([{ value }], codec));
+  const count = 4;
+  await client.createTopic("large", { partitions: codecs.length });
+  await client.createTopic("small", { partitions: 8 });
+
+  const appends = batches.map(async (batch, partition) => {
+    await using writer = connect(address);
+    for (const offset of range(count)) {
+      await writer.topic("large", { partition }).produceBatches([batch], offset);
+      for (const at of range(64)) {
+        await writer.topic("small", { partition: at % 8 }).produce({ value: randomBytes(500) });
+      }
+    }
+  });
+  await Promise.all(appends);
+  await until(async () => {
+    await client.produce({ value: randomBytes(512 * 1_024) });
+    return (await metric(address, "tiering_cold_bytes")) > 3 * MiB;
+  });
+  assert.notDeepEqual(await sortedPacksIn(archive), []);
+
+  let intact = 0;
+  const check = (record: { readonly value: Uint8Array | null }): void => {
+    if (record.value !== null && value.equals(record.value)) intact += 1;
+  };
+  const reads = codecs.map(async (_, partition) => {
+    const topic = connectOverHttp(`http://${address}`).topic("large", { partition });
+    for await (const record of topic.records({ limit: 1 })) check(record);
+  });
+  await Promise.all([
+    ...reads,
+    client.topic("large").consumer("workers", { follow: false }).run(check),
+  ]);
+  t.diagnostic(`peak: ${peakMiB.toFixed(0)} MiB`);
+  assert.equal(intact, codecs.length * (count + 1));
+  assert.ok((await metric(address, "tiering_fetched_bytes_total")) > 0);
+  assert.ok(peakMiB > 0 && peakMiB < 256, `${peakMiB} MiB`);
+});
+
+test("gzip batches with a record of 15 MiB each are checked within 256 MiB", async (t) => {
+  await using server = new AgentProcess({ dataDir: makeFolder(t), flags: [LIMIT] });
+  const address = await server.ready;
+  let peakMiB = 0;
+  using _sampling = setInterval(() => (peakMiB = Math.max(peakMiB, anonymousMiB(server))), 20);
+  const batch = packed([{ value: Buffer.alloc(15 * MiB) }], "gzip");
+  const appends = range(8).map(async (at) => {
+    await using client = connect(address);
+    const topic = client.topic(`large-${at}`, { create: true });
+    for (const offset of range(3)) await topic.produceBatches([batch], offset);
+  });
+  await Promise.all(appends);
+  t.diagnostic(`peak: ${peakMiB.toFixed(0)} MiB`);
+  assert.ok(peakMiB > 0 && peakMiB < 256, `${peakMiB} MiB`);
 });
 
 test("a server warns of a limit below the minimum and of a heap that does not fit, and starts", async (t) => {

@@ -91,21 +91,33 @@ export interface UncheckedBatch {
   readonly batch: Uint8Array;
   readonly header: BatchHeader;
   /** The records are read only to find their newest timestamp. The batch is appended even if that fails. */
-  readonly isOnlyForTime?: boolean;
-  /** Default: `baseLimits.recordBytesMax`. */
-  readonly recordLimit?: number;
+  readonly isOnlyForTime: boolean;
+  /** The limits after decompression, for one record and for all of them. */
+  readonly recordBytesMax: number;
+  readonly inflatedBytesMax: number;
 }
 
-/** Returns the batch if it must be decompressed: to validate its records, or to fill in its newest timestamp. */
+/**
+ * Returns the batch if it must be decompressed: to validate its records, or to fill in its newest timestamp.
+ *
+ * As in Kafka, the limit of a named topic applies to the compressed batch, so its records can exceed `recordLimit`. In
+ * `default` they cannot, because its oldest readers expect no larger record.
+ */
 export function uncheckedOf(
   batch: Uint8Array,
   header: BatchHeader,
   to: TopicPartition | undefined,
   recordLimit: number,
 ): UncheckedBatch[] {
-  if (mustInflate(batch, to)) return [{ batch, header, recordLimit }];
-  const isOnlyForTime = isCompressed(batch) && lacksNewestTime(header);
-  return isOnlyForTime ? [{ batch, header, isOnlyForTime, recordLimit }] : [];
+  const isOnlyForTime = !mustInflate(batch, to);
+  if (isOnlyForTime && !(isCompressed(batch) && lacksNewestTime(header))) return [];
+  const recordBytesMax = isForDefault(to) ? recordLimit : baseLimits.largeRecordBytesMax;
+  // `isOnlyForTime` implies a codec other than gzip. Such batches get a lower size limit, because they are not
+  // decompressed in chunks, and `InflationBacklog` does not count their decompressed size.
+  const inflatedBytesMax = isOnlyForTime
+    ? baseLimits.smallInflatedBytesMax
+    : Math.max(baseLimits.inflatedBatchBytesMax, batchLimitOf(recordLimit));
+  return [{ batch, header, isOnlyForTime, recordBytesMax, inflatedBytesMax }];
 }
 
 /**

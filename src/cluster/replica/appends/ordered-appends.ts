@@ -4,7 +4,6 @@ import {
   BATCH_CODEC,
   BATCH_OVERHEAD_BYTES,
   batchCodec,
-  batchLimitOf,
   claimedInflatedBytes,
   correctNewestTime,
   limitError,
@@ -153,18 +152,13 @@ export class OrderedAppends {
     if (signal?.aborted === true) throw abortError(signal);
     for (const unchecked of waiting.unchecked) {
       await this.#inflate(unchecked, waiting).catch((error: unknown) => {
-        if (unchecked.isOnlyForTime !== true || !(error instanceof ProglogError)) throw error;
+        if (!unchecked.isOnlyForTime || !(error instanceof ProglogError)) throw error;
       });
     }
   }
 
   async #inflate(
-    {
-      batch,
-      header,
-      isOnlyForTime = false,
-      recordLimit = baseLimits.recordBytesMax,
-    }: UncheckedBatch,
+    { batch, header, isOnlyForTime, recordBytesMax, inflatedBytesMax: bytesMax }: UncheckedBatch,
     waiting: Waiting,
   ): Promise<void> {
     const { inflate } = this.#deps;
@@ -177,17 +171,12 @@ export class OrderedAppends {
       ({ timestampMs }) => {
         if (timestampMs > newestMs) newestMs = timestampMs;
       },
-      recordLimit,
+      recordBytesMax,
     );
     const take = (chunk: Uint8Array): void => {
       if (waiting.rejection !== undefined) throw waiting.rejection;
       check.add(chunk);
     };
-    // `isOnlyForTime` implies a codec other than gzip. Such batches get a lower size limit, because they are not
-    // decompressed in chunks, and `InflationBacklog` does not count their decompressed size.
-    const bytesMax = isOnlyForTime
-      ? baseLimits.smallInflatedBytesMax
-      : Math.max(baseLimits.inflatedBatchBytesMax, batchLimitOf(recordLimit));
     const subject = waiting.options.origin?.subject;
     await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), { codec, bytesMax, take, subject });
     check.end();
