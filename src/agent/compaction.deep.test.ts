@@ -6,7 +6,14 @@ import { asSnappy, compressed, packed, withCount } from "../../test/support/comp
 import { COMPACT_AT_ONCE } from "../cluster/replica/testing/compacted.ts";
 import { hearing } from "../../test/support/heard.ts";
 import { runCli, startServer } from "../../test/support/server.ts";
-import { BATCH_CODEC, BATCH_OVERHEAD_BYTES, batchCodec, encodeBatch } from "#base";
+import {
+  BATCH_CODEC,
+  BATCH_OVERHEAD_BYTES,
+  batchCodec,
+  encodeBatch,
+  FEATURE_LEVEL_MAX,
+  LARGE_RECORDS_LEVEL,
+} from "#base";
 import type { RecordInput } from "#base";
 import { openBatch } from "#storage/compression";
 
@@ -23,12 +30,17 @@ const plain = (...keys: string[]): Uint8Array =>
   );
 
 /** A server that compacts these batches by itself. */
-async function compacting(t: TestContext, batches: readonly Uint8Array[]) {
+async function compacting(
+  t: TestContext,
+  batches: readonly Uint8Array[],
+  featureLevelMax = FEATURE_LEVEL_MAX,
+) {
   const heard = hearing();
   const settings = {
     compactionInterval: 10,
     compactionBytesPerSecond: 0,
     healthPort: "auto",
+    featureLevelMax,
   } as const;
   const agent = await startServer(t, settings, { observer: heard.observer });
   const { replica } = agent;
@@ -84,17 +96,22 @@ test("rounds end before a batch that cannot be decoded, until it is erased", asy
   assert.deepEqual((await copy()).offsets, [5]);
 });
 
-test("a record above the size of a batch is copied if gzip makes it fit, and else ends the round", async (t) => {
+test("a record above the size of a batch is copied if gzip makes it fit, or if the level can rise", async (t) => {
   // These repetitions are within the window of lz4, and beyond that of gzip.
   const repeated = Buffer.alloc(2_200_000, randomBytes(40_000));
   const batches = [
     packed([record("a"), record("a", Buffer.alloc(3_000_000))]),
     packed([record("a", repeated)]),
   ];
-  const { heard, copy } = await compacting(t, batches);
-  const { fields } = await heard.told("compaction.stopped");
+  const held = await compacting(t, batches, LARGE_RECORDS_LEVEL - 1);
+  const { fields } = await held.heard.told("compaction.stopped");
   assert.equal(fields["code"], "BATCH_TOO_LARGE");
-  assert.deepEqual((await copy()).offsets, [1]);
+  assert.deepEqual((await held.copy()).offsets, [1]);
+
+  const { agent, copy, compactedTo } = await compacting(t, batches);
+  await compactedTo(3);
+  assert.deepEqual((await copy()).offsets, [2]);
+  assert.equal(agent.replica.featureLevel, LARGE_RECORDS_LEVEL);
 });
 
 test("small changes do not copy a large topic again, and the topic is shown as behind", async (t) => {

@@ -427,7 +427,7 @@ export const compactionAgeingFactorMax = 16;
 export const compactionBusyMs = 1_000;
 /** Compaction can copy a record above this size only if compression makes the record fit into a batch. */
 export const copiedRecordBytesMax: number = batchBytesMax - 64 * KiB;
-/** The limit that applies instead of `copiedRecordBytesMax` if the log or the topic allows large records. */
+/** The limit that applies instead of `copiedRecordBytesMax` if all servers support large records. */
 export const largeCopiedRecordBytesMax: number = largeBatchBytesMax - 1 * KiB;
 
 /**

@@ -1,6 +1,5 @@
 import {
   abortError,
-  COMPACTION_LEVEL,
   DEFAULT_TOPIC,
   Deferred,
   ProglogError,
@@ -147,7 +146,7 @@ export class Replica implements AsyncDisposable {
       producers,
       propose: (asked, call) => appends.changeTransaction(asked, call),
     });
-    const levelRejection = (): ProglogError | undefined => levels.rejection(COMPACTION_LEVEL);
+    const levelRejection = (level: number): ProglogError | undefined => levels.rejection(level);
     const compaction = (this.compaction = new Compaction(
       { log, consensus, appends, levelRejection, clock, random, observer, schedule, jobs },
       options.compaction,

@@ -10,8 +10,8 @@ export interface ReplicaParts extends Omit<ReplicaPorts, "peers"> {
   readonly log: Log;
   readonly appends: Pick<Appends, "isLeading" | "propose">;
   readonly consensus: Pick<Consensus, "fullestVoter" | "term">;
-  /** Returns an error if the log cannot be raised to the feature level for compaction yet. */
-  readonly levelRejection: () => ProglogError | undefined;
+  /** Returns an error if the log cannot be raised to this feature level yet. */
+  readonly levelRejection: (level: number) => ProglogError | undefined;
 }
 
 export interface CompactorDeps extends ReplicaParts {

@@ -1,12 +1,12 @@
 import {
   assert,
   batchRecordCount,
+  COMPACTION_LEVEL,
   isGapBatch,
   LARGE_RECORDS_LEVEL,
   problemOf,
   ProglogError,
   readBatchHeader,
-  recordLimitOf,
   retentionOf,
   JOB_ROWS_PARTITION,
   sourceIdOfDelayed,
@@ -24,7 +24,6 @@ import type {
 import { basisOf } from "../appends/compaction-rules.ts";
 import type { CompactionContent } from "../appends/compaction-rules.ts";
 import { compactionSampleBytes } from "../limits.ts";
-import { recordBytesMax } from "../../../base/limits.ts";
 import { Bitmap } from "./bitmap.ts";
 import type { BitmapState } from "./bitmap.ts";
 import { CopyWriter } from "./copy-writer.ts";
@@ -203,12 +202,11 @@ export class RunningCompactionRound {
   }
 
   /**
-   * Whether the compacted copy may contain records that need `LARGE_RECORDS_LEVEL`. It may if the log already has that
-   * feature level, or if the topic's size limit allows such records. In the second case, writing one raises the level.
+   * Whether the compacted copy may contain records that need `LARGE_RECORDS_LEVEL`. Writing one raises the level.
+   * Any topic can have such a record in a compressed batch.
    */
   get #mayBeLarge(): boolean {
-    if (this.#deps.log.control.featureLevel >= LARGE_RECORDS_LEVEL) return true;
-    return recordLimitOf(this.#plan.partition.topic.settings) > recordBytesMax;
+    return this.#deps.levelRejection(LARGE_RECORDS_LEVEL) === undefined;
   }
 
   /** Aborts the round at its next step. The unfinished copy is left for the next leader to delete. */
@@ -235,7 +233,7 @@ export class RunningCompactionRound {
   async #run(): Promise<RoundResult> {
     const { log, levelRejection } = this.#deps;
     // `admission` also refreshes the free byte count.
-    const rejection = levelRejection() ?? log.space.admission();
+    const rejection = levelRejection(COMPACTION_LEVEL) ?? log.space.admission();
     if (rejection !== undefined) throw rejection;
     if (log.committedTopics.table.isIncomplete) {
       throw new ProglogError(

@@ -106,8 +106,8 @@ export class Opener {
 
   /**
    * Throws `BATCH_TOO_LARGE` if a record of the decompressed batch is too large for the compacted copy, even with gzip.
-   * Such a record can exist because snappy, lz4 and zstd batches are appended without a check of their records, and
-   * these codecs can compress better than gzip.
+   * Such a record can exist because the size limit of an append applies to the compressed batch, and a producer may
+   * compress better than compaction does.
    */
   async checkSizes(batch: Uint8Array, mayBeLarge: boolean): Promise<void> {
     const bytesMax = mayBeLarge ? limits.largeCopiedRecordBytesMax : limits.copiedRecordBytesMax;
