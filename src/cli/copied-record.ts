@@ -1,15 +1,18 @@
+import { gzipSync } from "node:zlib";
 import {
   BATCH_CODEC,
   BATCH_OVERHEAD_BYTES,
   BatchBuilder,
+  batchCodec,
   batchLimitOf,
+  hasCode,
   ProglogError,
   recordBytes,
   replaceRecords,
   stampBatch,
 } from "#base";
 import type { RecordInput } from "#base";
-import { encodeLz4, openBatch } from "#storage/compression";
+import { encodeLz4, inflateBatch, openBatch } from "#storage/compression";
 import * as baseLimits from "../base/limits.ts";
 import { noticeOnce } from "./output/notice.ts";
 import type { Context } from "./run.ts";
@@ -30,9 +33,9 @@ export function isOversized(record: RecordInput): boolean {
 }
 
 /**
- * Builds a batch for an oversized record. If the record exceeds `recordLimit` or the header limit, the batch is
- * compressed with lz4, because the server does not check individual records in such batches. Throws `RECORD_TOO_LARGE`,
- * with `where` as the message prefix, if the record is too large even for that.
+ * Builds a batch for an oversized record. If the record exceeds `recordLimit`, the batch is compressed, because the limit
+ * then applies to its compressed size. All clients can read gzip. The fallback is lz4, whose records the server does not
+ * check. Throws `RECORD_TOO_LARGE`, with `where` as the message prefix, if neither fits.
  */
 export function oversizedBatch(
   record: RecordInput,
@@ -44,19 +47,43 @@ export function oversizedBatch(
   const builder = new BatchBuilder({ bytesMax: Infinity });
   builder.addChecked(record, Date.now());
   const plain = builder.finish();
-  if (bytes <= recordLimit && headers <= baseLimits.recordHeadersMax) return plain;
+  const hasFewHeaders = headers <= baseLimits.recordHeadersMax;
+  if (bytes <= recordLimit && hasFewHeaders) return plain;
   const records = plain.subarray(BATCH_OVERHEAD_BYTES);
+  const bytesMax = batchLimitOf(recordLimit);
+  if (records.length <= baseLimits.inflatedBatchBytesMax && hasFewHeaders) {
+    const batch = replaceRecords(plain, gzipSync(records), BATCH_CODEC.gzip);
+    if (batch.length <= bytesMax) return batch;
+  }
   if (
     records.length <= baseLimits.readableBatchBytesMax &&
     headers <= baseLimits.readableHeadersMax
   ) {
     const batch = replaceRecords(plain, encodeLz4(records), BATCH_CODEC.lz4);
-    if (batch.length <= batchLimitOf(recordLimit)) return batch;
+    if (batch.length <= bytesMax) return batch;
   }
   throw new ProglogError(
     "RECORD_TOO_LARGE",
-    `${where} (${bytes} bytes, ${headers} headers) does not fit into an lz4 batch of ${batchLimitOf(recordLimit)} bytes: raise max.message.bytes on the target topic, or erase the record from the source to copy the rest`,
+    `${where} (${bytes} bytes, ${headers} headers) does not fit into a compressed batch of ${bytesMax} bytes: raise max.message.bytes on the target topic, or erase the record from the source to copy the rest`,
   );
+}
+
+/**
+ * Appends a batch with `append`. Leaders up to version 0.7.0 reject an oversized record in a gzip batch, so they get the
+ * batch again with lz4.
+ */
+export async function appendOversized(
+  batch: Uint8Array,
+  append: (batch: Uint8Array) => Promise<void>,
+): Promise<void> {
+  try {
+    await append(batch);
+  } catch (caught) {
+    const isGzip = batchCodec(batch) === BATCH_CODEC.gzip;
+    if (!isGzip || !hasCode(caught, "RECORD_TOO_LARGE")) throw caught;
+    const { records } = await inflateBatch(batch);
+    await append(replaceRecords(batch, encodeLz4(records), BATCH_CODEC.lz4));
+  }
 }
 
 /**

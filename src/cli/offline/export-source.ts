@@ -23,6 +23,7 @@ import type { DurableRecords } from "#clients/embedded";
 import { Partitions, type StoredTopic } from "#storage/log";
 import { splitAtGaps } from "../copied-record.ts";
 import { erasedOffsets, erasureCheckIn, isBlank } from "../erased-records.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
 import { writeRecord } from "../output/record-printer.ts";
@@ -199,7 +200,9 @@ async function writeBatches(
 ): Promise<number> {
   let count = 0;
   const hasGaps = batchHasGaps(batch) || erased.size > 0;
-  const runs = hasGaps ? await splitAtGaps(batch, from, erased) : [toExport(batch)];
+  // The limit of the target is unknown. An import applies it to each record.
+  const recordLimit = (): Promise<number> => Promise.resolve(baseLimits.largeRecordBytesMax);
+  const runs = hasGaps ? await splitAtGaps(batch, from, erased, recordLimit) : [toExport(batch)];
   const gaps = Array.from(erased, (offset) => gapBatch(offset, offset + 1));
   for (const each of [...runs, ...gaps].sort((a, b) => batchBaseOffset(a) - batchBaseOffset(b))) {
     out.write(each);
