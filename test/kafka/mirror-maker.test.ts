@@ -1,8 +1,9 @@
-/** The topic settings that MirrorMaker copies with the shipped files. `npm run prove` runs the real one. */
+/** What MirrorMaker copies with the shipped files. `npm run prove` runs the real one. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import kafkajs from "kafkajs";
 import { topicSettingNames } from "../../src/base/index.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
 import * as kafka from "../../src/protocols/kafka/messages/index.ts";
@@ -55,4 +56,22 @@ test("a tiered topic of Kafka 3 can be copied in, and takes its default retentio
     .map(({ value }) => value);
   assert.deepEqual(copied, ["-1", "60000"]);
   assert.match(rollback, /^old->new\.use\.defaults\.from = source$/m);
+});
+
+test("both files compress with gzip, in which a record above the limit fits a topic with defaults", async () => {
+  for (const file of [read("deploy/mirror-maker/from-kafka.properties"), rollback]) {
+    assert.match(file, /^new\.producer\.compression\.type = gzip$/m);
+  }
+  await using server = await startTestServer();
+  const client = server.client();
+  await client.createTopic("documents");
+  const kafka = new kafkajs.Kafka({ brokers: [server.kafka], logLevel: kafkajs.logLevel.NOTHING });
+  const producer = kafka.producer();
+  await producer.connect();
+  const value = "document".repeat(170_000);
+  const compression = kafkajs.CompressionTypes.GZIP;
+  await producer
+    .send({ topic: "documents", compression, messages: [{ value }] })
+    .finally(() => producer.disconnect());
+  assert.ok((await client.topic("documents").read(0)).text() === value);
 });

@@ -1,9 +1,10 @@
 /** Follows `docs/move-from-kafka.md` with MirrorMaker and Apache Kafka: in, back, and in again. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
+import kafkajs from "kafkajs";
 import type { Message } from "kafkajs";
 import { KafkaSetup } from "../../../bench/peers/kafka.ts";
-import { EFFECTIVE_SETTINGS } from "../../../src/base/index.ts";
+import { BATCH_CODEC, EFFECTIVE_SETTINGS } from "../../../src/base/index.ts";
 import { TOPIC_CONFIGS } from "../../../src/protocols/kafka/topic-configs.ts";
 import { inFolder } from "../../prove/folder.ts";
 import { total } from "../../prove/proof.ts";
@@ -55,6 +56,9 @@ async function writeEach(side: Side, step: string): Promise<void> {
   await side.transact("payments", messagesOf(step), "commit");
   await side.transact("payments", messagesOf("aborted"), "abort");
   await side.send("audit", messagesOf(step, MONTH_MS));
+  // This topic has the default size limit, so the large record fits only if it is compressed.
+  const documents = [...messagesOf(step), { key: "large", value: step.padEnd(LARGE_BYTES) }];
+  await side.send("documents", documents, kafkajs.CompressionTypes.GZIP);
 }
 
 async function fillKafka({ kafka, topics }: Site): Promise<void> {
@@ -63,7 +67,8 @@ async function fillKafka({ kafka, topics }: Site): Promise<void> {
   await kafka.create("users", { "cleanup.policy": "compact" });
   await kafka.create("payments");
   await kafka.create("audit", { "retention.ms": "-1" });
-  topics.push(ORDERS, "users", "payments", "audit");
+  await kafka.create("documents");
+  topics.push(ORDERS, "users", "payments", "audit", "documents");
   await kafka.writeOrders("before");
   await kafka.drain(GROUP);
   await writeEach(kafka, "in Kafka");
@@ -136,6 +141,7 @@ async function move(site: Site, step: string, source: Side, target: Side): Promi
     assert.ok(count >= KEYS, `${step}: ${topic} has only ${count} records`);
     records += count;
   }
+  assert.equal(await target.codecOf("documents"), BATCH_CODEC.gzip);
   assert.deepEqual(await target.drain(`copy-${step}`), await source.drain(`original-${step}`));
 
   const reset = manual.block("--reset-offsets").replace(site.ours.address, target.address);

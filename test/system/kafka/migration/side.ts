@@ -1,6 +1,10 @@
+import assert from "node:assert/strict";
 import { crc32 } from "node:zlib";
 import kafkajs from "kafkajs";
-import type { Admin, Kafka, Message } from "kafkajs";
+import type { Admin, CompressionTypes, Kafka, Message } from "kafkajs";
+import { batchCodec } from "../../../../src/base/index.ts";
+import { FETCH } from "../../../../src/protocols/kafka/messages/index.ts";
+import { KafkaClient } from "../../../support/kafka-client.ts";
 import { until } from "../tools/until.ts";
 
 /** The topic that the manual's commands name. */
@@ -27,10 +31,29 @@ export class Side implements AsyncDisposable {
     return this.admin.createTopics({ topics, waitForLeaders: false });
   }
 
-  async send(topic: string, messages: Message[]): Promise<void> {
+  async send(
+    topic: string,
+    messages: Message[],
+    compression: CompressionTypes = kafkajs.CompressionTypes.None,
+  ): Promise<void> {
     const producer = this.#kafka.producer({ idempotent: true });
     await producer.connect();
-    await producer.send({ topic, messages }).finally(() => producer.disconnect());
+    await producer.send({ topic, messages, compression }).finally(() => producer.disconnect());
+  }
+
+  /** The codec of the first stored batch. */
+  async codecOf(topic: string): Promise<number> {
+    using client = await KafkaClient.open(this.address);
+    const partitions = [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 1 }];
+    const { responses } = await client.ask(FETCH, 4, {
+      replicaId: -1,
+      maxWaitMs: 0,
+      minBytes: 0,
+      maxBytes: 1,
+      isolationLevel: 0,
+      topics: [{ topic, partitions }],
+    });
+    return batchCodec(responses[0]?.partitions[0]?.records ?? assert.fail());
   }
 
   async transact(topic: string, messages: Message[], end: "commit" | "abort"): Promise<void> {
