@@ -289,7 +289,7 @@ export class Consumers implements ConsumerControl, WorkControl {
 
   /** Notes which jobs have ended by now, because a test server is about to move its clock. */
   async noteEndedJobs(): Promise<void> {
-    await this.#current?.leadership.delays.topics.jobRoom.review();
+    await this.#current?.leadership.delays.topics.jobRoom.noteEnded();
   }
 
   /** Checks for due work immediately, because a test server has moved its clock. */

@@ -8,6 +8,7 @@ import * as driverLimits from "../limits.ts";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
 import { bytes, headersOf, KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
+import { JobEndings } from "./job-endings.ts";
 import { JobRoom } from "./job-room.ts";
 import * as limits from "./limits.ts";
 
@@ -207,6 +208,31 @@ test("an ended id is remembered for a day, and a reset revives it", () =>
     assert.deepEqual(
       [await stateOf(rig, { jobId: "a0" }), await isHeld(rig, "a1")],
       ["unknown", true],
+    );
+  }));
+
+test("a step of a manual clock reviews neither delayed nor ended jobs", (t) =>
+  withRig(async (rig) => {
+    await addMany(rig, "ended", 5);
+    await finish(rig);
+    await rig.consumers.noteEndedJobs();
+    await add(rig, { jobId: "delayed", delayMs: 60_000 });
+    await addMany(rig, "waiting", 2);
+    const reviews = t.mock.method(JobEndings.prototype, "of");
+    await rig.consumers.noteEndedJobs();
+    assert.equal(reviews.mock.callCount(), 2);
+  }));
+
+test("a step of a manual clock notes the end of a job in a topic without ids", (t) =>
+  withRig(async (rig) => {
+    await add(rig, { delayMs: 5 });
+    await rig.pass(5);
+    await finish(rig);
+    const reviews = t.mock.method(JobEndings.prototype, "of");
+    await rig.consumers.noteEndedJobs();
+    assert.deepEqual(
+      reviews.mock.calls.map(({ result }) => result),
+      ["ended"],
     );
   }));
 

@@ -68,12 +68,16 @@ export class JobRoom {
   async make(topic: Topic, rows: JobRows, count: number): Promise<void> {
     if (this.#admitsSoon(topic, rows, count)) return;
     if (this.#deps.clock.monotonic() < this.#nextReviewAtMs) return;
-    await this.review();
+    await (this.#review ??= this.#reviewAll().finally(() => (this.#review = undefined)));
   }
 
-  /** Searches all topics for jobs that have ended unnoticed. */
-  review(): Promise<void> {
-    return (this.#review ??= this.#reviewAll().finally(() => (this.#review = undefined)));
+  /** Notes which jobs have ended by now. A manual clock calls this at every step, so it skips delayed and ended rows. */
+  async noteEnded(): Promise<void> {
+    for (const rows of this.#topics.keys()) {
+      if (rows.size === 0) continue;
+      await rows.loaded().catch(failureOf);
+      if (this.#isUsable(rows)) rows.reviewUnfinished();
+    }
   }
 
   sweep(): void {

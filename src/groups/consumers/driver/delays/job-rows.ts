@@ -42,8 +42,8 @@ export class JobRows implements AttachmentIndex {
   isLoaded = false;
   forgotten: Forgotten = { createdMs: 0, index: 0 };
   /**
-   * Set while a test server removes all rows. The removal then casts no doubt on retries (see `Claim.checkRetry`),
-   * because that doubt would last for as long as a manual clock stands still.
+   * Set while a test server clears all rows. Clearing does not update `forgotten.createdMs`. Otherwise
+   * `Claim.checkRetry` would reject retries until the manual clock moves.
    */
   isClearing = false;
   readonly #options: JobRowsOptions;
@@ -165,6 +165,18 @@ export class JobRows implements AttachmentIndex {
         const next = this.#table.after(slot);
         if (this.#review(slot) !== "ended" && ++misses === missesMax) break;
         if (left % limits.reviewsPerClockRead === 1 && isOver()) break;
+        slot = next;
+      }
+    }
+    this.account();
+  }
+
+  /** Reviews every job that can have ended since its last review, without a time limit. Only test servers use this. */
+  reviewUnfinished(): void {
+    for (const list of [UNFINISHED, FOLLOWED]) {
+      for (let slot = this.#table.firstOf(list); slot !== NONE;) {
+        const next = this.#table.after(slot);
+        void this.#review(slot);
         slot = next;
       }
     }
