@@ -25,6 +25,21 @@ test("a group that has stopped is noticed after half a minute, until it catches 
 });
 
 test("a group that is slightly too slow is noticed despite its commits", () => {
-  const seconds = growingAt((at) => 100 * at - 95 * (at - (at % 5)));
-  assert.equal(seconds.filter((at) => at >= 300).length, 150);
+  const lags = [
+    (at: number) => 100 * at - 95 * (at - (at % 5)),
+    (at: number) => 100 * at - 70 * (at - (at % 30)),
+  ];
+  for (const lagAt of lags) {
+    const seconds = growingAt(lagAt);
+    assert.equal(seconds.filter((at) => at >= 300).length, 150);
+  }
+});
+
+test("a burst stops counting within half a minute of its peak, while it drains", () => {
+  const seconds = growingAt((at) => Math.max(0, Math.min(100 * (at - 150), 18_000 - 50 * at)));
+  assert.ok(seconds.includes(220));
+  assert.deepEqual(
+    seconds.filter((at) => at > 252),
+    [],
+  );
 });

@@ -23,12 +23,18 @@ export class LagTrends {
     }
   }
 
-  /** The short period shows a sudden stop, and the whole history a group that is only slightly too slow. */
+  /**
+   * The short period shows a sudden stop, and the whole history a group that is only slightly too slow. The history of a
+   * group that is catching up after a burst also grows, so a lag that shrinks in the short period never counts.
+   */
   isGrowing(group: Group): boolean {
     const samples = this.#samples.get(idOf(group)) ?? [];
     const lastMs = samples.at(-1)?.atMs ?? 0;
     const start = samples.findLastIndex(({ atMs }) => atMs <= lastMs - limits.lagTrendMsMin);
-    return start >= 0 && (grows(samples.slice(start)) || grows(samples));
+    if (start < 0) return false;
+    const recent = samples.slice(start);
+    const isShrinking = grows(recent.toReversed());
+    return !isShrinking && (grows(recent) || grows(samples));
   }
 }
 
