@@ -28,6 +28,8 @@ import type { Outline, Section } from "./outline.ts";
 
 const SIGNATURE_COLUMNS_MAX = 100;
 const ERROR_CODES = /"[A-Z_]+"( \| "[A-Z_]+"){20,}/g;
+/** The union member of `ProducerRecord.value` that only puts advice into the compiler's errors. */
+const COMPILER_HINT = / \| Extract<Bytes, Uint8Array> & \{ [^}]+: never \}/g;
 
 export function anchorOf({ title }: Section): string {
   return `#${title.toLowerCase().replaceAll(/\W/g, "")}`;
@@ -41,9 +43,12 @@ function code(text: string): string {
   return `\`\`\`ts\n${text}\n\`\`\``;
 }
 
-/** Undoes two expansions of the compiler. */
+/** Undoes two expansions of the compiler, and hides the compiler hint. */
 function typeText(type: SomeType | undefined): string {
-  return String(type).replaceAll("<ArrayBufferLike>", "").replaceAll(ERROR_CODES, "ErrorCode");
+  return String(type)
+    .replaceAll("<ArrayBufferLike>", "")
+    .replaceAll(ERROR_CODES, "ErrorCode")
+    .replaceAll(COMPILER_HINT, "");
 }
 
 function generics(parameters: readonly TypeParameterReflection[] = []): string {

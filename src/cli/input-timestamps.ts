@@ -12,7 +12,7 @@ export function watchTimestamps(context: Context): TimestampWatch {
     const warning = timestampWarning('"timestamp_ms"', record.timestampMs);
     if (warning === undefined) return record;
     warn(`${where}: ${warning}. This warning will not be repeated`);
-    // The client takes a record with an offset for a copy, and so does not warn again in its own format.
+    // The client skips its own warning for records that have an `offset`.
     return Object.assign(record, { offset: 0 });
   };
 }

@@ -158,6 +158,10 @@ export interface OutputOptions extends DelayOptions, JobIdOptions, PriorityOptio
 /** A typed topic, as `topic.typed()` returns it. */
 export interface OutputTopic {
   readonly name: string;
+  /**
+   * `record.produce()` infers the type of its value from this method. The parameter is `never`, so that every
+   * typed topic fits.
+   */
   toRecord(value: never): Promise<ProducerRecord>;
 }
 
@@ -212,6 +216,8 @@ export interface Delivery extends LeasedRecord, ValueReader {
    * partition, unless the topic or the options name one. If the codec is asynchronous, the worker waits for it after
    * the handler has returned, and an invalid value fails the attempt then.
    *
+   * Outputs always go to the consumer's cluster, even if the typed topic belongs to a client of another cluster.
+   *
    * @throws `INVALID_ARGUMENT` for an invalid value or option.
    * @example
    * ```ts
@@ -227,7 +233,10 @@ export interface Delivery extends LeasedRecord, ValueReader {
     value: Topic extends OutputTopic ? Parameters<Topic["toRecord"]>[0] : ProducerRecord,
     options?: Topic extends OutputTopic ? TypedOutputOptions : OutputOptions,
   ): void;
-  /** Cancels the delayed record or schedule with this id in `topic`, in the commit that finishes the current record. */
+  /**
+   * Cancels the delayed record or schedule with this id in `topic` on the consumer's cluster, in the commit that finishes
+   * the current record.
+   */
   cancel(topic: string | OutputTopic, id: string): void;
 }
 
