@@ -33,10 +33,11 @@ test("Metadata leaves out a server that is down, unless there is no leader", asy
   const untilListed = (
     expected: readonly string[],
     version = 13,
-    { software = "", asksForOperations = false } = {},
+    { software = "", asksForOperations = false, correlationId = 1 } = {},
   ): Promise<void> =>
     until(async () => {
       using client = await KafkaClient.open(third.kafkaAddress ?? "");
+      client.correlationId = correlationId;
       const [clientSoftwareName = "", clientSoftwareVersion = ""] = software.split(" ");
       const named = { clientSoftwareName, clientSoftwareVersion };
       if (software !== "") await client.ask(API_VERSIONS, 3, named).catch(() => undefined);
@@ -55,6 +56,8 @@ test("Metadata leaves out a server that is down, unless there is no leader", asy
   // Platformatic 1.x crashes if its former coordinator is not listed. It names itself only on its first connection.
   const asksForOperations = true;
   await untilListed(all, 12, { asksForOperations });
+  // So does franz-go 1.18, whose correlation ids begin at 0.
+  await untilListed(all.slice(1), 12, { asksForOperations, correlationId: 0 });
   await untilListed(all.slice(1), 12, { asksForOperations, software: "platformatic-kafka 2.2.3" });
   await untilListed(all.slice(1), 12, { asksForOperations });
   await untilListed(all, 12, { asksForOperations, software: "platformatic-kafka 1.35.0" });

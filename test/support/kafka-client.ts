@@ -19,6 +19,7 @@ const KEEPALIVE_MS = 3_000;
 export class KafkaClient implements Disposable {
   readonly closed: Promise<unknown>;
   clientId = "t";
+  correlationId = 1;
   readonly #socket: Socket;
   readonly #frames: AsyncIterator<Buffer, undefined>;
 
@@ -56,7 +57,7 @@ export class KafkaClient implements Disposable {
     const header = {
       apiKey: api.key,
       apiVersion: version,
-      correlationId: 1,
+      correlationId: this.correlationId,
       clientId: this.clientId,
     };
     encodeRequestHeader(writer, header);

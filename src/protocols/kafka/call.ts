@@ -96,6 +96,8 @@ export interface ConnectionState {
   software?: ClientSoftware | undefined;
   /** The version of the client's ApiVersions request. */
   handshakeVersion?: number | undefined;
+  /** The correlation id of the first request on this connection. */
+  firstCorrelationId?: number | undefined;
   /** Shared by all connections of the server. */
   readonly knownClients: KnownClients;
   /** The client has closed its side of the connection. */
@@ -171,8 +173,8 @@ export class KafkaCall {
   }
 
   get traits(): KafkaClientTraits {
-    const { software, handshakeVersion } = this.connection;
-    return { version: this.version, software, handshakeVersion };
+    const { software, handshakeVersion, firstCorrelationId } = this.connection;
+    return { version: this.version, software, handshakeVersion, firstCorrelationId };
   }
 
   /** The authenticated client's name; empty if the server does not identify clients. */

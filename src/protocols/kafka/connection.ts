@@ -678,6 +678,7 @@ export class KafkaConnection {
     { handler, memory, bytes }: Pick<KafkaExchange, "handler" | "memory" | "bytes">,
     header: RequestHeader,
   ): KafkaCall {
+    this.#state.firstCorrelationId ??= header.correlationId;
     return new KafkaCall(this.#options.services, this.#login, {
       api: handler.name,
       version: header.apiVersion,

@@ -2,8 +2,8 @@ import type { ClientSoftware } from "#server/service";
 import * as limits from "./limits.ts";
 
 /**
- * Remembers each client's software by source (such as the host) and client id, because some libraries identify
- * themselves only on their first connection.
+ * Remembers a client's software by source (such as the host) and client id, because `@platformatic/kafka` identifies
+ * itself only on its first connection.
  */
 export class KnownClients {
   /** The least recently used entry is the first. */

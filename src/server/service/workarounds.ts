@@ -19,6 +19,8 @@ export interface KafkaClientTraits {
   readonly software?: ClientSoftware | undefined;
   /** The version of the connection's ApiVersions request, if it has sent one. */
   readonly handshakeVersion?: number | undefined;
+  /** The correlation id of the connection's first request. */
+  readonly firstCorrelationId?: number | undefined;
 }
 
 const PLATFORMATIC = "platformatic-kafka";
@@ -53,18 +55,25 @@ function isAtLeast(version: string, since: readonly number[]): boolean {
 
 export const WORKAROUNDS = {
   /**
-   * Whether Metadata must also list dead brokers. `@platformatic/kafka` 1.x crashes with a TypeError if its previous
-   * coordinator is missing from the list. Other clients must not see dead brokers: franz-go would keep dialing its old
-   * coordinator, and admin clients ask every listed broker for its groups.
+   * Whether the connection may belong to `@platformatic/kafka`, the only library to which the next two entries apply.
+   * Kafka lists a dead broker to all clients for a few seconds, but that would delay others by as long: franz-go 1.18
+   * keeps dialing its old coordinator while it is listed, and admin clients ask every listed broker for its groups.
    *
-   * `@platformatic/kafka` sends its software name only to the first server that it connects to. So the workaround also
-   * applies to an unnamed client that requests authorized operations, as this library always does. That rule excludes
-   * franz-go 1.18, which omits its name (twmb/franz-go#1298) but does not request authorized operations. The rule does
-   * match unnamed connections from early `@platformatic/kafka` 2.x releases.
+   * `@platformatic/kafka` sends its software name only to the first server that it connects to, and franz-go 1.18 only
+   * on its first connection to each server (twmb/franz-go#1298). Their unnamed connections differ in the correlation
+   * ids, which franz-go counts from 0, and `@platformatic/kafka` from 1.
+   */
+  mayNeedDeadBrokers({ software, firstCorrelationId }: KafkaClientTraits): boolean {
+    return software === undefined ? firstCorrelationId !== 0 : software.name === PLATFORMATIC;
+  },
+
+  /**
+   * Whether Metadata must also list dead brokers. `@platformatic/kafka` 1.x crashes with a TypeError if its previous
+   * coordinator is missing from the list. It always requests authorized operations, and so do early 2.x releases.
    */
   listDeadBrokers({ version, software }: KafkaClientTraits, asksForOperations: boolean): boolean {
     if (software === undefined) return asksForOperations && version >= 9 && version <= 12;
-    return software.name === PLATFORMATIC && Number.parseInt(software.version) <= 1;
+    return Number.parseInt(software.version) <= 1;
   },
 
   /**
@@ -78,9 +87,7 @@ export const WORKAROUNDS = {
     { version, software }: KafkaClientTraits,
     namesTopics: boolean,
   ): boolean {
-    return (
-      namesTopics && (software === undefined ? version === 12 : software.name === PLATFORMATIC)
-    );
+    return namesTopics && (software !== undefined || version === 12);
   },
 
   /**

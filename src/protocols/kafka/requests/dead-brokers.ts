@@ -15,16 +15,18 @@ export function needsDeadBrokers(
   call: KafkaCall,
   { leaderId }: Brokers,
 ): boolean {
+  const isLeaderNew = leaderAgeMs(call.topics, leaderId) < limits.kafkaDeadBrokerGraceMs;
+  // Other libraries neither fill nor use the cache, because they can share a host and a client id with this one.
+  if (!WORKAROUNDS.mayNeedDeadBrokers(call.traits)) return false;
   const { version, connection, clientHost, clientId } = call;
   const asksForOperations = request.includeTopicAuthorizedOperations;
-  // Two different libraries can connect from one host with the same client id. To tell them apart, also key the cache
-  // by the Metadata version and by whether the request asks for authorized operations.
+  // So can two versions of this library. To tell them apart, also key the cache by the Metadata version and by whether
+  // the request asks for authorized operations.
   const source = `${clientHost} ${version} ${asksForOperations}`;
   const client = {
     version,
     software: connection.knownClients.identify(source, clientId, connection.software),
   };
-  const isLeaderNew = leaderAgeMs(call.topics, leaderId) < limits.kafkaDeadBrokerGraceMs;
   if (WORKAROUNDS.listDeadBrokers(client, asksForOperations)) return true;
   return (
     isLeaderNew &&
