@@ -7,6 +7,7 @@ import { z } from "zod";
 import { Deferred, hasCode, NOT_RETRYABLE, ProglogError } from "../../src/base/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import { Consensus } from "../../src/cluster/replica/consensus/consensus.ts";
+import { COMPACT_AT_ONCE, compactWhole } from "../../src/cluster/replica/testing/compacted.ts";
 import {
   LIST_OFFSETS,
   OFFSET_COMMIT,
@@ -186,6 +187,32 @@ test("ListOffsets downloads only the segment with its result, also if timestamps
     writeFileSync(join(folder, name), readFileSync(join(folder, name)).fill(0, 28, 36));
   }
   assert.equal((await find(1_081))[0], 81);
+});
+
+async function startOf({ kafkaAddress = "" }: Agent, name: string): Promise<number[]> {
+  using kafka = await KafkaClient.open(kafkaAddress);
+  const topics = [{ name, partitions: [{ partitionIndex: 0, timestamp: -2 }] }];
+  const answer = await kafka.ask(LIST_OFFSETS, 7, { replicaId: -1, topics });
+  const { errorCode, offset, leaderEpoch } = answer.topics[0]?.partitions[0] ?? assert.fail();
+  return [errorCode, offset, leaderEpoch];
+}
+
+test("the leader epoch of a cold log start needs the store only after compaction", async (t) => {
+  const { store, restart } = await coldServer(t, async (client, { replica }) => {
+    await client.createTopic("table", { settings: COMPACT_AT_ONCE });
+    await client.produce({ value: LARGE });
+    await client.topic("old", { create: true }).produce({ value: LARGE });
+    for (const key of "aab") await client.topic("table").produce({ key, value: LARGE });
+    await compactWhole(replica, "table");
+  });
+  const agent = await restart();
+  store.hangs = true;
+  assert.deepEqual(await startOf(agent, "old"), [0, 0, 1]);
+  assert.deepEqual(await startOf(agent, "default"), [0, 0, 1]);
+  assert.equal(agent.replica.tiering.fetches, 0);
+  assert.deepEqual(await startOf(agent, "table"), [0, 0, -1]);
+  store.release();
+  await until(async () => (await startOf(agent, "table")).join() === "0,0,1");
 });
 
 test("an erasure is pending until no pack has its content", async (t) => {

@@ -5,10 +5,11 @@ import { startWithLongFetches } from "../../src/clients/test-server/testing/long
 import { TestIssuer } from "../support/issuer.ts";
 import { makeFolder } from "../support/program.ts";
 import { startServer } from "../support/server.ts";
+import { interviewOurEpochs } from "./reference/ask-epochs.ts";
 import { interviewAboutTokens } from "./reference/ask-tokens.ts";
 import { ANY, unexplained } from "./reference/compare.ts";
 import type { Reason } from "./reference/compare.ts";
-import { REASONS } from "./reference/differences.ts";
+import { EPOCH_REASONS, REASONS } from "./reference/differences.ts";
 import { interviewServer } from "./reference/interviews.ts";
 import { readAnswers } from "./reference/recorded.ts";
 import { TOKEN_REASONS } from "./reference/token-differences.ts";
@@ -29,8 +30,13 @@ test("OAUTHBEARER gets the answers of Apache Kafka, except for the listed differ
   assert.deepEqual(unexplained(readAnswers("token-answers"), answers, TOKEN_REASONS), []);
 });
 
+test("after restarts, leader epochs are those of Apache Kafka", async (t) => {
+  const answers = await interviewOurEpochs(makeFolder(t));
+  assert.deepEqual(unexplained(readAnswers("epoch-answers"), answers, EPOCH_REASONS), []);
+});
+
 test("each listed difference names the value of at least one server", () => {
-  const pairs = [...REASONS, ...TOKEN_REASONS].flatMap(({ differences }) =>
+  const pairs = [...REASONS, ...TOKEN_REASONS, ...EPOCH_REASONS].flatMap(({ differences }) =>
     Object.entries(differences).flatMap(([question, fields]) =>
       Object.entries(fields).map(([field, values]) => ({ name: `${question}: ${field}`, values })),
     ),

@@ -30,16 +30,20 @@ export class ColdRead extends ProglogError {
   readonly spans: () => Promise<readonly ColdSpan[]>;
   /** An upper bound on the append time of the archived records, in milliseconds since 1970. */
   readonly appendedByMs: number;
+  /** The leader epoch of the batch that the read needs, if the local indexes determine it. */
+  readonly leaderEpoch: number | undefined;
 
   constructor(
     fetch: ColdRead["fetch"],
     spans: ColdRead["spans"] = () => Promise.resolve([]),
     appendedByMs: number = Infinity,
+    leaderEpoch?: number,
   ) {
     super("UNAVAILABLE", "the records are in the archive and have not been fetched yet: try again");
     this.fetch = fetch;
     this.spans = spans;
     this.appendedByMs = appendedByMs;
+    this.leaderEpoch = leaderEpoch;
   }
 }
 

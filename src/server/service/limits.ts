@@ -93,6 +93,10 @@ export const timeSpansMax = 500_000;
 export const timeSearchesWaitingPerSubjectMax = 10_000;
 /** The time limit for the searches of one ListOffsets request. Kafka's clients wait for 30 s by default. */
 export const kafkaSearchMs = 20_000;
+/** How long one ListOffsets request may read to find the leader epochs of log starts. The rest are unknown. */
+export const kafkaStartEpochsMs = 2_000;
+/** The same for OffsetForLeaderEpoch. It is shorter, because consumers wait for that response after each failover. */
+export const kafkaEpochEndsMs = 500;
 /** The read size for loading the stored state of groups or consumers. */
 export const stateReadBytes: number = 256 * KiB;
 /**

@@ -33,6 +33,8 @@ export interface TimedOffset {
   readonly offset: number;
   /** Milliseconds since 1970. */
   readonly timestamp: number;
+  /** The leader epoch of the record's batch. */
+  readonly leaderEpoch: number;
 }
 
 export interface TimeSearch {
@@ -241,7 +243,7 @@ class Step {
       const { attributes, baseOffset, baseTimestamp, maxTimestamp } = readBatchHeader(batch);
       const isStamped = (attributes & BATCH_ATTRIBUTES.logAppendTime) !== 0;
       const timestamp = isStamped ? maxTimestamp : Math.max(baseTimestamp, maxTimestamp);
-      this.#take(Math.max(baseOffset, this.#from), timestamp);
+      this.#take(batch, Math.max(baseOffset, this.#from), timestamp);
     }
   }
 
@@ -266,13 +268,16 @@ class Step {
     cursor.skipTo(this.#from);
     for (let seen = 1; this.found === undefined && cursor.next(); seen++) {
       if (cursor.offset >= this.#end) return;
-      this.#take(cursor.offset, cursor.timestampMs);
+      this.#take(batch, cursor.offset, cursor.timestampMs);
       if (seen % limits.searchRecordsPerTurn === 0) await nextTurn();
     }
   }
 
-  #take(offset: number, timestamp: number): void {
-    if (timestamp >= this.#wantedMs) this.found = { offset, timestamp };
-    else if (timestamp > this.newestMs) this.newestMs = timestamp;
+  #take(batch: Uint8Array, offset: number, timestamp: number): void {
+    if (timestamp >= this.#wantedMs) {
+      this.found = { offset, timestamp, leaderEpoch: readBatchHeader(batch).leaderEpoch };
+    } else if (timestamp > this.newestMs) {
+      this.newestMs = timestamp;
+    }
   }
 }

@@ -196,7 +196,7 @@ const RECORDS: readonly Reason[] = [
     },
   },
   {
-    reason: "No committed record is ever replaced, so clients need not look for the place.",
+    reason: "Consumers detect a truncation with OffsetForLeaderEpoch, and no broker fetches here.",
     differences: {
       "Fetch with a last epoch": {
         errorCode: [1, 0],
@@ -204,10 +204,6 @@ const RECORDS: readonly Reason[] = [
         lastStableOffset: [-1, 6],
         logStartOffset: [-1, 0],
         records: [[], ANY],
-      },
-      "OffsetForLeaderEpoch after all epochs": {
-        leaderEpoch: [null, "an epoch"],
-        endOffset: [-1, 6],
       },
     },
   },
@@ -420,4 +416,14 @@ export const REASONS: readonly Reason[] = [
   ...TOPICS,
   ...UNUSUAL,
   ...TRANSACTIONS,
+];
+
+/** For the questions of `ask-epochs.ts`. */
+export const EPOCH_REASONS: readonly Reason[] = [
+  {
+    reason: "A search for the largest timestamp does not find a deleted record.",
+    differences: {
+      "ListOffsets at -3 of emptied": { offset: [2, -1], epoch: ["run 1", "epoch -1"] },
+    },
+  },
 ];

@@ -3,8 +3,8 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Answers } from "./interview.ts";
 
-/** `token-answers` are those of a server with SASL. */
-type Recording = "answers" | "token-answers";
+/** `token-answers` are those of a server with SASL, and `epoch-answers` those of a server that has restarted. */
+type Recording = "answers" | "token-answers" | "epoch-answers";
 
 function fileOf(recording: Recording): string {
   return join(import.meta.dirname, `../../fixtures/kafka-reference-${recording}.json`);

@@ -8,10 +8,11 @@ import type { Launched } from "../../../bench/peers/programs.ts";
 import { startAgent } from "../../../src/agent/index.ts";
 import { API_VERSIONS } from "../../../src/protocols/kafka/messages/index.ts";
 import { startWithLongFetches } from "../../../src/clients/test-server/testing/long-fetches.ts";
+import { interviewAboutEpochs, interviewOurEpochs } from "../../kafka/reference/ask-epochs.ts";
 import { interviewAboutTokens } from "../../kafka/reference/ask-tokens.ts";
 import { unexplained } from "../../kafka/reference/compare.ts";
 import type { Reason } from "../../kafka/reference/compare.ts";
-import { REASONS } from "../../kafka/reference/differences.ts";
+import { EPOCH_REASONS, REASONS } from "../../kafka/reference/differences.ts";
 import type { Answers } from "../../kafka/reference/interview.ts";
 import { interviewServer } from "../../kafka/reference/interviews.ts";
 import { writeAnswers } from "../../kafka/reference/recorded.ts";
@@ -38,11 +39,13 @@ const SETTINGS: readonly string[] = [
   "log.retention.ms=-1",
 ];
 
+const PARTS = [compareRequests, compareTokens, compareEpochs];
+
 export const proof: Proof = {
   name: "kafka-reference",
   title: `the answers to raw requests are those of Apache Kafka ${KAFKA_VERSION}, except for a written list`,
-  parts: 2,
-  run: (part) => inFolder(part === 0 ? compareRequests : compareTokens),
+  parts: PARTS.length,
+  run: (part) => inFolder(PARTS[part] ?? assert.fail(`no part ${part}`)),
   summary(parts) {
     const same = total(parts, "requests") - total(parts, "others");
     return (
@@ -104,6 +107,23 @@ async function compareTokens(folder: string): Promise<Figures> {
     return compare(answers, ours, TOKEN_REASONS);
   } finally {
     for (const close of closing) close();
+  }
+}
+
+async function compareEpochs(folder: string): Promise<Figures> {
+  const setup = await KafkaSetup.format(folder, SETTINGS);
+  let kafka: Launched | undefined;
+  try {
+    const answers = await interviewAboutEpochs(async () => {
+      await kafka?.[Symbol.asyncDispose]();
+      kafka = await setup.start();
+      await answering(setup.address, kafka);
+      return setup.address;
+    });
+    writeAnswers(answers, "epoch-answers");
+    return compare(answers, await interviewOurEpochs(join(folder, "proglog")), EPOCH_REASONS);
+  } finally {
+    await kafka?.[Symbol.asyncDispose]();
   }
 }
 

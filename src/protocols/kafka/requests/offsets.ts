@@ -1,6 +1,6 @@
 import { ProglogError, Semaphore } from "#base";
-import { firstAtTime, newestRecord } from "#server/service";
-import type { PartitionReader, TimedOffset } from "#server/service";
+import { epochEnd, firstAtTime, logStart, newestRecord, UNKNOWN_EPOCH } from "#server/service";
+import type { EpochLookup, PartitionReader, TimedOffset } from "#server/service";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { epochError } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
@@ -10,20 +10,27 @@ import type { LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH } from "../messages/index.ts
 import { mapPartitions } from "./elements.ts";
 import { isolationOf } from "../isolation.ts";
 
-const NO_EPOCH = -1;
+/** The first version of ListOffsets whose response has leader epochs. */
+const EPOCHS_SINCE = 4;
 /** The timestamp in a response whose offset was not looked up by time. */
 const NO_TIME = -1;
-const NOTHING: TimedOffset = { offset: -1, timestamp: NO_TIME };
+const NOTHING: TimedOffset = { offset: -1, timestamp: NO_TIME, leaderEpoch: UNKNOWN_EPOCH };
 
 type Find = (
   log: PartitionReader,
   search: Parameters<typeof newestRecord>[1],
+  epochs: EpochLookup,
 ) => TimedOffset | Promise<TimedOffset | undefined>;
 
-const start: Find = (log) => ({ offset: log.lowestOffset, timestamp: NO_TIME });
-const end: Find = (log, { isolation }) => ({
+const start: Find = async (log, _search, epochs) => {
+  const { offset, leaderEpoch } = await logStart(log, epochs);
+  return { offset, timestamp: NO_TIME, leaderEpoch };
+};
+/** As in Kafka, the end has the current epoch, even if an older transaction holds the stable offset back. */
+const end: Find = (log, { isolation }, { term }) => ({
   offset: isolation === "committed" ? log.stableOffset : log.highWatermark,
   timestamp: NO_TIME,
+  leaderEpoch: term,
 });
 
 /**
@@ -42,7 +49,12 @@ const SPECIAL_TIMES: ReadonlyMap<number, { readonly since: number; readonly find
   ],
 );
 
-/** Returns each partition's first offset at or after a timestamp, or the offset for one of `SPECIAL_TIMES`. */
+/**
+ * Returns each partition's first offset at or after a timestamp, or the offset for one of `SPECIAL_TIMES`.
+ *
+ * The leader epoch of an offset must not exceed that of the record there. Tools commit both to reset a group, and
+ * franz-go then commits no record with an older epoch (redpanda-data/redpanda#30100).
+ */
 export async function listOffsets(
   { topics, isolationLevel }: RequestOf<typeof LIST_OFFSETS>,
   call: KafkaCall,
@@ -57,11 +69,12 @@ export async function listOffsets(
     turns: new Semaphore(1),
   };
   const isServed = call.topics.isLeading || (await catchesUpAsFollower(call));
-  const { term } = call.topics;
+  const epochsMs = call.version < EPOCHS_SINCE ? 0 : serviceLimits.kafkaStartEpochsMs;
+  const epochs = epochLookup(call, epochsMs);
   const responses = await mapPartitions(call, topics, async (asked, { name }) => {
     const { partitionIndex, currentLeaderEpoch, timestamp } = asked;
     const log = call.partition(name, partitionIndex, access, isServed);
-    const stale = epochError(currentLeaderEpoch, term);
+    const stale = epochError(currentLeaderEpoch, epochs.term);
     const rejection = typeof log === "number" ? log : stale;
     if (typeof log === "number" || rejection !== KAFKA_ERROR.none) {
       return { partitionIndex, errorCode: rejection };
@@ -71,10 +84,8 @@ export async function listOffsets(
       return { partitionIndex, errorCode: KAFKA_ERROR.unsupportedVersion };
     }
     try {
-      const found =
-        (await (special?.find(log, search) ?? firstAtTime(log, timestamp, search))) ?? NOTHING;
-      const leaderEpoch = found.offset === NOTHING.offset ? NO_EPOCH : term;
-      return { partitionIndex, errorCode: KAFKA_ERROR.none, ...found, leaderEpoch };
+      const found = special?.find(log, search, epochs) ?? firstAtTime(log, timestamp, search);
+      return { partitionIndex, errorCode: KAFKA_ERROR.none, ...((await found) ?? NOTHING) };
     } catch (error) {
       return { partitionIndex, errorCode: dataErrorOf(ProglogError.from(error)) };
     }
@@ -91,23 +102,40 @@ async function catchesUpAsFollower(call: KafkaCall): Promise<boolean> {
 }
 
 /**
- * Kafka clients ask for the end offset of a leader epoch to detect log truncation. Committed records are never replaced
- * here, so the response is the high watermark for every epoch.
+ * Returns the offset at which a leader epoch ends. A consumer whose position is beyond the end of its epoch concludes
+ * that the log was truncated. Here only a restore or a forced recovery does that to committed records.
  */
 export async function offsetForLeaderEpoch(
   { topics }: RequestOf<typeof OFFSET_FOR_LEADER_EPOCH>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof OFFSET_FOR_LEADER_EPOCH>> {
   const access = call.access();
-  const { term } = call.topics;
-  const responses = await mapPartitions(call, topics, (asked, { topic }) => {
+  const epochs = epochLookup(call, serviceLimits.kafkaEpochEndsMs);
+  const responses = await mapPartitions(call, topics, async (asked, { topic }) => {
     const { partition, currentLeaderEpoch, leaderEpoch } = asked;
     const log = call.partition(topic, partition, access);
     if (typeof log === "number") return { partition, errorCode: log };
-    const errorCode = epochError(currentLeaderEpoch, term);
+    const errorCode = epochError(currentLeaderEpoch, epochs.term);
     if (errorCode !== KAFKA_ERROR.none) return { partition, errorCode };
-    const endOffset = log.highWatermark;
-    return { partition, errorCode, leaderEpoch: Math.min(leaderEpoch, term), endOffset };
+    if (leaderEpoch < 0 || leaderEpoch > epochs.term) {
+      return { partition, errorCode, leaderEpoch: UNKNOWN_EPOCH, endOffset: NOTHING.offset };
+    }
+    // Programs that leave the epoch of a commit unset send 0. That works in Kafka, whose epochs begin at 0. Terms begin
+    // at 1, so an exact response would send the group back to the start.
+    if (leaderEpoch === 0) {
+      return { partition, errorCode, leaderEpoch, endOffset: log.highWatermark };
+    }
+    try {
+      const found = await epochEnd(log, leaderEpoch, epochs);
+      return { partition, errorCode, leaderEpoch: found.leaderEpoch, endOffset: found.offset };
+    } catch (error) {
+      return { partition, errorCode: dataErrorOf(ProglogError.from(error)) };
+    }
   });
   return { topics: responses };
+}
+
+function epochLookup({ subject, topics, ending }: KafkaCall, ms: number): EpochLookup {
+  const endMs = performance.now() + ms;
+  return { subject, term: topics.term, endMs, signal: ending, turns: new Semaphore(1) };
 }

@@ -250,6 +250,8 @@ export class ColdReads {
       (subject, signal, limit) => unlessAborted(fetch(subject, limit), signal),
       () => this.#deps.spansOf(segment, walk.id),
       segment.end.appendedAt || Infinity,
+      // The batches of a compacted copy keep their epochs, so the terms of its entries say nothing about them.
+      this.#isCopy(walk.id) ? undefined : onlyTerm(segment, from, block.to),
     );
   }
 
@@ -263,6 +265,10 @@ export class ColdReads {
     const source = this.#usesRuns(walk.id) ? this.#deps.runs.source : undefined;
     const plain = spans.filter(({ from }) => source?.mayBeSorted(from) !== true);
     this.#deps.fetcher.fetchAhead(plain, demand);
+  }
+
+  #isCopy(id: PartitionId | undefined): boolean {
+    return id !== undefined && this.#deps.committed.table.copyWithId(id.topicId) !== undefined;
   }
 
   #usesRuns(id: PartitionId | undefined): boolean {
@@ -405,6 +411,12 @@ export class ColdReads {
     }
     return this.#recent.load(segment, id, next, recordBytes);
   }
+}
+
+/** The term of the cold segment's entries in the index range [`from`, `to`); undefined if they have several. */
+function onlyTerm({ cold }: Segment, from: number, to: number): number | undefined {
+  const run = cold?.termRuns.findLast(({ fromIndex }) => fromIndex < to);
+  return run !== undefined && run.fromIndex <= from ? run.term : undefined;
 }
 
 /** Returns the entries in the index range [`from`, `to`), including skip entries that only partly overlap it. */
