@@ -86,6 +86,9 @@ const CONNECTIONS: readonly Reason[] = [
   },
 ];
 
+const LATER_EPOCH =
+  "An epoch above the current one ends at the high watermark. Otherwise librdkafka would discard offsets that were copied from another cluster with their epochs.";
+
 const RECORDS: readonly Reason[] = [
   {
     reason: "An old client gets an error that names the cause, and not a closed connection.",
@@ -204,6 +207,15 @@ const RECORDS: readonly Reason[] = [
         lastStableOffset: [-1, 6],
         logStartOffset: [-1, 0],
         records: [[], ANY],
+      },
+    },
+  },
+  {
+    reason: LATER_EPOCH,
+    differences: {
+      "OffsetForLeaderEpoch after all epochs": {
+        leaderEpoch: [null, "an epoch"],
+        endOffset: [-1, 6],
       },
     },
   },
@@ -425,5 +437,16 @@ export const EPOCH_REASONS: readonly Reason[] = [
     differences: {
       "ListOffsets at -3 of emptied": { offset: [2, -1], epoch: ["run 1", "epoch -1"] },
     },
+  },
+  {
+    reason: LATER_EPOCH,
+    differences: Object.fromEntries(
+      Object.entries({ steady: 9, trimmed: 9, emptied: 3, idle: 3, late: 3, empty: 0 }).map(
+        ([topic, highWatermark]) => [
+          `OffsetForLeaderEpoch for epoch 1000 of ${topic}`,
+          { endOffset: [-1, highWatermark], epoch: ["epoch -1", "run 4"] },
+        ],
+      ),
+    ),
   },
 ];

@@ -103,7 +103,8 @@ async function catchesUpAsFollower(call: KafkaCall): Promise<boolean> {
 
 /**
  * Returns the offset at which a leader epoch ends. A consumer whose position is beyond the end of its epoch concludes
- * that the log was truncated. Here only a restore or a forced recovery does that to committed records.
+ * that the log was truncated. Here only a restore or a forced recovery does that to committed records. A consumer can
+ * miss such a truncation, because terms can be reused afterwards.
  */
 export async function offsetForLeaderEpoch(
   { topics }: RequestOf<typeof OFFSET_FOR_LEADER_EPOCH>,
@@ -117,8 +118,13 @@ export async function offsetForLeaderEpoch(
     if (typeof log === "number") return { partition, errorCode: log };
     const errorCode = epochError(currentLeaderEpoch, epochs.term);
     if (errorCode !== KAFKA_ERROR.none) return { partition, errorCode };
-    if (leaderEpoch < 0 || leaderEpoch > epochs.term) {
+    if (leaderEpoch < 0) {
       return { partition, errorCode, leaderEpoch: UNKNOWN_EPOCH, endOffset: NOTHING.offset };
+    }
+    // A later epoch comes from a commit that was copied from another cluster. Kafka returns -1, after which librdkafka
+    // applies `auto.offset.reset` and can skip records.
+    if (leaderEpoch > epochs.term) {
+      return { partition, errorCode, leaderEpoch: epochs.term, endOffset: log.highWatermark };
     }
     // Programs that leave the epoch of a commit unset send 0. That works in Kafka, whose epochs begin at 0. Terms begin
     // at 1, so an exact response would send the group back to the start.
