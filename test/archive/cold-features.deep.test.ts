@@ -197,7 +197,7 @@ async function startOf({ kafkaAddress = "" }: Agent, name: string): Promise<numb
   return [errorCode, offset, leaderEpoch];
 }
 
-test("the leader epoch of a cold log start needs the store only after compaction", async (t) => {
+test("a cold log start needs no store, and its leader epoch is unknown only after compaction", async (t) => {
   const { store, restart } = await coldServer(t, async (client, { replica }) => {
     await client.createTopic("table", { settings: COMPACT_AT_ONCE });
     await client.produce({ value: LARGE });
@@ -209,10 +209,8 @@ test("the leader epoch of a cold log start needs the store only after compaction
   store.hangs = true;
   assert.deepEqual(await startOf(agent, "old"), [0, 0, 1]);
   assert.deepEqual(await startOf(agent, "default"), [0, 0, 1]);
-  assert.equal(agent.replica.tiering.fetches, 0);
   assert.deepEqual(await startOf(agent, "table"), [0, 0, -1]);
-  store.release();
-  await until(async () => (await startOf(agent, "table")).join() === "0,0,1");
+  assert.deepEqual([agent.replica.tiering.fetches, store.waiting], [0, 0]);
 });
 
 test("an erasure is pending until no pack has its content", async (t) => {

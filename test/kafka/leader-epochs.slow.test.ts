@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
-import { encodeBatch, ProglogError } from "../../src/base/index.ts";
+import { ColdRead, encodeBatch, ProglogError } from "../../src/base/index.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { ReplicaPartition } from "../../src/cluster/replica/replica-partition.ts";
 import { COMPACT_AT_ONCE, compactWhole } from "../../src/cluster/replica/testing/compacted.ts";
@@ -80,6 +80,11 @@ test("a commit with the unset epoch 0 is not taken for a truncation", async (t) 
   assert.deepEqual(await scene.endOf(0), [4, 0]);
 });
 
+test("a commit with another cluster's higher epoch is not taken for a truncation", async (t) => {
+  await using scene = await afterRuns(t, ["aa", "bb"]);
+  assert.deepEqual(await scene.endOf(3), [4, 2]);
+});
+
 test("compaction does not move the end of an epoch before a consumer's position", async (t) => {
   await using scene = await afterRuns(t, ["abcd", "cde"], COMPACT_AT_ONCE);
   await compactWhole(scene.server.agent.replica, TOPIC);
@@ -114,6 +119,30 @@ test("the log start is read once, and only for clients that get its epoch", asyn
   await scene.client.ask(DELETE_RECORDS, 2, deletion(TOPIC, 3));
   reads.mock.resetCalls();
   assert.deepEqual(await startAndReads(), [3, 2, 0]);
+});
+
+test("an epoch that only the archive has stays unknown, and starts no download", async (t) => {
+  await using scene = await afterRuns(t, ["aaaa", "bbbb"]);
+  stopClock(t);
+  const read = Reflect.get(ReplicaPartition.prototype, "read");
+  const fetch = t.mock.fn(() => Promise.resolve());
+  const abandon = t.mock.fn(() => undefined);
+  let coldReads = 0;
+  t.mock.method(
+    ReplicaPartition.prototype,
+    "read",
+    async function (this: ReplicaPartition, ...args: Parameters<typeof read>) {
+      if (this.topic !== TOPIC || args[0] >= 5) return read.apply(this, args);
+      coldReads += 1;
+      throw new ColdRead(fetch, undefined, undefined, undefined, abandon);
+    },
+  );
+  assert.deepEqual(await scene.start(), [0, -1]);
+  assert.deepEqual(await scene.start(), [0, -1]);
+  assert.equal(coldReads, 1);
+  assert.deepEqual(await scene.endOf(1), [5, 1]);
+  assert.equal(fetch.mock.callCount(), 0);
+  assert.equal(abandon.mock.callCount(), coldReads);
 });
 
 test("if a read fails or time runs out, the responses are less exact, but no errors", async (t) => {

@@ -32,18 +32,22 @@ export class ColdRead extends ProglogError {
   readonly appendedByMs: number;
   /** The leader epoch of the batch that the read needs, if the local indexes determine it. */
   readonly leaderEpoch: number | undefined;
+  /** Call this instead of `fetch` if the records are not needed, so that the read takes no share of the read-ahead. */
+  readonly abandon: () => void;
 
   constructor(
     fetch: ColdRead["fetch"],
     spans: ColdRead["spans"] = () => Promise.resolve([]),
     appendedByMs: number = Infinity,
     leaderEpoch?: number,
+    abandon: () => void = () => undefined,
   ) {
     super("UNAVAILABLE", "the records are in the archive and have not been fetched yet: try again");
     this.fetch = fetch;
     this.spans = spans;
     this.appendedByMs = appendedByMs;
     this.leaderEpoch = leaderEpoch;
+    this.abandon = abandon;
   }
 }
 

@@ -1,10 +1,10 @@
 /**
  * Maps between a partition's offsets and its leader epochs, for Kafka clients. A batch's leader epoch is the Raft term
  * in which it was appended, so epochs never decrease along a partition. No index has them: a lookup reads single
- * batches.
+ * batches. It never waits for the archive, because one request can name a thousand cold partitions.
  *
  * Clients need these responses before they can fetch anything, so a lookup never fails because of a damaged batch, a
- * slow disk or an unreachable archive. It returns a less exact result instead, which no client takes for a truncation.
+ * slow disk or an archived batch. It returns a less exact result instead, which no client takes for a truncation.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
@@ -14,8 +14,6 @@ import {
   isGapBatch,
   ProglogError,
   readBatchHeader,
-  unlessAborted,
-  withFetches,
 } from "#base";
 import type { Semaphore } from "#base";
 import * as baseLimits from "../../base/limits.ts";
@@ -46,6 +44,7 @@ export interface EpochLookup {
 interface Span {
   readonly from: number;
   readonly to: number;
+  /** `UNKNOWN_EPOCH` if only the archive has it. */
   readonly leaderEpoch: number;
   /** The epoch began at or before this offset. */
   readonly beganBy: number;
@@ -58,7 +57,7 @@ const starts = new WeakMap<PartitionReader, EpochOffset>();
 
 /**
  * The partition's lowest offset with the epoch of the batch there, or with `UNKNOWN_EPOCH` if that batch cannot be read
- * in time. An empty partition has the current term.
+ * in time or only the archive has its epoch. An empty partition has the current term.
  */
 export async function logStart(log: PartitionReader, lookup: EpochLookup): Promise<EpochOffset> {
   const { term } = lookup;
@@ -94,7 +93,9 @@ export async function epochEnd(
   // After a failover, the epoch ends at or near the high watermark. So search backwards in growing steps, and then bisect.
   for (let step = 1; low < high; step *= 2) {
     const span = await spanAt(log, Math.max(high - step, Math.floor((low + high) / 2)), lookup);
-    if (span === undefined) return { offset, leaderEpoch: epoch };
+    if (span === undefined || span.leaderEpoch === UNKNOWN_EPOCH) {
+      return { offset, leaderEpoch: epoch };
+    }
     if (span.leaderEpoch <= epoch) {
       low = span.to;
       leaderEpoch = span.leaderEpoch;
@@ -116,44 +117,31 @@ async function spanAt(
   offset: number,
   lookup: EpochLookup,
 ): Promise<Span | undefined> {
-  const { subject, signal, turns } = lookup;
+  const { subject, turns } = lookup;
   const read = async (): Promise<Span | undefined> => {
     if (isOver(lookup)) return undefined;
-    const span = await processMeter().during(baseLimits.batchBytesMax, () =>
-      readSpan(log, offset, lookup),
-    );
+    const span = await processMeter().during(baseLimits.batchBytesMax, () => readSpan(log, offset));
     // Yield explicitly, because a read from memory does not yield to the event loop.
     await nextTurn();
     return span;
   };
-  const readInTurn = (): Promise<Span | undefined> =>
-    turns.run(async () => (isOver(lookup) ? undefined : slots.run(subject, read)));
   try {
-    return await withFetches(readInTurn, subject, signal);
+    return await turns.run(async () => (isOver(lookup) ? undefined : slots.run(subject, read)));
   } catch (error) {
     if (error instanceof ProglogError) return undefined;
     throw error;
   }
 }
 
-/** Throws `ColdRead` only if the epoch cannot be found without the archive. */
-async function readSpan(
-  log: PartitionReader,
-  offset: number,
-  { endMs }: EpochLookup,
-): Promise<Span | undefined> {
+async function readSpan(log: PartitionReader, offset: number): Promise<Span | undefined> {
   try {
     const [batch] = await log.read(offset, 1, undefined, "uncommitted");
     return batch === undefined ? undefined : spanOf(batch, log);
   } catch (error) {
     if (!(error instanceof ColdRead)) throw error;
-    const to = offset + 1;
-    const { leaderEpoch } = error;
-    if (leaderEpoch !== undefined) return { from: offset, to, leaderEpoch, beganBy: offset };
-    throw new ColdRead((subject, signal) => {
-      const late = AbortSignal.timeout(Math.max(0, Math.ceil(endMs - performance.now())));
-      return unlessAborted(error.fetch(subject, signal, to), late);
-    });
+    error.abandon();
+    const { leaderEpoch = UNKNOWN_EPOCH } = error;
+    return { from: offset, to: offset + 1, leaderEpoch, beganBy: offset };
   }
 }
 

@@ -86,6 +86,11 @@ export class ColdReads {
     this.#deps = deps;
   }
 
+  /** The number of partitions being read, which share the read-ahead. */
+  get readers(): number {
+    return this.#readAtMs.size;
+  }
+
   /**
    * Returns the cold segment's `.kept` file if it contains the partition `id`. That file keeps the batches of internal
    * topics on the local disk after eviction, so that they can be read without the archive.
@@ -135,7 +140,7 @@ export class ColdReads {
     const result = { isPaused: false, hasLost: false, hasGivenUp: false };
     let index = walk.id === undefined ? walk.next() : 0;
     let fresh: Chunk | undefined;
-    this.#noteReader(walk);
+    const abandon = this.#noteReader(walk);
     reading: for await (const blocks of this.#blocks(segment, walk.id, walk.next())) {
       for (const block of blocks) {
         for (index = Math.max(index, block.from); index < block.to && walk.next() < block.end;) {
@@ -161,7 +166,7 @@ export class ColdReads {
           const lostEnd = fetcher.lostEnd(index);
           result.isPaused = walk.hasSome();
           if (result.isPaused) break reading;
-          if (lostEnd === undefined) throw this.#miss(segment, walk, block, index);
+          if (lostEnd === undefined) throw this.#miss(segment, walk, block, index, abandon);
           result.hasLost = true;
           index = lostEnd;
         }
@@ -224,7 +229,13 @@ export class ColdReads {
     chunk.usedAtMs = chunk.active.atMs = this.#deps.clock.monotonic();
   }
 
-  #miss(segment: Segment, walk: ColdWalk, block: Block, from: number): ProglogError {
+  #miss(
+    segment: Segment,
+    walk: ColdWalk,
+    block: Block,
+    from: number,
+    abandon: () => void,
+  ): ProglogError {
     const { fetcher } = this.#deps;
     if (fetcher.source === undefined) return notLocal(segment);
     const fetch = async (subject: string, limit?: number): Promise<void> => {
@@ -252,6 +263,7 @@ export class ColdReads {
       segment.end.appendedAt || Infinity,
       // The batches of a compacted copy keep their epochs, so the terms of its entries say nothing about them.
       this.#isCopy(walk.id) ? undefined : onlyTerm(segment, from, block.to),
+      abandon,
     );
   }
 
@@ -291,7 +303,7 @@ export class ColdReads {
    */
   #shared(demand: Demand): Demand {
     const allBytes = memoryPlan().coldCacheBytes * limits.subjectAheadFraction;
-    const shareBytes = allBytes / Math.max(1, this.#readAtMs.size);
+    const shareBytes = allBytes / Math.max(1, this.readers);
     return { ...demand, aheadBytes: Math.min(demand.aheadBytes, shareBytes) };
   }
 
@@ -369,19 +381,23 @@ export class ColdReads {
    * bytes.
    */
   #gapBytes(blockBytes: number): number {
-    const sharedBytes = 2 * blockBytes * (this.#readAtMs.size - 1);
+    const sharedBytes = 2 * blockBytes * (this.readers - 1);
     return Math.min(limits.fetchGapBytesMax + sharedBytes, limits.fetchBytesMax / 2);
   }
 
-  #noteReader({ id }: Pick<ColdWalk, "id">): void {
+  /** Returns a function that stops counting the partition, unless another read has noted it too. */
+  #noteReader({ id }: Pick<ColdWalk, "id">): () => void {
     const nowMs = this.#deps.clock.monotonic();
     const key = `${id?.topicId} ${id?.partition}`;
-    this.#readAtMs.delete(key);
+    const isNew = !this.#readAtMs.delete(key);
     this.#readAtMs.set(key, nowMs);
     for (const [oldest, atMs] of this.#readAtMs) {
-      if (nowMs - atMs < limits.coldReaderIdleMs) return;
+      if (nowMs - atMs < limits.coldReaderIdleMs) break;
       this.#readAtMs.delete(oldest);
     }
+    return () => {
+      if (isNew && this.#readAtMs.get(key) === nowMs) this.#readAtMs.delete(key);
+    };
   }
 
   async *#blocks(
