@@ -176,3 +176,13 @@ describe("documents", () => {
     }
   });
 });
+
+test("the introductory examples that advance the clock use the manual one", () => {
+  for (const name of ["README.md", "docs/test-your-application.md"]) {
+    const page = readDocument(name);
+    const starts = [...page.matchAll(/const (\w+) = await startTestServer\(([^)]*)\)/g)];
+    const timed = starts.filter(([, server]) => page.includes(`${server}.advance(`));
+    assert.notEqual(timed.length, 0, name);
+    for (const [, , options = ""] of timed) assert.match(options, /clock: "manual"/, name);
+  }
+});
