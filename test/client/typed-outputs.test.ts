@@ -80,6 +80,36 @@ describe("an output to a typed topic", () => {
     assert.equal((await client.delayed("mails")).count, 1);
   });
 
+  test("an error names the topic, or the remedy for an untyped one", async () => {
+    const out = client.topic("out");
+    const errors = await handle("run", "mistaken", (record) => {
+      assert.throws(() => record.produce(out.typed(json(Mail)), { to: "" }), /output to "out"/);
+      assert.throws(() => record.produce(out as never, { value: "" }), /its name, or call typed/);
+    });
+    assert.deepEqual(errors, []);
+  });
+
+  test("the key determines the partition, as it does for the whole topic", async () => {
+    await client.createTopic("wide", { partitions: 3 });
+    const whole = client.topic("wide", { partition: "all" }).typed();
+    const keys = ["a", "b", "c", "d"];
+    for (const key of keys) await whole.produce(key, { key });
+    await handle("run", "spreader", (record) => {
+      for (const key of keys) record.produce(client.topic("wide").typed(), key, { key });
+    });
+    for (const partition of [0, 1, 2]) {
+      const texts = await textsOf("wide", partition);
+      assert.ok(texts.length < 2 * keys.length);
+      assert.deepEqual(texts.slice(texts.length / 2), texts.slice(0, texts.length / 2));
+    }
+  });
+
+  test("a missing topic is not created", async () => {
+    const fresh = client.topic("fresh", { create: true }).typed();
+    const errors = await handle("run", "creator", (record) => record.produce(fresh, 1));
+    assert.match(errors.join(), /there is no topic/);
+  });
+
   test("a value can be changed after the call", async () => {
     await client.createTopic("copies");
     const copies = client.topic("copies", { partition: "all" }).typed(json(Mail));
@@ -101,7 +131,10 @@ describe("an output to a typed topic", () => {
           record.produce(way, { value: "second" });
           last?.(record);
         });
-      assert.match((await produce("invalid")).join(), /no such value/);
+      assert.match(
+        (await produce("invalid")).join(),
+        new RegExp(`output to "${way}" .*no such value`),
+      );
       assert.match((await produce("x".repeat(2 ** 21))).join(), /bytes/);
       assert.deepEqual(await produce("invalid", (record) => record.reject("unwanted")), []);
       assert.deepEqual(await produce("first"), []);

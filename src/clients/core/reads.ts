@@ -18,7 +18,8 @@ export interface TopicOptions {
    */
   readonly partition?: number | undefined;
   /**
-   * If true, appending to a missing topic creates it, with one partition and no settings.
+   * If true, appending to a missing topic creates it, with one partition and no settings. A worker's outputs
+   * (`record.produce`) never create topics.
    * @defaultValue `false`
    */
   readonly create?: boolean | undefined;

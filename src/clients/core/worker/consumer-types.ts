@@ -200,7 +200,8 @@ export interface Delivery extends LeasedRecord, ValueReader {
   reject(reason: string | Error): void;
   /**
    * Appends a record in the commit that finishes this one, and therefore exactly once. Nothing is appended
-   * if the handler throws, postpones or rejects. By default, the key determines the partition.
+   * if the handler throws, postpones or rejects. By default, the key determines the partition. Outputs never create
+   * topics: if the topic is missing, the record fails.
    *
    * @throws `INVALID_ARGUMENT` for an invalid topic name or option.
    * @example
@@ -216,7 +217,11 @@ export interface Delivery extends LeasedRecord, ValueReader {
    * partition, unless the topic or the options name one. If the codec is asynchronous, the worker waits for it after
    * the handler has returned, and an invalid value fails the attempt then.
    *
-   * Outputs always go to the consumer's cluster, even if the typed topic belongs to a client of another cluster.
+   * By default, the typed topic's own methods use only partition 0. To make them agree with outputs, open the topic with
+   * `partition: "all"`.
+   *
+   * Outputs always go to the consumer's cluster, even if the typed topic belongs to a client of another cluster. They
+   * never create topics, even if the typed topic has `create: true`.
    *
    * @throws `INVALID_ARGUMENT` for an invalid value or option.
    * @example

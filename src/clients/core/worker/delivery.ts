@@ -328,7 +328,11 @@ function progressText(value: unknown): string {
 
 function checkOutputTopic(topic: string, method = "produce"): void {
   if (typeof topic !== "string") {
-    throw mustBe(`the first argument of ${method}()`, "a topic name or a typed topic", topic);
+    const name = `the first argument of ${method}()`;
+    if (typeof (topic as { typed?: unknown } | undefined)?.typed === "function") {
+      throw rejected(`${name} is an untyped topic: pass its name, or call typed() on it`);
+    }
+    throw mustBe(name, "a topic name or a typed topic", topic);
   }
   checkTopicName(topic);
   checkNotInternal(topic);

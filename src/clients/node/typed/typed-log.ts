@@ -135,7 +135,7 @@ export class TypedLog<Input, Output = Input> {
     outputCodecs.set(this, {
       topic: log.name,
       partition,
-      encode: (value, key) => encodeOrThrow(codec, value as Input, key),
+      encode: (value, key) => encodeOrThrow(codec, value as Input, key, log.name),
       headersOf: (given) => headersOf(codec, given),
     });
   }
@@ -395,6 +395,7 @@ function encodeOrThrow<Input>(
   codec: Codec<Input, unknown>,
   value: Input,
   key: ProducerRecord["key"],
+  outputTopic?: string,
 ): Uint8Array | Promise<Uint8Array> {
   if (key === undefined && acceptsAnyValue(codec) && looksLikeRecord(value)) {
     warnings.once(
@@ -405,14 +406,18 @@ function encodeOrThrow<Input>(
   try {
     const bytes = codec.encode(value);
     if (ArrayBuffer.isView(bytes)) return bytes;
-    return Promise.resolve(bytes).catch((cause: unknown) => Promise.reject(notEncoded(cause)));
+    return Promise.resolve(bytes).catch((cause: unknown) =>
+      Promise.reject(notEncoded(cause, outputTopic)),
+    );
   } catch (cause) {
-    throw notEncoded(cause);
+    throw notEncoded(cause, outputTopic);
   }
 }
 
-function notEncoded(cause: unknown): ProglogError {
-  const message = `not sent: ${ProglogError.from(cause).message}`;
+/** An output's error names its topic. Otherwise it would seem to be about the record that the handler received. */
+function notEncoded(cause: unknown, outputTopic: string | undefined): ProglogError {
+  const subject = outputTopic === undefined ? "" : `the output to "${outputTopic}" was `;
+  const message = `${subject}not sent: ${ProglogError.from(cause).message}`;
   const code = isTemporary(cause) ? "UNAVAILABLE" : "INVALID_ARGUMENT";
   return new ProglogError(code, message, { cause, notAppended: true });
 }
