@@ -676,6 +676,11 @@ describe("an invisible character", () => {
     }
   });
 
+  test("is named once, and an accepted value gets no advice to delete it", async () => {
+    const error = await refusal(loadWithFile("a.yaml", "fs\u200bync: always\ndata-dir: a\u00ad\n"));
+    assert.deepEqual(error.match(/U\+\w+|delete it/g), ["U+200B", "delete it", "U+00AD"]);
+  });
+
   test("is named in values and names from every source", async () => {
     const errors = [
       [{ flags: { segmentBytes: "64\u00a0MiB" } }, /bytes: the value contains a no-break space/],
@@ -697,7 +702,8 @@ describe("an invisible character", () => {
     });
     assert.deepEqual([config.dataDir, config.rpcPort], ["/data\u00a0# old", 1]);
     assert.deepEqual(warnings, [
-      "data-dir: the value contains a no-break space (U+00A0",
+      "data-dir: the value is used as it is, although it contains a no-break space (U+00A0). " +
+        "If you correct the path, also rename any file or directory that has the old name",
       "PROGLOG_HTTP_PORT is ignored, because its name contains a zero-width space (U+200B",
     ]);
   });

@@ -5,6 +5,7 @@ import {
   decodeText,
   findKafkaSetting,
   invisibleLines,
+  invisibleName,
   invisibleProblem,
   isUnlimited,
   misconfigured,
@@ -101,8 +102,7 @@ export async function loadConfig(sources: ConfigSources): Promise<AgentConfig> {
   if (configFile !== undefined) {
     const file = pathAsMeant(configFile, PATH_LOOKUP);
     const text = await readConfigFile(file);
-    takeFile(await parseConfigFile(text, file), file, gathered);
-    if (gathered.problems.length > 0) gathered.problems.push(...linesWithInvisible(text, file));
+    takeFile(await parseConfigFile(text, file), text, file, gathered);
   }
   takeVariables(env, gathered);
   takeNamed(sources.flags ?? {}, (name) => `--${keyOf(name)}`, gathered);
@@ -147,8 +147,16 @@ function invisibleValues({ given }: Gathered): string[] {
   return [...given].flatMap(([name, { value, source }]) => {
     const result = SETTINGS[name].schema.safeParse(value);
     const texts = [result.success ? result.data : value].flat();
-    const problem = invisibleProblem(texts.filter((each) => typeof each === "string").join());
-    return problem === undefined ? [] : [`${source}: the value ${problem}`];
+    const text = texts.filter((each) => typeof each === "string").join();
+    const character = invisibleName(text);
+    if (character === undefined) return [];
+    if (!result.success) return [`${source}: the value ${invisibleProblem(text)}`];
+    // The server may already have stored data under this path.
+    const advice =
+      SETTINGS[name].isPath === true
+        ? ". If you correct the path, also rename any file or directory that has the old name"
+        : "";
+    return [`${source}: the value is used as it is, although it contains ${character}${advice}`];
   });
 }
 
@@ -251,24 +259,40 @@ function withoutExcerpt(message: string): string {
   return line.replace(/, (?:\.\.\.)?".*$/, "").replace(/:$/, "");
 }
 
-function takeFile(content: unknown, file: string, { given, problems }: Gathered): void {
+function takeFile(
+  content: unknown,
+  text: string,
+  file: string,
+  { given, problems }: Gathered,
+): void {
   // An empty file, or one with comments only.
   if (content === null || content === undefined) return;
   if (typeof content !== "object" || Array.isArray(content)) {
     problems.push(`${file} must contain settings, one per line, like "rpc-port: 8400"`);
     if (typeof content === "string") problems.push(...propertiesHints(content, file));
+    problems.push(...linesWithInvisible(text, file));
     return;
   }
   for (const [key, value] of Object.entries(content) as [string, unknown][]) {
     const name = NAMES_BY_KEY.get(key);
     if (name === undefined) {
       const problem =
-        nestedSetting(key, value) ?? unknownSetting(key, NAMES_BY_KEY.keys(), (each) => each);
+        invisibleKey(key, text) ??
+        nestedSetting(key, value) ??
+        unknownSetting(key, NAMES_BY_KEY.keys(), (each) => each);
       problems.push(`${file}: ${problem}`);
     } else if (value !== null) {
       given.set(name, { value, source: `${file}: ${key}` });
     }
   }
+}
+
+/** Describes the mistake if a key has an invisible character. A key written with escapes has no line to name. */
+function invisibleKey(key: string, text: string): string | undefined {
+  const problem = invisibleProblem(key);
+  if (problem === undefined) return undefined;
+  const at = text.split("\n").findIndex((line) => line.includes(key));
+  return `unknown setting ${key}: the name ${at === -1 ? "" : `in line ${at + 1} `}${problem}`;
 }
 
 /** Describes the mistake if settings are nested under their prefix, such as `port` under `kafka` for `kafka-port`. */

@@ -1,6 +1,7 @@
 /** Finds characters that look like a space or like nothing. They come with text copied from web pages and chats. */
 
 const INVISIBLE = /(?![ \t\r\n])[\p{Z}\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}]/gu;
+const SPACE = /\p{Zs}/u;
 
 /** Enough to show the cause. A pasted file can have such a character in every line. */
 const LINES_MAX = 10;
@@ -13,14 +14,24 @@ const NAMES: ReadonlyMap<string, string> = new Map([
   ["\ufeff", "a byte-order mark"],
 ]);
 
+/** Names the first invisible character, as in "a soft hyphen (U+00AD)". Undefined if there is none. */
+export function invisibleName(text: string): string | undefined {
+  const [character] = text.match(INVISIBLE) ?? [];
+  if (character === undefined) return undefined;
+  const isSpace = SPACE.test(character);
+  const name = NAMES.get(character) ?? (isSpace ? "a special space" : "an invisible character");
+  const code = (character.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, "0");
+  return `${name} (U+${code})`;
+}
+
 /** Names the first invisible character and the remedy, beginning with "contains". Undefined if there is none. */
 export function invisibleProblem(text: string): string | undefined {
   const [character] = text.match(INVISIBLE) ?? [];
   if (character === undefined) return undefined;
-  const isSpace = /\p{Zs}/u.test(character);
-  const name = NAMES.get(character) ?? (isSpace ? "a special space" : "an invisible character");
-  const code = (character.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, "0");
-  return `contains ${name} (U+${code}): ${isSpace ? "replace it with a normal space, or delete it" : "delete it"}`;
+  const remedy = SPACE.test(character)
+    ? "replace it with a normal space, or delete it"
+    : "delete it";
+  return `contains ${invisibleName(character)}: ${remedy}`;
 }
 
 export function withoutInvisible(text: string): string {
