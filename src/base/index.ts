@@ -105,7 +105,7 @@ export {
   wordHint,
 } from "./input/kafka-hints.ts";
 export * from "./input/invisible.ts";
-export { timestampWarning } from "./input/timestamp-unit.ts";
+export { looksLikeSeconds, timestampWarning } from "./input/timestamp-unit.ts";
 export { parseSize, parseWithUnit, sizeAmbiguity } from "./input/units.ts";
 export { unknownOptions } from "./input/unknown-options.ts";
 export { didYouMean, Warnings } from "./input/warnings.ts";

@@ -191,12 +191,14 @@ test("an operator sees three states, pauses, retries, and chooses dead letters",
   await until(() => handled.includes("later"), "the postponed record is not handled");
 });
 
-test("retry --all says that dead letters need a redrive", async () => {
+test("retry says that dead letters need a redrive", async () => {
   await using server = await startTestServer({ topics: ["jobs"] });
   const jobs = server.client().topic("jobs");
   await jobs.produce({ value: "bad" });
   await jobs.consumer("work", { follow: false }).run((record) => record.reject("no"));
-  const { code, stderr } = await group(server, "retry", "work", "--all");
-  assert.equal(code, 0);
-  assert.match(stderr, /1 dead letter, .*: use proglog group redrive work --topic jobs/);
+  for (const flag of ["--all", "--offset=0"]) {
+    const { code, stderr } = await group(server, "retry", "work", flag);
+    assert.equal(code, flag === "--all" ? 0 : 1);
+    assert.match(stderr, /1 dead letter, .*: use proglog group redrive work --topic jobs/);
+  }
 });

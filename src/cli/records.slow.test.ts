@@ -173,6 +173,9 @@ test("a timestamp in another unit is stored as it is, with one warning", async (
       'line 3: "timestamp_ms" is 1767225600, which looks like seconds',
     ]);
     assert.match((await cli(command, lines(1_767_225_600_000_000))).stderr, /like microseconds/);
+    const fraction = await cli(command, lines(1_712_345_678.25));
+    assert.notEqual(fraction.code, 0);
+    assert.match(fraction.stderr, /not 1712345678\.25, which looks like seconds: multiply/);
   }
   assert.match((await cli("consume --json --from 2 -n 1")).stdout, /"timestamp_ms":1767225600,/);
   assert.equal(emitted.mock.callCount(), 0);

@@ -7,6 +7,7 @@ import { isUtf8 } from "node:buffer";
 import {
   type DecodedRecord,
   invalid,
+  looksLikeSeconds,
   type RecordHeader,
   type RecordInput,
   type TopicPartition,
@@ -147,6 +148,11 @@ function readTimestamp(object: JsonObject, path: string): number | undefined {
   const wasRead = fieldOf(object, "offset") !== undefined;
   if (timestamp === undefined) return undefined;
   if (wasRead && Number.isSafeInteger(timestamp) && (timestamp as number) < 0) return undefined;
+  if (looksLikeSeconds(timestamp) && !Number.isInteger(timestamp)) {
+    throw invalid(
+      `${path}: "timestamp_ms" must be a whole number, not ${describe(timestamp)}, which looks like seconds: multiply it by 1000 and round it to get milliseconds`,
+    );
+  }
   return asWholeNumber(timestamp, "timestamp_ms", Number.MAX_SAFE_INTEGER, path);
 }
 

@@ -4,10 +4,14 @@ const SECONDS_MAX = 1e10;
 /** The same times in microseconds begin here. As milliseconds, they lie after the year 5000. */
 const MICROSECONDS_MIN = SECONDS_MIN * 1e6;
 
+export function looksLikeSeconds(value: unknown): boolean {
+  return typeof value === "number" && value >= SECONDS_MIN && value < SECONDS_MAX;
+}
+
 /** Returns a warning if the value of the field `name` looks like a time in another unit than milliseconds. */
 export function timestampWarning(name: string, value: unknown): string | undefined {
   if (typeof value !== "number") return undefined;
-  if (value >= SECONDS_MIN && value < SECONDS_MAX) {
+  if (looksLikeSeconds(value)) {
     return `${name} is ${value}, which looks like seconds, so the record gets a time in 1970: multiply it by 1000 to get milliseconds`;
   }
   if (!(value >= MICROSECONDS_MIN && value <= Number.MAX_SAFE_INTEGER)) return undefined;

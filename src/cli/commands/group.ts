@@ -300,16 +300,32 @@ async function retry(
       ? { retryAll: true }
       : { retry: { partition: numberOf(options), offset, redriven } };
   const request = { group, topic: options.topic, ...change };
-  const { topic, paused, retried: records } = await context.ask("ChangeGroup", request);
+  const response = await context.ask("ChangeGroup", request).catch(async (error: unknown) => {
+    // The server rejects the offset of a finished record, which a dead letter is.
+    if (offset !== undefined && ProglogError.from(error).code === "INVALID_ARGUMENT") {
+      await suggestRedrive(context, group, options.topic);
+    }
+    throw error;
+  });
+  const { topic, paused, retried: records } = response;
   const outcome =
     records === 0
       ? `has no ${offset === undefined ? "" : "such "}record from ${topic} waiting for a retry`
       : `will retry ${counted(records, "record")} from ${topic} ${paused ? "when it is resumed" : "now"}`;
   context.print({ group, topic, records }, `${printable(group)} ${outcome}`);
-  if (offset !== undefined) return;
-  // Ignore an error here, because the retry has succeeded.
+  if (offset === undefined) await suggestRedrive(context, group, topic);
+}
+
+/** Prints a notice if the group has dead letters from the topic. Without `name`, the group has only one topic. */
+async function suggestRedrive(
+  context: OperatorContext,
+  group: string,
+  name: string | undefined,
+): Promise<void> {
+  // Ignore an error here, because it would hide the outcome of the retry.
   const details = await context.ask("DescribeGroup", { group }).catch(() => undefined);
-  const { deadRecords = 0 } = details?.topics.find((each) => each.topic === topic) ?? {};
+  const { topic, deadRecords = 0 } =
+    details?.topics.find((each) => name === undefined || each.topic === name) ?? {};
   if (deadRecords === 0) return;
   notice(
     context,
