@@ -97,13 +97,7 @@ export * from "./topic-settings.ts";
 export { PendingMap } from "./pending-map.ts";
 export { asMeant, parseMoment, pathAsMeant } from "./input/user-input.ts";
 export { checkArray, checkScalar, describeType, describeValue } from "./input/describe-value.ts";
-export {
-  commandLineHint,
-  findKafkaSetting,
-  serverSettingHint,
-  type WordHint,
-  wordHint,
-} from "./input/kafka-hints.ts";
+export { findKafkaSetting, REPLICATION_HINT, serverSettingHint } from "./input/kafka-hints.ts";
 export * from "./input/invisible.ts";
 export { looksLikeSeconds, timestampWarning } from "./input/timestamp-unit.ts";
 export { parseSize, parseWithUnit, sizeAmbiguity } from "./input/units.ts";

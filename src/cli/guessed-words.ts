@@ -1,6 +1,6 @@
 /** Hints for commands and flags that a new user may guess. They are not aliases, so that each thing keeps one name. */
 import type { Command } from "commander";
-import { type WordHint, wordHint } from "#base";
+import { type WordHint, wordHint } from "./word-hint.ts";
 
 export const GUESSED_COMMANDS: readonly WordHint[] = [
   [

@@ -2,8 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keyOf, SETTINGS } from "#agent";
 import { runCli } from "../../test/support/server.ts";
-import { KAFKA_HINTS } from "../base/input/kafka-hints.ts";
+import { KAFKA_SETTINGS } from "../base/input/kafka-hints.ts";
 import { GUESSED_COMMANDS, GUESSED_FLAGS } from "./guessed-words.ts";
+import { KAFKA_COMMANDS, KAFKA_FLAGS } from "./kafka-words.ts";
 
 async function errorOf(line: string): Promise<string> {
   const { code, stderr } = await runCli(line.split(" "));
@@ -43,11 +44,11 @@ test("the value of a flag gets no hint, and is not printed", async () => {
 
 test("hints name only settings, flags and commands that exist", async () => {
   const keys = Object.keys(SETTINGS).map(keyOf);
-  for (const { server } of KAFKA_HINTS.settings) {
+  for (const { server } of KAFKA_SETTINGS) {
     assert.ok(!server || keys.includes(server), server);
   }
   const { stdout } = await runCli(["completion", "bash"]);
-  const hints = [KAFKA_HINTS.flags, KAFKA_HINTS.commands, GUESSED_COMMANDS, GUESSED_FLAGS];
+  const hints = [KAFKA_FLAGS, KAFKA_COMMANDS, GUESSED_COMMANDS, GUESSED_FLAGS];
   for (const [, hint] of hints.flat()) {
     for (const word of hint.match(/--[a-z-]+|proglog [a-z]+/g) ?? []) {
       assert.match(stdout, new RegExp(`${word}(?![a-z-])`));

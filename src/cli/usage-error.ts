@@ -1,7 +1,6 @@
 /** Formats Commander's errors about the command line, and adds hints for new users and users of Kafka's tools. */
 import type { Command } from "commander";
 import {
-  commandLineHint,
   describeValue,
   findKafkaSetting,
   invisibleProblem,
@@ -10,6 +9,8 @@ import {
   withoutTokens,
 } from "#base";
 import { guessedCommandHint, guessedFlagHint } from "./guessed-words.ts";
+import { KAFKA_COMMANDS, KAFKA_FLAGS } from "./kafka-words.ts";
+import { wordHint } from "./word-hint.ts";
 
 const SERVER_COMMANDS: readonly string[] = ["agent", "dev"];
 /** An extra argument of these commands is not printed, because it may be a key or a password. */
@@ -127,7 +128,7 @@ function wordHints(program: Command, args: readonly string[]): Map<string, strin
       const isCommand = at === path.length && command.commands.length > 0 && !arg.startsWith("-");
       const name = path.join(" ");
       const hint = isCommand
-        ? (commandLineHint("commands", word.replace(/^kafka-|\.sh$/g, ""), name) ??
+        ? (wordHint(KAFKA_COMMANDS, word.replace(/^kafka-|\.sh$/g, ""), name) ??
           guessedCommandHint(word, command, name))
         : (argumentHint(word, name) ?? guessedFlagHint(word, command, name));
       if (hint !== undefined) hints.set(word, hint);
@@ -137,13 +138,13 @@ function wordHints(program: Command, args: readonly string[]): Map<string, strin
 }
 
 function argumentHint(word: string, command: string): string | undefined {
-  const flagHint = commandLineHint("flags", word, command);
+  const flagHint = wordHint(KAFKA_FLAGS, word, command);
   if (SERVER_COMMANDS.includes(command)) {
-    if (word.endsWith(".properties")) return commandLineHint("flags", "--config", command);
+    if (word.endsWith(".properties")) return wordHint(KAFKA_FLAGS, "--config", command);
     return serverSettingHint(word, (key) => `--${key}`) ?? flagHint;
   }
   if (flagHint !== undefined || !word.startsWith("--")) return flagHint;
-  const dashedHint = commandLineHint("flags", word.replaceAll(".", "-"), command);
+  const dashedHint = wordHint(KAFKA_FLAGS, word.replaceAll(".", "-"), command);
   if (dashedHint !== undefined || (command !== "topic create" && command !== "topic set")) {
     return dashedHint;
   }
