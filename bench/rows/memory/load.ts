@@ -30,10 +30,10 @@ export function tieringFlags(bucket: Bucket, segmentMiB: number): string[] {
   ];
 }
 
-/** Creates the topics, and resolves when the leader has evicted a part of their records. */
+/** Creates the topics, and resolves when the first server has evicted a part of their records. */
 export async function writeBacklog(
   client: Client,
-  leader: LimitedServer,
+  [first]: readonly LimitedServer[],
   segmentMiB: number,
 ): Promise<Writers> {
   const writers = new Writers(client);
@@ -41,7 +41,7 @@ export async function writeBacklog(
   await writers.updateKeys(() => true);
   const backlogBytes = SEGMENTS.backlog * segmentMiB * MiB;
   await writers.overGrpc(() => writers.events * EVENTS.valueBytes >= backlogBytes);
-  while ((await leader.metric("tiering_cold_bytes")) === 0) await sleep(POLL_MS);
+  while ((await first?.metric("tiering_cold_bytes")) === 0) await sleep(POLL_MS);
   return writers;
 }
 
@@ -83,13 +83,6 @@ export async function runLoad(
     `in ${seconds} s, producers appended ${mb((writers.events - backlog) * EVENTS.valueBytes)} and ${writers.jobs} validated jobs; ` +
     `${count} consumers read ${mb(received.reduce((sum, bytes) => sum + bytes))}, the slowest ${mb(slowest)}`
   );
-}
-
-/** The row's time limit ends the wait. */
-export async function untilVoters(client: Client, count: number): Promise<void> {
-  while ((await client.servers()).servers.filter(({ role }) => role === "voter").length < count) {
-    await sleep(POLL_MS);
-  }
 }
 
 export async function assertEvidence(servers: readonly LimitedServer[]): Promise<void> {

@@ -6,8 +6,9 @@ import { ratedAgainst } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 import { Bucket, BUCKET_NOTE, proglog, withoutSeaweed } from "../archive/bucket.ts";
-import { ALLOCATOR, LimitedServer } from "./limited-server.ts";
-import { assertEvidence, runLoad, tieringFlags, untilVoters, writeBacklog } from "./load.ts";
+import { LimitedCluster } from "./limited-cluster.ts";
+import { ALLOCATOR } from "./limited-server.ts";
+import { assertEvidence, runLoad, tieringFlags, writeBacklog } from "./load.ts";
 
 const CONSUMERS = 50;
 const CHECK_LIMIT_MIB = 4_096;
@@ -26,26 +27,25 @@ export function rowFor(limitMiB: number): Row {
 async function run(limitMiB: number, { directory, quick }: RowContext): Promise<RowResult[]> {
   const { segmentMiB, loadMs, restMs } = quick ? SIZES.quick : SIZES.whole;
   await using bucket = await Bucket.start();
-  const flags = tieringFlags(bucket, segmentMiB);
-  await using first = await LimitedServer.start(directory, "a", limitMiB, flags);
-  flags.push(`--start-join-addrs=${first.gossipAddress}`);
-  await using second = await LimitedServer.start(directory, "b", limitMiB, flags);
-  await using third = await LimitedServer.start(directory, "c", limitMiB, flags);
-  const servers = [first, second, third];
-  await using client = connect(servers.map(({ address }) => address).join(","));
-  await untilVoters(client, servers.length);
-  const writers = await writeBacklog(client, first, segmentMiB);
+  await using cluster = new LimitedCluster(directory, limitMiB, tieringFlags(bucket, segmentMiB));
+  await using client = await cluster.start();
+  const { servers } = cluster;
+  const writers = await writeBacklog(client, servers, segmentMiB);
 
   const { term } = await client.servers();
   const endMs = performance.now() + loadMs;
   const isOver = (): boolean => performance.now() >= endMs;
   const load = runLoad(servers, writers, { consumers: CONSUMERS, isOver });
-  const backup = proglog("backup", join(directory, "backup"), "--address", first.address);
+  const backup = proglog(
+    "backup",
+    join(directory, "backup"),
+    "--address",
+    servers[0]?.address ?? "",
+  );
   const work = Promise.all([load, backup]);
   await Promise.race([work, sleep(loadMs / 2)]);
-  await using joining = await LimitedServer.start(directory, "d", limitMiB, flags);
-  servers.push(joining);
-  const [[done]] = await Promise.all([work, untilVoters(client, servers.length)]);
+  await cluster.add("d");
+  const [[done]] = await Promise.all([work, cluster.untilVoters(client)]);
   await sleep(restMs);
 
   for (const server of servers) server.assertRunning();
@@ -54,15 +54,15 @@ async function run(limitMiB: number, { directory, quick }: RowContext): Promise<
     limit,
     ratio: value / limit,
   }));
+  const peakMiB = Math.max(...servers.map((server) => server.peakMiB));
   await assertEvidence(servers);
   const elections = (await client.servers()).term - term;
   // The check reads from a server that was killed, and that now has larger caches.
-  await third[Symbol.asyncDispose]();
-  await using restarted = await LimitedServer.start(directory, "c", CHECK_LIMIT_MIB, flags);
+  await servers[2]?.[Symbol.asyncDispose]();
+  const restarted = await cluster.add("c", CHECK_LIMIT_MIB);
   await using reader = connect(`ipv4:${restarted.address}`);
   const lost = await writers.countLost(reader);
   if (lost > 0) throw new Error(`${lost} acknowledged records are missing`);
-  const peakMiB = Math.max(...servers.map((server) => server.peakMiB));
   const each = rested.map(({ limit, value }) => `${limit.toFixed(0)} to ${value.toFixed(0)}`);
   const note = `${done}; ${elections} elections; no record is missing; ${ALLOCATOR.name}; ${BUCKET_NOTE}`;
   return [

@@ -1,14 +1,14 @@
 /** The mixed load for long enough that a leak shows in the servers' heaps. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../../src/clients/node/index.ts";
 import { ratedAgainst, skipped } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 import { median, paired } from "../../support/statistics.ts";
 import type { Paired } from "../../support/statistics.ts";
 import { Bucket, BUCKET_NOTE, withoutSeaweed } from "../archive/bucket.ts";
-import { ALLOCATOR, LimitedServer } from "./limited-server.ts";
-import { assertEvidence, runLoad, tieringFlags, untilVoters, writeBacklog } from "./load.ts";
+import { LimitedCluster } from "./limited-cluster.ts";
+import { ALLOCATOR, type LimitedServer } from "./limited-server.ts";
+import { assertEvidence, runLoad, tieringFlags, writeBacklog } from "./load.ts";
 
 const NAME = "long mixed load in 256 MiB";
 const LIMIT_MIB = 256;
@@ -26,15 +26,10 @@ const GROWTH_MAX = 1.05;
 async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
   const { segmentMiB, loadMs, bytes } = quick ? SIZES.quick : SIZES.full;
   await using bucket = await Bucket.start();
-  const flags = tieringFlags(bucket, segmentMiB);
-  await using first = await LimitedServer.start(directory, "a", LIMIT_MIB, flags);
-  flags.push(`--start-join-addrs=${first.gossipAddress}`);
-  await using second = await LimitedServer.start(directory, "b", LIMIT_MIB, flags);
-  await using third = await LimitedServer.start(directory, "c", LIMIT_MIB, flags);
-  const servers = [first, second, third];
-  await using client = connect(servers.map(({ address }) => address).join(","));
-  await untilVoters(client, servers.length);
-  const writers = await writeBacklog(client, first, segmentMiB);
+  await using cluster = new LimitedCluster(directory, LIMIT_MIB, tieringFlags(bucket, segmentMiB));
+  await using client = await cluster.start();
+  const { servers } = cluster;
+  const writers = await writeBacklog(client, servers, segmentMiB);
 
   const endMs = performance.now() + loadMs;
   const endBytes = writers.appendedBytes + bytes;
