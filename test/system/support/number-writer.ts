@@ -9,6 +9,8 @@ const PAUSE_MS = 5;
  * partition n modulo their count, at the offset n divided by their count.
  */
 export class NumberWriter implements AsyncDisposable {
+  /** An additional pause after each record. */
+  restMs = 0;
   readonly #producer: Producer;
   readonly #topic: string;
   readonly #partitions: number;
@@ -51,7 +53,7 @@ export class NumberWriter implements AsyncDisposable {
       const sent = await this.#producer.send({ value: `${this.#count}` }, to);
       await sent.ack;
       this.#count += 1;
-      await sleep(PAUSE_MS);
+      await sleep(PAUSE_MS + this.restMs);
     }
   }
 }

@@ -2,9 +2,9 @@
  * A client of a cluster whose servers are upgraded: `upgrade-client.ts MODULE ADDRESSES NAME VERSION`. MODULE is
  * the compiled client of that version. Two versions cannot share a process, because both register the scheme `proglog`.
  *
- * It appends and follows the log until it receives a message. Then it compares its acknowledgements with the log. It
+ * It appends and follows the log until it receives "finish". Then it compares its acknowledgements with the log. It
  * sends a message whenever all writers and the follower have advanced, and for each append with an unknown outcome. Any
- * other failed call ends the process with an error.
+ * other failed call ends the process with an error. A number as a message sets an additional pause between appends.
  */
 import assert from "node:assert/strict";
 import http2, { type ClientHttp2Session, type ClientHttp2Stream } from "node:http2";
@@ -45,6 +45,7 @@ const PARTS = ["a", "b", "p", "follower"];
 /** The parts that have not advanced since the last message. */
 let awaited = new Set(PARTS);
 let phase = "writing";
+let restMs = 0;
 const late = setTimeout(() => void onLate(), LATE_MS).unref();
 
 /** One part that hangs stops the messages, so that the test fails in the step that caused it. */
@@ -72,7 +73,7 @@ async function write(writer: string, groupSize: number, append: Append): Promise
       acknowledged.set(offset, values[at] ?? "");
     }
     advanced(writer);
-    await sleep(BREATH_MS);
+    await sleep(BREATH_MS + restMs);
   }
 }
 
@@ -175,7 +176,10 @@ async function onLate(): Promise<void> {
   late.refresh();
 }
 
-process.once("message", () => over.abort());
+process.on("message", (message) => {
+  if (typeof message === "number") restMs = message;
+  else over.abort();
+});
 // Open connections would keep this process alive after its parent was killed.
 process.once("disconnect", () => process.exit());
 

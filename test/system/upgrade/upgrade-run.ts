@@ -13,6 +13,9 @@ import type { Version } from "./upgrade.ts";
 /** Small segments, so that each version opens finished ones of the other. */
 const FLAGS = ["--segment-bytes", "64KiB", "--kafka-group-delay", "0"];
 
+/** The clients' pause between appends, except while a server is replaced. At full speed, they occupy a core. */
+const REST_MS = 150;
+
 /** Gets the server that was just replaced, and those that wait for their turn. */
 type Check = (at: number, rest: readonly number[]) => Promise<void>;
 
@@ -71,10 +74,17 @@ export async function upgradeAndGoBack(
 
   const commits = (): number[] =>
     members.map(({ committed }) => [...committed.values()].reduce((sum, each) => sum + each, 0));
-  const progress = (): Promise<unknown> => {
+  const throttle = async (restMs: number): Promise<void> => {
+    for (const each of [old, present]) each.throttle(restMs);
+    group.writer.restMs = restMs;
+    await program.ask("throttle", { restMs });
+  };
+  const progress = async (): Promise<void> => {
+    await throttle(REST_MS);
+    await plan.progress?.();
+    await throttle(0);
     const before = commits();
-    return Promise.all([
-      plan.progress?.(),
+    await Promise.all([
       old.progress(),
       present.progress(),
       program.ask("progress", { count: ACKNOWLEDGEMENTS }),
@@ -114,6 +124,7 @@ export async function upgradeAndGoBack(
     [released, plan.afterReturn],
   ] as const) {
     await replaceAll(cluster, version, progress, async (at, rest) => {
+      await throttle(REST_MS);
       await administer(at);
       await check?.(at, rest);
     });

@@ -139,6 +139,11 @@ export class VersionClient implements AsyncDisposable {
     await Promise.race([this.#acks.more(count), this.#ended]);
   }
 
+  /** Adds a pause between appends. */
+  throttle(restMs: number): void {
+    this.#child.send(restMs);
+  }
+
   /** Ends the appends, and resolves when the client has found all its records. */
   async finish(): Promise<void> {
     const finished = new Promise<void>((resolve) => (this.#finished = resolve));

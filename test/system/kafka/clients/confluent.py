@@ -124,6 +124,7 @@ class Load:
         self.error = None
         self.changed = threading.Condition()
         self.is_stopping = False
+        self.rest_s = 0
         self.writing = threading.Thread(target=self.guard, args=[self.write], daemon=True)
         self.following = threading.Thread(target=self.guard, args=[self.follow], daemon=True)
         self.writing.start()
@@ -149,6 +150,7 @@ class Load:
                 on_delivery=self.delivered,
             )
             producer.poll(PAUSE_S)
+            time.sleep(self.rest_s)
             number += 1
         producer.flush(2 * PATIENCE_S)
 
@@ -209,12 +211,19 @@ def load(request):
     return {}
 
 
+def throttle(request):
+    """Adds a pause after each record of the load."""
+    loads[-1].rest_s = request["restMs"] / 1000
+    return {}
+
+
 answer_all(
     {
         "produce": produce,
         "read": read,
         "offsetsAt": offsets_at,
         "load": load,
+        "throttle": throttle,
         "progress": lambda request: loads[-1].progress(request["count"]),
         "stop": lambda request: loads[-1].stop(),
     }
