@@ -39,6 +39,7 @@ const SEARCHES: readonly Search[] = [
     found: /^uncommitted-read:.*Kafka consumer/,
   },
   { bug: "follower-outlives-lease", only: ["partition"], found: /^follower-erased:/ },
+  { bug: "quotas-ignored", only: ["transfer"], found: /^quota-exceeded:/ },
 ];
 
 /** A run ends when it finds the bug. A busy machine can need several repairs for that. */

@@ -66,6 +66,13 @@ const OWN: readonly Mistake[] = [
     why: "a follower sends records of open and aborted transactions to a read_committed consumer",
   },
   {
+    name: "quotas-ignored",
+    file: "src/agent/clients/quota-store.ts",
+    find: "return this.#loaded.table.quotaOf(key, principal, clientId);",
+    replace: "return undefined;",
+    why: "a server stores and lists quotas, but does not apply them",
+  },
+  {
     name: "follower-outlives-lease",
     file: "src/agent/cluster/read-lease.ts",
     find: "startMs + limits.readLeaseMs)",

@@ -7,18 +7,15 @@
  * - Q4: a record that `tryCancel` has reported as pending never arrives; by Q1, any other arrives once.
  *   After `pending`, `reschedule` or `tryCancel` has denied that a record is pending, none reports it.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import { below, chance, limits, ProglogError } from "../../../src/base/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
 import { perMinute } from "../minimums.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
+import { inNewTopics, persist } from "./rounds.ts";
 
 const RECORDS_PER_TOPIC = 24;
 const SPREAD_MS = 3_000;
-const PAUSE_MS = 250;
-/** After the faults. */
-const PATIENCE_MS = 60_000;
 const RELEASED = "released delayed records";
 const FRESH = { consistency: "linearizable" } as const;
 
@@ -42,23 +39,13 @@ interface Arrival {
 }
 
 export function delays(scene: Scene): Part {
-  return { needs: { [RELEASED]: perMinute(5, { atLeast: 0 }) }, run: () => run(scene) };
-}
-
-/** Each topic is deleted after its records, because its markers would keep all later segments. */
-async function run(scene: Scene): Promise<void> {
-  const { lab, signal } = scene;
-  await using client = lab.client();
-  for (let number = 0; number === 0 || !signal.aborted; number++) {
-    const name = `reminders-${number}`;
-    await persist(scene, () => client.createTopic(name, { partitions: 1, ifMissing: true }));
-    await checkTopic(scene, client, name);
-    await persist(scene, () =>
-      client.deleteTopic(name).catch((caught: unknown) => {
-        if (ProglogError.from(caught).code !== "UNKNOWN_LOG") throw caught;
-      }),
-    );
-  }
+  return {
+    needs: { [RELEASED]: perMinute(5, { atLeast: 0 }) },
+    run: () =>
+      inNewTopics(scene, { prefix: "reminders", partitions: 1 }, (client, name) =>
+        checkTopic(scene, client, name),
+      ),
+  };
 }
 
 async function checkTopic(scene: Scene, client: Client, name: string): Promise<void> {
@@ -155,18 +142,5 @@ async function answerOf(call: () => Promise<boolean>): Promise<Answer> {
   } catch (caught) {
     if (!(caught instanceof ProglogError)) throw caught;
     return caught.notAppended ? "refused" : "unknown";
-  }
-}
-
-/** Repeats a call during the faults, and for a limited time after them. */
-async function persist<T>(scene: Scene, call: () => Promise<T>): Promise<T> {
-  for (let endMs = Infinity; ;) {
-    try {
-      return await call();
-    } catch (caught) {
-      if (scene.signal.aborted) endMs = Math.min(endMs, performance.now() + PATIENCE_MS);
-      if (!(caught instanceof ProglogError) || performance.now() > endMs) throw caught;
-      await sleep(PAUSE_MS);
-    }
   }
 }

@@ -8,11 +8,13 @@ import { erasure } from "./erasure.ts";
 import type { Feature } from "./feature.ts";
 import { followerReads } from "./follower-reads.ts";
 import { freshness } from "./freshness.ts";
+import { jobIds } from "./job-ids.ts";
 import { kafkaGroups } from "./kafka-groups.ts";
 import { largeRecords } from "./large-records.ts";
 import { merges } from "./merges.ts";
 import { modernGroups } from "./modern-groups.ts";
 import { payments } from "./payments.ts";
+import { quotas } from "./quotas.ts";
 import { schemas } from "./schemas.ts";
 import { tiering } from "./tiering.ts";
 import { transactions } from "./transactions.ts";
@@ -28,6 +30,8 @@ export const FEATURES: readonly Feature[] = [
   modernGroups,
   consumers,
   delays,
+  jobIds,
+  quotas,
   erasure,
   compaction,
   schemas,

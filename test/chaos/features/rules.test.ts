@@ -13,6 +13,7 @@ import type { Readable } from "./answers.ts";
 import { hasRecentStop } from "./compaction.ts";
 import { mustArrive, type Reminder, violationsOf } from "./delays.ts";
 import { FetchJudge } from "./follower-reads.ts";
+import { brokenRules } from "./job-ids.ts";
 import { Commits } from "./kafka-groups.ts";
 import { checkLast } from "./transactions.ts";
 
@@ -195,4 +196,23 @@ test("a stopped compaction round excuses only the next minutes", () => {
   assert.equal(hasRecentStop([1, 1, 1, 1, 1]), true);
   assert.equal(hasRecentStop([1, 1, 1, 1, 1, 1]), false);
   assert.equal(hasRecentStop([1, 1, 1, 1, 1, 2]), true);
+});
+
+test("an id has one job until that ends, and then another", () => {
+  const rules = (changes: object): string[] => [
+    ...brokenRules({
+      ...{ raced: ["0/1", "0/1"], reused: "1/4", stored: ["0/1", "1/4"] },
+      ...{ isCancelled: false, hasRun: true, state: "finished", ...changes },
+    }),
+  ];
+  assert.deepEqual(rules({}), []);
+  assert.deepEqual(rules({ isCancelled: true, hasRun: false, state: "cancelled" }), []);
+  const stored = ["0/1", "0/2", "1/4"];
+  assert.deepEqual(rules({ stored }), ["job-id-duplicate"]);
+  assert.deepEqual(rules({ stored, raced: ["0/1", "0/2"] }), ["job-id-duplicate"]);
+  assert.deepEqual(rules({ stored: ["1/4"] }), ["S1"]);
+  assert.deepEqual(rules({ reused: "0/1", stored: ["0/1"] }), ["job-id-blocked"]);
+  assert.deepEqual(rules({ hasRun: false }), ["job-outcome"]);
+  assert.deepEqual(rules({ state: "unknown" }), ["job-outcome"]);
+  assert.deepEqual(rules({ isCancelled: true, state: "cancelled" }), ["job-outcome"]);
 });

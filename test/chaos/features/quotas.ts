@@ -1,0 +1,88 @@
+/**
+ * A client with quotas appends as fast as it may, and reads its records back. The quotas are set only once, so they
+ * must survive all faults.
+ *
+ * - quota-exceeded: a round of appends takes at least as long as the quotas of all servers together require.
+ * - quota-lost: the list of quotas contains the client's.
+ */
+import { ProglogError } from "../../../src/base/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
+import { createTopic } from "../load/operators.ts";
+import { perMinute } from "../minimums.ts";
+import type { Part, Scene } from "./feature.ts";
+import { persist, untilUpgraded } from "./rounds.ts";
+
+const TOPIC = "backfill";
+const QUOTA = { clientId: "backfill", producerByteRate: 1_000, consumerByteRate: 4_000 } as const;
+const RECORD_BYTES = 1_000;
+const RECORDS_PER_ROUND = 30;
+/** Each server grants one second of the rate at once, and delays a request only after the one that exceeded it. */
+const FREE_RECORDS_PER_SERVER = 3;
+const ROUNDS = "rounds of throttled appends";
+
+const valueAt = (offset: number): string => `row ${offset} `.padEnd(RECORD_BYTES, ".");
+
+export async function quotas(scene: Scene): Promise<Part> {
+  const { lab, signal } = scene;
+  await createTopic(lab, TOPIC, 1);
+  return {
+    needs: { [ROUNDS]: perMinute(0.3, { atLeast: 0 }) },
+    async run() {
+      await untilUpgraded(scene);
+      if (signal.aborted) return;
+      await using operator = lab.client();
+      await persist(scene, () => operator.setQuota(QUOTA));
+      await using client = connect(lab.addresses.join(","), { clientId: QUOTA.clientId });
+      for (let from = 0; await appendRound(scene, client, from); from += RECORDS_PER_ROUND) {
+        await readRound(scene, client, from);
+        const listed = await persist(scene, () => operator.quotas());
+        if (!listed.some(({ clientId }) => clientId === QUOTA.clientId)) {
+          scene.journal.violate("quota-lost", `the quotas are ${JSON.stringify(listed)}`);
+        }
+        await using deleter = lab.operator(TOPIC);
+        await deleter.ask("DeleteBefore", { offset: from, partition: 0 }).catch(() => undefined);
+      }
+    },
+  };
+}
+
+/** Resolves with false if the run has ended first. */
+async function appendRound(scene: Scene, client: Client, from: number): Promise<boolean> {
+  const { lab, journal, signal } = scene;
+  const beganMs = performance.now();
+  for (let offset = from; offset < from + RECORDS_PER_ROUND; offset++) {
+    if (signal.aborted) return false;
+    await persist(scene, () =>
+      client
+        .topic(TOPIC)
+        .produce({ value: valueAt(offset) }, { expectedOffset: offset })
+        .catch((caught: unknown) => {
+          // An earlier attempt has appended it, or `readRound` reports the gap.
+          if (ProglogError.from(caught).code !== "OFFSET_MISMATCH") throw caught;
+        }),
+    );
+  }
+  const tookMs = performance.now() - beganMs;
+  const servers = lab.places.length;
+  const paidBytes = (RECORDS_PER_ROUND - servers * FREE_RECORDS_PER_SERVER) * RECORD_BYTES;
+  if (tookMs < (1_000 * paidBytes) / (servers * QUOTA.producerByteRate)) {
+    const text = `${RECORDS_PER_ROUND} records from offset ${from} took ${Math.round(tookMs)} ms`;
+    journal.violate("quota-exceeded", text);
+  }
+  journal.count(ROUNDS);
+  return true;
+}
+
+async function readRound(scene: Scene, client: Client, from: number): Promise<void> {
+  const values = await persist(scene, async () => {
+    const records = client.topic(TOPIC).records({ from, consistency: "linearizable" });
+    const found = [];
+    for await (const record of records) found.push(record.text());
+    return found;
+  });
+  if (values.length !== RECORDS_PER_ROUND || values.some((it, at) => it !== valueAt(from + at))) {
+    const rows = values.map((value) => value.split(" ")[1]).join(", ");
+    scene.journal.violate("S1", `${TOPIC} has these rows from offset ${from}: ${rows}`);
+  }
+}
