@@ -18,6 +18,7 @@ const SPREAD_MS = 3_000;
 const WAIT_MS = 5_000;
 /** Longer than an outage, because a call that was given up could add a job after the first one has ended. */
 const CALL_MS = 120_000;
+const WHOLE = { partition: "all" } as const;
 const FINISHED = "finished jobs with an id";
 const CANCELLED = "cancelled jobs with an id";
 
@@ -57,11 +58,11 @@ async function checkTopic(
   const { journal, signal } = scene;
   const random = scene.random();
   const [client] = clients;
-  const topic = client.topic(name);
+  const topic = client.topic(name, WHOLE);
   const group = `${name}-workers`;
   const ids = Array.from({ length: JOBS_PER_TOPIC }, (_, at) => `job-${at}`);
   const add = (by: Client, jobId: string) =>
-    persist(scene, () => by.topic(name).produce({ value: jobId }, { jobId }));
+    persist(scene, () => by.topic(name, WHOLE).produce({ value: jobId }, { jobId }));
   await persist(scene, () => client.createGroup(group, { topic: name }));
 
   const jobs = await Promise.all(
@@ -90,7 +91,7 @@ async function checkTopic(
 
   const reused = await Promise.all(ids.map((jobId) => add(client, jobId)));
   const stored = await persist(scene, async () => {
-    const records = topic.records({ partition: "all", consistency: "linearizable" });
+    const records = topic.records({ consistency: "linearizable" });
     const found = [];
     for await (const record of records) found.push(record);
     return found;
