@@ -114,10 +114,9 @@ export class Links {
         this.links.heard(replicaId);
       },
       handle: (message, hello) => this.#receive(message, hello),
-      onHung: ({ from }) => {
-        this.calls.lost(from.replicaId);
-        this.#replica?.consensus.hung(from.replicaId);
-      },
+      // Replies arrive on the peer's connection, which can break while this server's own stays open.
+      onEnded: ({ from }) => this.calls.lost(from.replicaId),
+      onHung: ({ from }) => this.#replica?.consensus.hung(from.replicaId),
       onFailure: (hello, error) => this.#receiveFailed(hello, error),
     });
   }

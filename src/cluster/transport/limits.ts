@@ -123,6 +123,8 @@ export const peerStoppedMsMax = 30_000;
  */
 export const peerRetryMsMin = 50;
 export const peerRetryMsMax = 2_000;
+/** How long replies wait for a connection to their caller. Forwarded appends time out after this time. */
+export const peerReplyKeptMsMax = 30_000;
 /** If one address of a server does not respond for this long, its other address is tried in parallel. */
 export const peerNextHostMs = 250;
 /** A peer's hello cuts the reconnection backoff short, but at most once per this interval. */

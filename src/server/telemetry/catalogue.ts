@@ -302,7 +302,7 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("peer_messages_refused_total", "Invalid messages from other replicas."),
   counter(
     "peer_replies_lost_total",
-    "Responses to other servers that were dropped because the queue was full.",
+    "Responses to other servers that were dropped because the queue was full, or the server stayed unreachable.",
   ),
   counter(
     "raft_messages_refused_total",

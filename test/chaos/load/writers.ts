@@ -119,11 +119,13 @@ export async function plainWriter(
     } catch (error) {
       history.failed(begun, error);
       const { code, message } = ProglogError.from(error);
-      const isEarly = performance.now() - begun.invokedMs < DEADLINE_MS - LAST_PAUSE_MS_MAX;
+      const tookMs = Math.round(performance.now() - begun.invokedMs);
+      const isEarly = tookMs < DEADLINE_MS - LAST_PAUSE_MS_MAX;
       const wasHealthy =
         waits.healthyMs - healthyMs > IDLE_MACHINE.stormMs && code !== "RESOURCE_EXHAUSTED";
       if ((isEarly || wasHealthy) && !cancel?.aborted && !history.mayBeDeleted?.(begun)) {
-        history.violate("produce-failed", `${name} got ${code}: ${message}`);
+        const call = `${name} of ${history.name}, after ${tookMs} ms`;
+        history.violate("produce-failed", `${call}, got ${code}: ${message}`);
       }
       await sleep(AFTER_FAILURE_MS);
     }

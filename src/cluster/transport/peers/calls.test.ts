@@ -5,6 +5,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { Deferred, ProglogError, silentObserver } from "#base";
 import * as limits from "../limits.ts";
 import { CLUSTER_ID, ManualClock, PeerServer, until } from "../testing/peer-server.ts";
+import { dialPlain } from "./link.ts";
 import type { PeerServerOptions } from "../testing/peer-server.ts";
 import { PeerCalls } from "./calls.ts";
 import type { PeerCallsOptions } from "./calls.ts";
@@ -35,6 +36,7 @@ function caller(
     handle: (message, hello) => {
       if (message.kind === "call" || message.kind === "reply") early.calls?.receive(message, hello);
     },
+    onEnded: ({ from }) => early.calls?.lost(from.replicaId),
   });
   const calls = new PeerCalls({
     links: server.links,
@@ -253,6 +255,57 @@ describe("calls between servers", () => {
     b.calls.handle("bootstrapAsk", (payload) => payload);
     const answer = await a.calls.call(b.member, "bootstrapAsk", bytes("again"), PATIENT);
     assert.equal(text(answer), "again");
+  });
+
+  test("a reply waits while its server cannot connect to the caller", async (t) => {
+    const ports = new Map<string, number>();
+    const clock = new ManualClock();
+    let isRefused = true;
+    const a = caller(t, ports, "a");
+    const b = caller(t, ports, "bb", {
+      clock,
+      dial: (...args) => (isRefused ? Promise.reject(new Error("refused")) : dialPlain(...args)),
+    });
+    await Promise.all([a.server.listen(), b.server.listen()]);
+    const reply = new Deferred<Uint8Array>();
+    b.calls.handle("bootstrapAsk", () => reply.promise);
+    const call = a.calls.call(b.member, "bootstrapAsk", bytes(""), PATIENT);
+    await until(() => b.server.received.length === 1);
+    await nextTurn();
+    assert.equal(b.server.links.isOpen(a.member.replicaId), false);
+    reply.resolve(bytes("kept"));
+    for (const refuses of [true, false]) {
+      await nextTurn();
+      isRefused = refuses;
+      clock.advance(limits.peerRetryMsMax);
+    }
+    assert.equal(text(await call), "kept");
+  });
+
+  test("a reply is dropped when its caller has been unreachable for too long", async (t) => {
+    const clock = new ManualClock();
+    const b = caller(t, new Map(), "bb", { clock });
+    b.server.links.learn({ name: "a", replicaId: 1 });
+    await nextTurn();
+    let isLost = false;
+    const reply = { kind: "reply", log: "default", from: 2, to: 1, call: 1, status: 0 } as const;
+    b.server.links.send({ ...reply, payload: bytes("") }, () => (isLost = true));
+    for (const ms of [limits.peerReplyKeptMsMax - limits.peerRetryMsMax, limits.peerRetryMsMax]) {
+      assert.equal(isLost, false);
+      clock.advance(ms);
+      await nextTurn();
+    }
+    assert.equal(isLost, true);
+  });
+
+  test("a call fails as soon as the connection for its reply ends", async (t) => {
+    const [a, b] = await pair(t);
+    b.calls.handle("bootstrapAsk", () => new Promise(() => undefined));
+    const call = a.calls.call(b.member, "bootstrapAsk", bytes(""), PATIENT);
+    await until(() => b.server.links.isOpen(a.member.replicaId));
+    for (const socket of b.server.dialled) socket.destroy();
+    await assert.rejects(call, { code: "UNAVAILABLE", notAppended: false });
+    assert.ok(a.server.links.isOpen(b.member.replicaId), "the call's own connection is intact");
   });
 
   test("a reply from another server is ignored", async (t) => {

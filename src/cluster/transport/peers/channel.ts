@@ -28,7 +28,8 @@ export interface ChannelDeps {
 /**
  * One of the connections to a peer, which is reopened after failures. Its queue is limited; the
  * oldest messages are dropped first, because the latest ones are the most useful. While the peer is
- * unreachable, messages are dropped immediately, because Raft resends them.
+ * unreachable, messages are dropped immediately, because Raft resends them. RPC replies wait for the next connection
+ * instead: their caller cannot tell that this server is unable to reach it, and would wait for its timeout.
  */
 export class PeerChannel {
   readonly #deps: ChannelDeps;
@@ -42,6 +43,8 @@ export class PeerChannel {
   readonly #running: Promise<void>;
   #queue: Frame[] = [];
   #queueBytes = 0;
+  /** When the newest RPC reply was queued. */
+  #repliedAt = -Infinity;
   /** True if a large frame was queued since the queue last drained. `peerQueueLargeFactor` then raises its limits. */
   #hasLarge = false;
   #state: "dialing" | "open" | "away" = "dialing";
@@ -73,10 +76,12 @@ export class PeerChannel {
   }
 
   send(frame: Frame): void {
-    if (this.#state === "away" || this.#isClosed) {
+    const isReply = frame.isReply === true;
+    if ((this.#state === "away" && !isReply) || this.#isClosed) {
       this.#lost([frame]);
       return;
     }
+    if (isReply) this.#repliedAt = this.#deps.clock.monotonic();
     if (frame.bytes > baseLimits.entryPayloadBytesMax) this.#hasLarge = true;
     else this.#hasLarge &&= this.#queueBytes + (this.#connection?.waitingBytes ?? 0) > 0;
     this.#queue.push(frame);
@@ -141,6 +146,16 @@ export class PeerChannel {
     this.#lost(dropped);
   }
 
+  #dropAllButReplies(): void {
+    const keepsReplies =
+      !this.#isClosed && this.#deps.clock.monotonic() - this.#repliedAt < limits.peerReplyKeptMsMax;
+    const isKept = ({ isReply }: Frame): boolean => keepsReplies && isReply === true;
+    const dropped = this.#queue.filter((frame) => !isKept(frame));
+    this.#queue = this.#queue.filter(isKept);
+    this.#queueBytes = this.#queue.reduce((sum, { bytes }) => sum + bytes, 0);
+    this.#lost(dropped);
+  }
+
   #lost(frames: readonly Frame[]): void {
     if (frames.length === 0) return;
     this.#deps.observer.count("peer_messages_dropped_total", frames.length);
@@ -175,10 +190,7 @@ export class PeerChannel {
       // If the attempt was aborted because the peer's address changed, nothing was sent. Keep the queue and redial.
       if (this.#takeOutdated()) continue;
       this.#state = "away";
-      const lost = this.#queue;
-      this.#queue = [];
-      this.#queueBytes = 0;
-      this.#lost(lost);
+      this.#dropAllButReplies();
       if (this.#wasOpen()) this.#deps.onEnded(silentMs);
       if (this.#hasEnded()) break;
       this.#deps.observer.count("peer_connections_failed_total");

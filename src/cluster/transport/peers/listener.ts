@@ -35,6 +35,8 @@ export interface PeerListenerOptions {
   readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
   /** Called when a peer sent an unknown message (`UNSUPPORTED_FORMAT`) or a damaged one. */
   readonly onFailure?: ((hello: Hello | undefined, error: ProglogError) => void) | undefined;
+  /** Called when a peer's data connection has closed. Messages in flight may be lost. */
+  readonly onEnded?: ((hello: Hello) => void) | undefined;
   /** Called when a data connection closes after going silent while the peer's heartbeats still arrived. */
   readonly onHung?: ((hello: Hello) => void) | undefined;
   readonly clock?: Clock | undefined;
@@ -144,6 +146,7 @@ export class PeerListener implements AsyncDisposable {
         this.#connections.delete(connection);
         ended.resolve();
         this.#ended(connection.hello, reason, error);
+        if (connection.hello?.channel === "data") this.#options.onEnded?.(connection.hello);
         this.#reportIfHung(connection);
       },
     });

@@ -25,6 +25,7 @@ export interface PeerServerOptions {
   readonly identify?: (socket: Socket) => PeerRole;
   readonly rejects?: (hello: Hello) => Rejected | undefined;
   readonly handle?: (message: Message, hello: Hello) => void | Promise<void>;
+  readonly onEnded?: (hello: Hello) => void;
   readonly clock?: Clock;
   readonly observer?: Observer;
   readonly dial?: PeerDial;
@@ -67,6 +68,7 @@ export class PeerServer implements AsyncDisposable {
         this.received.push(message);
         return options.handle?.(message, hello);
       },
+      onEnded: options.onEnded,
       onHung: (hello) => void this.hung.push(hello),
       onFailure: (_hello, error) => void this.failures.push(error.code),
     });
