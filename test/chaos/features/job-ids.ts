@@ -18,6 +18,10 @@ const SPREAD_MS = 3_000;
 const WAIT_MS = 5_000;
 /** Longer than an outage, because a call that was given up could add a job after the first one has ended. */
 const CALL_MS = 120_000;
+/** A call that took this long may have left an attempt behind, on a paused server. */
+const SLOW_MS = 1_000;
+/** The job must outlast that attempt, or the attempt would add a new job. This is longer than any pause. */
+const STRAGGLER_MS = 8_000;
 const WHOLE = { partition: "all" } as const;
 const FINISHED = "finished jobs with an id";
 const CANCELLED = "cancelled jobs with an id";
@@ -61,8 +65,13 @@ async function checkTopic(
   const topic = client.topic(name, WHOLE);
   const group = `${name}-workers`;
   const ids = Array.from({ length: JOBS_PER_TOPIC }, (_, at) => `job-${at}`);
-  const add = (by: Client, jobId: string) =>
-    persist(scene, () => by.topic(name, WHOLE).produce({ value: jobId }, { jobId }));
+  const add = async (by: Client, jobId: string) => {
+    const beganMs = performance.now();
+    const own = by.topic(name, WHOLE);
+    const job = await persist(scene, () => own.produce({ value: jobId }, { jobId }));
+    if (performance.now() - beganMs > SLOW_MS) await waitUnless(STRAGGLER_MS, signal);
+    return job;
+  };
   await persist(scene, () => client.createGroup(group, { topic: name }));
 
   const jobs = await Promise.all(

@@ -2,7 +2,8 @@
  * A client with quotas appends as fast as it may, and reads its records back. The quotas are set only once, so they
  * must survive all faults.
  *
- * - quota-exceeded: a round of appends takes at least as long as the quotas of all servers together require.
+ * - quota-exceeded: two consecutive rounds of appends are not both faster than the quotas of all servers together
+ *   allow. One round may be, because a server applies no quotas while it cannot read them.
  * - quota-lost: the list of quotas contains the client's.
  */
 import { ProglogError } from "../../../src/base/index.ts";
@@ -34,7 +35,14 @@ export async function quotas(scene: Scene): Promise<Part> {
       await using operator = lab.client();
       await persist(scene, () => operator.setQuota(QUOTA));
       await using client = connect(lab.addresses.join(","), { clientId: QUOTA.clientId });
-      for (let from = 0; await appendRound(scene, client, from); from += RECORDS_PER_ROUND) {
+      for (let from = 0, previousMs = Infinity; ; from += RECORDS_PER_ROUND) {
+        const tookMs = await appendRound(scene, client, from);
+        if (tookMs === undefined) return;
+        if (Math.max(previousMs, tookMs) < roundMsMin(lab.places.length)) {
+          const text = `the rounds up to offset ${from} took ${previousMs} and ${tookMs} ms`;
+          scene.journal.violate("quota-exceeded", text);
+        }
+        previousMs = tookMs;
         await readRound(scene, client, from);
         const listed = await persist(scene, () => operator.quotas());
         if (!listed.some(({ clientId }) => clientId === QUOTA.clientId)) {
@@ -47,12 +55,21 @@ export async function quotas(scene: Scene): Promise<Part> {
   };
 }
 
-/** Resolves with false if the run has ended first. */
-async function appendRound(scene: Scene, client: Client, from: number): Promise<boolean> {
-  const { lab, journal, signal } = scene;
+function roundMsMin(servers: number): number {
+  const paidBytes = (RECORDS_PER_ROUND - servers * FREE_RECORDS_PER_SERVER) * RECORD_BYTES;
+  return (1_000 * paidBytes) / (servers * QUOTA.producerByteRate);
+}
+
+/** Resolves with the round's duration in milliseconds, or with undefined if the run has ended first. */
+async function appendRound(
+  scene: Scene,
+  client: Client,
+  from: number,
+): Promise<number | undefined> {
+  const { journal, signal } = scene;
   const beganMs = performance.now();
   for (let offset = from; offset < from + RECORDS_PER_ROUND; offset++) {
-    if (signal.aborted) return false;
+    if (signal.aborted) return undefined;
     await persist(scene, () =>
       client
         .topic(TOPIC)
@@ -63,15 +80,8 @@ async function appendRound(scene: Scene, client: Client, from: number): Promise<
         }),
     );
   }
-  const tookMs = performance.now() - beganMs;
-  const servers = lab.places.length;
-  const paidBytes = (RECORDS_PER_ROUND - servers * FREE_RECORDS_PER_SERVER) * RECORD_BYTES;
-  if (tookMs < (1_000 * paidBytes) / (servers * QUOTA.producerByteRate)) {
-    const text = `${RECORDS_PER_ROUND} records from offset ${from} took ${Math.round(tookMs)} ms`;
-    journal.violate("quota-exceeded", text);
-  }
   journal.count(ROUNDS);
-  return true;
+  return Math.round(performance.now() - beganMs);
 }
 
 async function readRound(scene: Scene, client: Client, from: number): Promise<void> {

@@ -6,7 +6,7 @@ import { waitUnless } from "../wait.ts";
 import type { Scene } from "./feature.ts";
 
 const PAUSE_MS = 250;
-/** After the faults. */
+/** How long a call is repeated after the faults have ended. */
 const PATIENCE_MS = 60_000;
 
 /** Repeats a call during the faults, and for a limited time after them. */

@@ -308,6 +308,20 @@ describe("calls between servers", () => {
     assert.ok(a.server.links.isOpen(b.member.replicaId), "the call's own connection is intact");
   });
 
+  test("the end of that connection affects neither an unsent call nor an announced stop", async (t) => {
+    const [a, b] = await pair(t);
+    b.calls.handle("bootstrapAsk", (payload) => payload);
+    const unsent = a.calls.call(b.member, "bootstrapAsk", bytes("sent later"), PATIENT);
+    a.calls.lost(b.member.replicaId);
+    assert.equal(text(await unsent), "sent later");
+    await b.calls.announceStop([a.member]);
+    a.calls.lost(b.member.replicaId);
+    await assert.rejects(a.calls.call(b.member, "bootstrapAsk", bytes(""), PATIENT), {
+      message: "bb is shutting down",
+      notAppended: true,
+    });
+  });
+
   test("a reply from another server is ignored", async (t) => {
     const [a, b] = await pair(t);
     let answer = (): void => undefined;

@@ -111,6 +111,8 @@ export interface PeerCallOptions {
 interface Pending {
   readonly to: ConfigurationMember;
   readonly method: PeerMethod;
+  /** Whether the request has left the connection's send queue. */
+  isWritten: boolean;
   readonly resolve: (payload: Uint8Array) => void;
   readonly reject: (error: ProglogError) => void;
 }
@@ -154,7 +156,10 @@ export class PeerCalls {
     // Start call ids at a random number, so that a late reply to a call from before a restart does not match a new
     // call.
     this.#next = below(options.random ?? systemRandom, 2 ** 31) * 2 ** 16;
-    this.#unsubscribe = options.links.onEnded((replicaId) => this.lost(replicaId));
+    this.#unsubscribe = options.links.onEnded((replicaId) => {
+      this.lost(replicaId);
+      this.#stopping.delete(replicaId);
+    });
     this.handle("stopping", (_payload, { replicaId }) => {
       const idle = new Deferred<Uint8Array>();
       const untilMs = this.#clock.monotonic() + limits.peerStoppedMsMax;
@@ -213,9 +218,10 @@ export class PeerCalls {
         else this.#confirmStop(to.replicaId);
       };
       const release = onAbort(signal, cancelled);
-      this.#pending.set(call, {
+      const pending: Pending = {
         to,
         method,
+        isWritten: false,
         resolve: (response) => {
           end();
           resolve(response);
@@ -224,8 +230,12 @@ export class PeerCalls {
           end();
           reject(error);
         },
+      };
+      this.#pending.set(call, pending);
+      this.#send(to, { call, method: PEER_METHODS[method], payload }, () => {
+        pending.isWritten = true;
+        options.onWritten?.();
       });
-      this.#send(to, { call, method: PEER_METHODS[method], payload }, options.onWritten);
     });
   }
 
@@ -248,14 +258,14 @@ export class PeerCalls {
   }
 
   /**
-   * Fails all pending calls to a replica whose connection was lost. Their outcome is unknown, because the replica may
-   * have handled a call whose reply was then lost.
+   * Fails the calls that were sent to a replica, after a data connection in either direction was lost. Their outcome is
+   * unknown, because the replica may have handled a call whose reply was then lost.
    */
   lost(replicaId: ReplicaId): void {
-    for (const [call, { to }] of [...this.#pending]) {
-      if (to.replicaId === replicaId) this.#fail(call, "UNAVAILABLE", "the connection was lost");
+    for (const [call, { to, isWritten }] of [...this.#pending]) {
+      if (to.replicaId !== replicaId || !isWritten) continue;
+      this.#fail(call, "UNAVAILABLE", "the connection was lost");
     }
-    this.#stopping.delete(replicaId);
   }
 
   /** Dispatches an incoming call or reply, and does not wait for a call's handler. `hello` identifies the sender. */
@@ -284,7 +294,7 @@ export class PeerCalls {
   #send(
     to: ConfigurationMember,
     { call, method, payload }: Readonly<{ call: number; method: number; payload: Uint8Array }>,
-    onWritten: (() => void) | undefined,
+    onWritten: () => void,
   ): void {
     const { links, log, identity } = this.#options;
     links.learn(to);
