@@ -1,9 +1,19 @@
 import { chance, type Random } from "../../src/base/index.ts";
 import { decodeHead, encodeHead, type Head } from "../../src/storage/archive/catalog/head.ts";
-import { keyOf, type Row } from "../../src/storage/archive/packs/row.ts";
+import {
+  decodeRow,
+  isSorted,
+  keyOf,
+  rangeOf,
+  type Row,
+  ROW_BYTES,
+} from "../../src/storage/archive/packs/row.ts";
 import { MemoryStore } from "../../src/storage/archive/testing/memory-store.ts";
 
-/** The objects of the bucket. It stores some packs with a flipped bit, and knows which. */
+/** Less than the size of a batch. */
+const FLIP_DISTANCE_BYTES = 32;
+
+/** The objects of the bucket. It stores some packs with flipped bits, and knows which. */
 export class Objects extends Map<string, Uint8Array> {
   readonly store: MemoryStore = new MemoryStore(this);
   spoiltShare = 0;
@@ -21,8 +31,7 @@ export class Objects extends Map<string, Uint8Array> {
     if (!key.startsWith("packs/")) return super.set(key, bytes);
     const isSpoilt = this.#isSpoilt.get(key) ?? chance(this.#random, this.spoiltShare);
     this.#isSpoilt.set(key, isSpoilt);
-    const at = bytes.length >> 1;
-    return super.set(key, isSpoilt ? bytes.with(at, (bytes[at] as number) ^ 1) : bytes);
+    return super.set(key, isSpoilt ? spoilt(bytes) : bytes);
   }
 
   /** It has all rows: no run is long enough for a page. */
@@ -81,6 +90,20 @@ export class Objects extends Map<string, Uint8Array> {
     }
     return undefined;
   }
+}
+
+/**
+ * Damages a pack so that it cannot be read. A sorted pack stores its metadata twice, and survives a single flip there,
+ * so its entries get many.
+ */
+function spoilt(bytes: Uint8Array): Uint8Array {
+  const row = decodeRow(bytes.subarray(-ROW_BYTES));
+  const middle = bytes.length >> 1;
+  const { from, to } =
+    row && isSorted(row) ? rangeOf(row, "log") : { from: middle, to: middle + 1 };
+  const damaged = Uint8Array.from(bytes);
+  for (let at = from; at < to; at += FLIP_DISTANCE_BYTES) damaged[at] = (bytes[at] as number) ^ 1;
+  return damaged;
 }
 
 export function valueIn(bytes: Uint8Array, values: readonly string[]): string | undefined {
