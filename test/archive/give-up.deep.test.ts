@@ -168,10 +168,13 @@ test("a cluster gives up its emptied archive, and a server that was away follows
   await untilEvicted(leader);
 
   // To the others, its former directory is a server that has missed all this.
-  leader = await restart(cluster, () => {
-    rmSync(own, { recursive: true });
-    cpSync(former, own, { recursive: true });
-  });
+  await Promise.all(cluster.agents.map((agent) => agent.close()));
+  rmSync(own, { recursive: true });
+  cpSync(former, own, { recursive: true });
+  // It has also forgotten its votes and acknowledgements, so it could help to elect a leader that lacks committed entries.
+  for (const at of [0, 1]) await cluster.start(at, { bootstrap: false });
+  leader = await cluster.untilLed();
+  await cluster.start(2, { bootstrap: false });
   for (const agent of cluster.agents) {
     await until(() => agent.replica.committedIndex >= leader.replica.committedIndex);
     assert.deepEqual(await lostAt(agent), offsets);
