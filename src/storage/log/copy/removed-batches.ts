@@ -8,15 +8,11 @@ import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
+import type { PartRow } from "../segment/parts-index.ts";
 import { SegmentChanged } from "../segment/segment-changed.ts";
 import type { Segment } from "../segment/segment.ts";
-import { readGroup } from "../read/indexed-reads.ts";
+import { GROUPS_MAX, groupsOf, INDEX_ROWS_MAX, readGroup } from "../read/indexed-reads.ts";
 import type { FoundBatch } from "../read/found-batches.ts";
-
-/**
- * How many index rows are processed per step. Kept small, because each row can point to a batch of the maximum size.
- */
-const ROWS_PER_STEP = 8;
 
 /** A batch and its partition. A batch in a compaction copy is reported under the original partition. */
 export interface StoredBatch extends Pick<TopicPart, "topicId" | "partition" | "batch"> {
@@ -114,6 +110,9 @@ async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<Store
 /**
  * Yields the segment's batches of partition `id` below `endOffset`. Each iteration looks up its file position again by
  * offset, so the segment can safely be rewritten between iterations.
+ *
+ * Each disk call waits for a turn of the event loop, which takes milliseconds on a busy server. So an iteration loads
+ * several groups of index rows at once.
  */
 async function* batchesIn(
   segment: Segment,
@@ -122,13 +121,13 @@ async function* batchesIn(
 ): AsyncGenerator<StoredBatch, void> {
   for (let offset = 0; offset < endOffset;) {
     const from = offset;
-    const found: FoundBatch[] = [];
+    let found: readonly FoundBatch[] = [];
     offset = await segment.reading(async () => {
-      const rows = await segment.partRows(id, from, ROWS_PER_STEP + 1);
-      for (const row of rows.slice(0, ROWS_PER_STEP)) {
-        if (row.offset < endOffset) found.push(...(await readGroup(segment, [row], id)).batches);
-      }
-      return Math.max(from + 1, rows[ROWS_PER_STEP]?.offset ?? Infinity);
+      const rows = await segment.partRows(id, from, INDEX_ROWS_MAX + 1);
+      const wanted = rows.slice(0, INDEX_ROWS_MAX).filter((row) => row.offset < endOffset);
+      const groups = groupsOf(wanted).slice(0, GROUPS_MAX);
+      found = (await Promise.all(groups.map((group) => intactBatches(segment, group, id)))).flat();
+      return Math.max(from + 1, rows[groups.flat().length]?.offset ?? Infinity);
     });
     for (const { batch, origin, from: first } of found) {
       if (first >= endOffset || isEmptiedBatch(batch)) continue;
@@ -136,4 +135,17 @@ async function* batchesIn(
       yield { topicId, partition, batch, isCopy: origin !== undefined };
     }
   }
+}
+
+/** `readGroup` stops at a damaged frame, so the rows of such a group are read again separately. */
+async function intactBatches(
+  segment: Segment,
+  group: readonly PartRow[],
+  id: PartitionId,
+): Promise<readonly FoundBatch[]> {
+  const { batches, isDamaged } = await readGroup(segment, group, id);
+  if (!isDamaged || group.length === 1) return batches;
+  const intact: FoundBatch[] = [];
+  for (const row of group) intact.push(...(await readGroup(segment, [row], id)).batches);
+  return intact;
 }
