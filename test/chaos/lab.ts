@@ -1,6 +1,8 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
+import { reconnectDelayMsMax } from "../../src/clients/node/limits.ts";
 import type { Client } from "../../src/clients/node/index.ts";
 import { clockEnvironment, setClock } from "./clocks.ts";
 import { Disks } from "./disks.ts";
@@ -248,6 +250,9 @@ export class Lab {
     this.#isClosing = true;
     await Promise.all(this.places.map(({ at }) => this.end(at, "SIGKILL")));
     this.disks.close();
+    // grpc-js makes one more attempt for a closed `ipv4:` channel. Once the network is gone, nothing would reject that
+    // attempt, and it would keep this process alive for two minutes.
+    await sleep(1.5 * reconnectDelayMsMax);
     await this.wires.close();
   }
 

@@ -15,12 +15,23 @@ const PAUSE_MS_MAX = 2_000;
 const ERASURE_MS_MAX = 60_000;
 const ERASED = "erased records of transactions";
 const BY_KEY = "erased keys";
+/**
+ * A new leader does not resume an erasure, and searches get slower as the run continues. If faults interrupt the early
+ * attempts, none would ever finish. A wait with timeouts makes the faults leave one leader in place.
+ */
+const FIRST_BY_KEY = { name: "the first erasure by key", timeoutsMs: ERASURE_MS_MAX };
 
 export function erasure(scene: Scene): Part {
-  // The feature `appends` needs an erasure by offset.
+  const { journal, waits, signal } = scene;
+  const hasErasedKey = (): boolean => journal.countOf(BY_KEY) > 0;
   return {
+    // The feature `appends` needs an erasure by offset.
     needs: { [BY_KEY]: perMinute(0.2), [ERASED]: perMinute(0.2, { atLeast: 0 }) },
-    run: () => erase(scene),
+    run: () =>
+      Promise.all([
+        erase(scene),
+        waits.until(FIRST_BY_KEY, "the erasure of a key is unfinished", hasErasedKey, signal),
+      ]),
   };
 }
 
