@@ -8,7 +8,7 @@ const COUNT = 300;
 const OFFSETS = Array.from({ length: COUNT }, (_, offset) => offset);
 
 /** Each removed batch has its own index row, because a live record separates it from the next one. */
-async function scattered(liveBytes) {
+async function scattered(liveBytes: number) {
   const { disk, log } = await newLog({ segmentBytesMax: 64 * 2 ** 20 });
   const rig = rigOf(log);
   for (let n = 0; n <= COUNT; n++) {
