@@ -10,7 +10,7 @@ import { decodeBatch, encodeBatch, ENTRY_TYPE, errorText, hasCode, silentObserve
 import type { Entry } from "#base";
 import { withoutRemoved } from "../format/emptied-entries.ts";
 import { encodeLogStart } from "../format/log-start.ts";
-import { indexAfter, isSkip } from "../format/skip-entry.ts";
+import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import { encodeParts } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { Log } from "../log.ts";
@@ -233,6 +233,36 @@ test("a segment whose emptied records are never removed does not keep its neighb
   }
   assert.equal(log.entries.isSparseAt(1), false);
   assert.equal(log.entries.segmentCount, 4);
+});
+
+test("a skip entry requires the removal of emptied records that was committed during its merge", async () => {
+  const { disk, log } = await newLog();
+  const rig = rigOf(log);
+  rig.create("emptied");
+  const batch = encodeBatch([{ value: Buffer.from("gone") }], { nowMs: 1, leaderEpoch: 1 });
+  const payload = encodeParts([{ topicId: rig.at("emptied/0").topicId, partition: 0, batch }]);
+  const entry = { type: ENTRY_TYPE.topicRecords, payload } as Entry;
+  rig.put(entry.type, withoutRemoved(entry, () => true).payload);
+  const emptiedIndex = log.lastIndex;
+  for (let n = 0; n < 40; n++) rig.produce(undefined, "busy/0", 1, 500);
+  rig.removeBefore("busy/0", 40);
+  await rig.commit();
+  const hold = disk.hold({ kind: "sync", path: /\.merge\.tmp$/ });
+  const merging = log.retention.reclaim.run();
+  await hold.arrived;
+  rig.removeBefore("emptied/0", 1);
+  await rig.commit();
+  const removalIndex = log.lastIndex;
+  const next = disk.hold({ kind: "sync", path: /\.merge\.tmp$/ });
+  hold.release();
+  const again = merging.then(() => log.retention.reclaim.run());
+  await next.arrived;
+  assert.equal(log.entries.isSparseAt(emptiedIndex), false, "the first merge is discarded");
+  next.release();
+  await again;
+  const [found] = await log.entries.read(emptiedIndex, { maxBytes: 1, toIndex: emptiedIndex });
+  assert.ok(found !== undefined && isSkip(found));
+  assert.equal(decodeSkip(found).requiredCommitIndex, removalIndex);
 });
 
 test("a start never goes back into a sparse segment, even if the state after it is damaged", async () => {

@@ -41,7 +41,8 @@ import * as baseLimits from "../../../base/limits.ts";
 import { encodeSide, followingSparse, type SideHead } from "../format/side-file.ts";
 import { type LogParts, skippableFor } from "../parts.ts";
 import type { Reader } from "../read/reader.ts";
-import { liveRanges, type LogSpan } from "../replace/live-ranges.ts";
+import type { PartitionRange } from "../replace/coverage.ts";
+import { firstLiveOffset, liveRanges, type LogSpan } from "../replace/live-ranges.ts";
 import { type Expected, ProofFailed } from "../replace/proof.ts";
 import { type Pace, Replacement } from "../replace/replacement.ts";
 import { Chunks } from "../segment/chunks.ts";
@@ -53,6 +54,7 @@ import { headOnly, Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import type { RemovalRules } from "../topics/removed.ts";
 import { flagsOfTable } from "../topics/table-layout.ts";
+import { inSlices } from "../turns.ts";
 import { commitInstallation, finishInstallation, type StagedFiles } from "./install.ts";
 import { SegmentCopy, showsBehind } from "./segment-copy.ts";
 import { SparseWriter } from "./sparse-writer.ts";
@@ -99,6 +101,8 @@ export class Merge {
   readonly #owner: Owner;
   readonly #removed: RemovalRules;
   readonly #isRepair: boolean;
+  /** The offsets that were live when their input was copied, but were not in it. */
+  readonly #absent: PartitionRange[] = [];
   #isBehind = false;
 
   /**
@@ -138,7 +142,7 @@ export class Merge {
     if (span === undefined) return { kind: this.#isBehind ? "behind" : "too-large" };
     try {
       await this.install(file, { ranges: await liveRanges(span, this.#removed) });
-      return { kind: "merged", segment: this.result };
+      return this.#isBehind ? { kind: "behind" } : { kind: "merged", segment: this.result };
     } catch (error) {
       if (error instanceof ProofFailed) return this.#explain(error);
       throw error;
@@ -189,6 +193,11 @@ export class Merge {
       this.#isBehind = copy.isBehind;
       if (this.#isBehind) return undefined;
       if (!segment.isCold) segments.markIndexesUsed(segment);
+      // A repair's ranges include the other inputs, so their gaps in this one mean nothing.
+      if (this.#isRepair) continue;
+      await inSlices(ranges.length, (from, to) => {
+        this.#absent.push(...ranges.slice(from, to).flatMap((range) => copy.found.gapsIn(range)));
+      });
     }
     this.reading = undefined;
     await writer.end(end);
@@ -241,13 +250,17 @@ export class Merge {
 
   /**
    * Verifies that the new file contains every live record, and replaces the input segments with it. The additional
-   * files in `more` are installed in the same atomic step.
+   * files in `more` are installed in the same atomic step. A merge that turns out to be `behind` installs nothing.
    */
   async install(file: Replacement, expected: Expected, more?: StagedFiles): Promise<void> {
     const { options, segments, editor, appender, tiering } = this.#deps;
     const { result } = this;
     const inputs = this.#inputs;
     const proven = await file.proveWhole(result.end, expected);
+    // Batches that another server has emptied are not indexed, so the copy skips them unseen. If this replica has
+    // committed their removal since, the proof passes, but the skip entries have too low a `requiredCommitIndex`.
+    this.#isBehind = this.#absent.some((gap) => gap.from < firstLiveOffset(this.#removed, gap));
+    if (this.#isBehind) return;
     const { sizeBytes } = proven;
     // The merge drops removed records permanently. Fsync the log first, or a power failure could lose the entries that
     // removed those records, and the log would consider the records live again.
