@@ -235,18 +235,19 @@ test("a segment whose emptied records are never removed does not keep its neighb
   assert.equal(log.entries.segmentCount, 4);
 });
 
-test("a skip entry requires the removal of emptied records that was committed during its merge", async () => {
-  const { disk, log } = await newLog();
-  const rig = rigOf(log);
+/** Appends a batch as a follower receives it after the leader has emptied it. Returns its index. */
+function putEmptied(rig: TransactionRig): number {
   rig.create("emptied");
   const batch = encodeBatch([{ value: Buffer.from("gone") }], { nowMs: 1, leaderEpoch: 1 });
   const payload = encodeParts([{ topicId: rig.at("emptied/0").topicId, partition: 0, batch }]);
   const entry = { type: ENTRY_TYPE.topicRecords, payload } as Entry;
   rig.put(entry.type, withoutRemoved(entry, () => true).payload);
-  const emptiedIndex = log.lastIndex;
-  for (let n = 0; n < 40; n++) rig.produce(undefined, "busy/0", 1, 500);
-  rig.removeBefore("busy/0", 40);
-  await rig.commit();
+  return rig.log.lastIndex;
+}
+
+/** Commits the removal of the emptied batch during the next merge, and checks the skip entry that replaces it. */
+async function removeDuringMerge(disk: FaultDisk, rig: TransactionRig, emptiedIndex: number) {
+  const { log } = rig;
   const hold = disk.hold({ kind: "sync", path: /\.merge\.tmp$/ });
   const merging = log.retention.reclaim.run();
   await hold.arrived;
@@ -263,6 +264,34 @@ test("a skip entry requires the removal of emptied records that was committed du
   const [found] = await log.entries.read(emptiedIndex, { maxBytes: 1, toIndex: emptiedIndex });
   assert.ok(found !== undefined && isSkip(found));
   assert.equal(decodeSkip(found).requiredCommitIndex, removalIndex);
+}
+
+test("a skip entry requires the removal of emptied records that was committed during its merge", async () => {
+  const { disk, log } = await newLog();
+  const rig = rigOf(log);
+  const emptiedIndex = putEmptied(rig);
+  for (let n = 0; n < 40; n++) rig.produce(undefined, "busy/0", 1, 500);
+  rig.removeBefore("busy/0", 40);
+  await rig.commit();
+  await removeDuringMerge(disk, rig, emptiedIndex);
+});
+
+test("the repair of a .side file requires a removal that was committed during its merge", async () => {
+  const { disk, log, rig } = await filled(20);
+  await log.retention.reclaim.run();
+  const emptiedIndex = putEmptied(rig);
+  for (let n = 0; n < 12; n++) rig.produce(undefined, "busy/0", 1, 500);
+  for (let n = 0; n < 40; n++) rig.produce(undefined, "kept/0", 1, 500);
+  rig.removeBefore("busy/0", rig.at("busy/0").nextOffset);
+  await rig.commit();
+  await log.close();
+  // A `.side` file after a sparse segment cannot be recomputed, so its segments are merged.
+  const sides = namesOn(disk).filter((name) => name.endsWith(".side"));
+  for (const name of sides.slice(1, 4)) disk.medium.remove(`${DIRECTORY}/${name}`);
+  assert.ok(emptiedIndex < parseInt(sides[4] as string), "the merge includes the emptied batch");
+  await reopen(rig, disk);
+  await rig.commit();
+  await removeDuringMerge(disk, rig, emptiedIndex);
 });
 
 test("a start never goes back into a sparse segment, even if the state after it is damaged", async () => {

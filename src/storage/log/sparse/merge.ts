@@ -41,7 +41,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import { encodeSide, followingSparse, type SideHead } from "../format/side-file.ts";
 import { type LogParts, skippableFor } from "../parts.ts";
 import type { Reader } from "../read/reader.ts";
-import type { PartitionRange } from "../replace/coverage.ts";
+import { Coverage, type PartitionRange } from "../replace/coverage.ts";
 import { firstLiveOffset, liveRanges, type LogSpan } from "../replace/live-ranges.ts";
 import { type Expected, ProofFailed } from "../replace/proof.ts";
 import { type Pace, Replacement } from "../replace/replacement.ts";
@@ -162,6 +162,8 @@ export class Merge {
     this.reading = this.#first;
     const first = await statesBefore(this.#first);
     let after = first;
+    let wanted: readonly PartitionRange[] = [];
+    let found = new Coverage();
     for (const [at, segment] of this.#inputs.entries()) {
       this.reading = segment;
       // In a repair, the `.side` files between the inputs may be damaged. So each input uses the topic state from
@@ -182,7 +184,7 @@ export class Merge {
       const span = { start: segment.start, end: segment.end, before, after };
       const ranges = await liveRanges(span, this.#removed);
       const reader = this.#readerOf(segment, pace);
-      const copy = new SegmentCopy(segment, { ...target, committed, reader });
+      const copy = new SegmentCopy(segment, { ...target, committed, reader, found });
       const steps = losses.length > 0 ? copy.stepsAroundDamage(pace) : copy.steps(ranges, pace);
       let { writtenBytes } = file;
       for await (const readBytes of steps) {
@@ -193,15 +195,21 @@ export class Merge {
       this.#isBehind = copy.isBehind;
       if (this.#isBehind) return undefined;
       if (!segment.isCold) segments.markIndexesUsed(segment);
-      // A repair's ranges include the other inputs, so their gaps in this one mean nothing.
-      if (this.#isRepair) continue;
-      await inSlices(ranges.length, (from, to) => {
-        this.#absent.push(...ranges.slice(from, to).flatMap((range) => copy.found.gapsIn(range)));
-      });
+      wanted = wanted.concat(ranges);
+      // A repair's ranges include the other inputs, so their gaps are known only after the last one.
+      if (this.#isRepair && segment !== this.#inputs.at(-1)) continue;
+      await this.#noteAbsent(wanted, found);
+      [wanted, found] = [[], new Coverage()];
     }
     this.reading = undefined;
     await writer.end(end);
     return { start, end, before: first, after };
+  }
+
+  #noteAbsent(wanted: readonly PartitionRange[], found: Coverage): Promise<void> {
+    return inSlices(wanted.length, (from, to) => {
+      this.#absent.push(...wanted.slice(from, to).flatMap((range) => found.gapsIn(range)));
+    });
   }
 
   #readerOf(segment: Segment, pace: Pace): Pick<Reader, "entries"> {

@@ -5,7 +5,7 @@ import * as limits from "../limits.ts";
 import type { Reader } from "../read/reader.ts";
 import { copyChunk, groupsIn, stretchRows, surveyChunk } from "../replace/chunk-copy.ts";
 import type { ChunkToCopy, ChunkToSurvey } from "../replace/chunk-copy.ts";
-import { Coverage, type PartitionRange } from "../replace/coverage.ts";
+import type { Coverage, PartitionRange } from "../replace/coverage.ts";
 import { FramesInMemory } from "../replace/entry-writer.ts";
 import { firstLiveOffset } from "../replace/live-ranges.ts";
 import type { Pace, Replacement } from "../replace/replacement.ts";
@@ -29,6 +29,8 @@ export interface SegmentCopyDeps {
   readonly reader: Pick<Reader, "entries">;
   readonly removed: RemovalRules;
   readonly committed: { readonly index: number };
+  /** Receives the offsets that are read from the input. Unlike `Proof.source`, it includes those that are removed. */
+  readonly found: Coverage;
 }
 
 /**
@@ -39,8 +41,6 @@ export interface SegmentCopyDeps {
 export class SegmentCopy {
   /** Whether copying stopped because the input lacks records whose removal this replica has not committed yet. */
   isBehind: boolean = false;
-  /** The offsets that were read from the input. Unlike `Proof.source`, it includes those that are removed. */
-  readonly found: Coverage = new Coverage();
   readonly #segment: Segment;
   readonly #deps: SegmentCopyDeps;
   /** The index of the next entry to copy. */
@@ -107,7 +107,7 @@ export class SegmentCopy {
     this.isBehind = copied.writer === undefined;
     if (copied.writer === undefined) return 0;
     writer.restore(copied.writer);
-    await this.found.addRows(survey.coverage);
+    await this.#deps.found.addRows(survey.coverage);
     this.#next = Math.max(this.#next, cursor.index);
     this.#end = { position, cursor, generation };
     return position - start.position;
@@ -159,7 +159,7 @@ export class SegmentCopy {
     if (this.isBehind) return 0;
     for (const entry of entries) {
       file.proof.source.add(entry);
-      this.found.add(entry);
+      this.#deps.found.add(entry);
     }
     await writer.take(entries);
     return entries.reduce((sum, { payload }) => sum + payload.length, 0);
