@@ -232,6 +232,8 @@ export const openSegmentsMax = 64;
  * for its batches.
  */
 export const segmentsAheadMax = 12;
+/** A search for removed batches reads ahead only in segments up to this size, because it keeps all that it finds. */
+export const searchAheadSegmentBytesMax: number = 1 * MiB;
 /** Reads up to this size use a separate I/O queue, so that they do not wait behind bulk reads of the same topic. */
 export const lookupBytesMax: number = 128 * KiB;
 /**

@@ -1,4 +1,4 @@
-import { assert, ProglogError, throwIfAborted } from "#base";
+import { assert, ProglogError, Quota, throwIfAborted } from "#base";
 import type { Entry } from "#base";
 import { isDiskError, unreadable } from "../disk/disk-errors.ts";
 import type { SideState } from "../format/control-entries.ts";
@@ -44,6 +44,7 @@ export class CommittedEntries {
   readonly #deps: LogParts;
   readonly #reader: LogParts["reader"];
   readonly #sorting: Sorting;
+  readonly #searchAheadBudget = new Quota(limits.segmentsAheadMax);
 
   /** `reader` must be able to read both local and cold segments. */
   constructor(deps: LogParts, reader: LogParts["reader"], sorting: Sorting) {
@@ -225,7 +226,7 @@ export class CommittedEntries {
    * contain the content of erased records.
    */
   removedBatches(topicIds: readonly number[], withDeleted = true): AsyncIterable<StoredBatch> {
-    return removedBatches(this.#deps, topicIds, withDeleted);
+    return removedBatches(this.#deps, this.#searchAheadBudget, topicIds, withDeleted);
   }
 
   async #markerUpTo(index: number): Promise<PrefixMarker> {

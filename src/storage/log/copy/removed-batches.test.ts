@@ -1,11 +1,20 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { newLog, rigOf } from "../../../../test/log/sparse-rig.ts";
+import type { TransactionRig } from "../../../../test/log/transaction-rig.ts";
 import { DIRECTORY } from "../../../../test/log/workload.ts";
 import { batchBaseOffset } from "#base";
+import { GROUPS_MAX } from "../read/indexed-reads.ts";
 
 const COUNT = 300;
 const OFFSETS = Array.from({ length: COUNT }, (_, offset) => offset);
+
+async function removedOffsets(rig: TransactionRig) {
+  const offsets = [];
+  const batches = rig.log.entries.committed.removedBatches([rig.at("busy/0").topicId]);
+  for await (const { batch } of batches) offsets.push(batchBaseOffset(batch));
+  return offsets;
+}
 
 /** Each removed batch has its own index row, because a live record separates it from the next one. */
 async function scattered(liveBytes: number) {
@@ -17,13 +26,7 @@ async function scattered(liveBytes: number) {
   }
   rig.removeBefore("busy/0", COUNT);
   await rig.commit();
-  const search = async () => {
-    const offsets = [];
-    const batches = log.entries.committed.removedBatches([rig.at("busy/0").topicId]);
-    for await (const { batch } of batches) offsets.push(batchBaseOffset(batch));
-    return offsets;
-  };
-  return { disk, search };
+  return { disk, search: () => removedOffsets(rig) };
 }
 
 describe("a search of removed batches", () => {
@@ -38,6 +41,37 @@ describe("a search of removed batches", () => {
   test("finds each batch once if they are far apart", async () => {
     const { search } = await scattered(70_000);
     assert.deepEqual(await search(), OFFSETS);
+  });
+
+  test("loads large batches one at a time", async () => {
+    const { disk, log } = await newLog({ segmentBytesMax: 64 * 2 ** 20 });
+    const rig = rigOf(log);
+    for (let n = 0; n < GROUPS_MAX; n++) rig.produce(undefined, "busy/0", 1, 600_000);
+    rig.removeBefore("busy/0", GROUPS_MAX);
+    await rig.commit();
+    const before = disk.callCount;
+    const batches = log.entries.committed.removedBatches([rig.at("busy/0").topicId]);
+    assert.equal((await batches[Symbol.asyncIterator]().next()).done, false);
+    const calls = disk.callCount - before;
+    assert.ok(calls > 0 && calls < GROUPS_MAX, `${calls} disk calls before the first batch`);
+  });
+
+  test("reads small segments concurrently", async () => {
+    const { disk, log } = await newLog();
+    const rig = rigOf(log);
+    for (let n = 0; n < COUNT; n++) rig.produce(undefined, "busy/0", 1, 500);
+    rig.removeBefore("busy/0", COUNT);
+    await rig.commit();
+    const files = disk.medium.names(DIRECTORY).filter((name) => name.endsWith(".log"));
+    assert.ok(files.length > 24, `${files.length} segments`);
+    const holds = files
+      .toSorted()
+      .slice(20, 24)
+      .map((name) => disk.hold({ kind: "read", path: new RegExp(name) }));
+    const searching = removedOffsets(rig);
+    await Promise.all(holds.map(({ arrived }) => arrived));
+    for (const hold of holds) hold.release();
+    assert.deepEqual(await searching, OFFSETS);
   });
 
   test("omits only a damaged batch", async () => {

@@ -3,6 +3,7 @@
  * batches, but an erasure must still remove its records from them.
  */
 import { batchEndOffset, DEFAULT_TOPIC_ID, isEmptiedBatch, ProglogError } from "#base";
+import type { Quota } from "#base";
 import { isDiskError, unreadable } from "../disk/disk-errors.ts";
 import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
@@ -13,6 +14,7 @@ import { SegmentChanged } from "../segment/segment-changed.ts";
 import type { Segment } from "../segment/segment.ts";
 import { GROUPS_MAX, groupsOf, INDEX_ROWS_MAX, readGroup } from "../read/indexed-reads.ts";
 import type { FoundBatch } from "../read/found-batches.ts";
+import { SegmentsAhead } from "../read/read-ahead.ts";
 
 /** A batch and its partition. A batch in a compaction copy is reported under the original partition. */
 export interface StoredBatch extends Pick<TopicPart, "topicId" | "partition" | "batch"> {
@@ -26,21 +28,47 @@ type RemovedBatchesDeps = Pick<LogParts, "committed" | "reader" | "segments" | "
  * Yields the deleted and compacted batches of the given topics and their compaction copies, and optionally those of
  * deleted topics. The order is unspecified, and duplicates are possible. Damaged batches are omitted. A batch can also
  * contain live records.
+ *
+ * Each segment costs several disk calls, however small it is. So small segments are searched concurrently, as far as
+ * `aheadBudget` allows.
  */
 export async function* removedBatches(
   deps: RemovedBatchesDeps,
+  aheadBudget: Quota,
   topicIds: readonly number[],
   withDeleted: boolean,
 ): AsyncGenerator<StoredBatch, void> {
-  const { segments } = deps;
   if (topicIds.includes(DEFAULT_TOPIC_ID)) yield* removedOfDefault(deps);
+  const search = (segment: Segment): AsyncIterable<StoredBatch> =>
+    removedIn(segment, deps, topicIds, withDeleted);
+  const ahead = new SegmentsAhead(deps.segments, aheadBudget, async (segment) => {
+    if (segment.sizeBytes > limits.searchAheadSegmentBytesMax) return undefined;
+    const batches: StoredBatch[] = [];
+    for await (const batch of search(segment)) batches.push(batch);
+    return batches;
+  });
+  try {
+    yield* inLocalSegments(deps, async function* (segment: Segment) {
+      ahead.widen();
+      yield* (await ahead.take(segment)) ?? search(segment);
+    });
+  } finally {
+    await ahead.drop();
+  }
+}
+
+/** Runs `search` on each local segment in order, and repeats it if the segment changes meanwhile. */
+async function* inLocalSegments(
+  { segments }: RemovedBatchesDeps,
+  search: (segment: Segment) => AsyncIterable<StoredBatch>,
+): AsyncGenerator<StoredBatch, void> {
   // Track progress by entry index, which stays valid if segments are merged during the search. Only the merged segment
   // then has to be searched again.
   for (let index = 0, attempts = 1; ;) {
     const segment = segments.forIndex(index) ?? segments.first;
     const isLast = segment === segments.active;
     try {
-      if (!segment.isCold) yield* removedIn(segment, deps, topicIds, withDeleted);
+      if (!segment.isCold) yield* search(segment);
     } catch (error) {
       if (error instanceof SegmentChanged && attempts++ < limits.editRetriesMax) {
         await error.swap?.ended;
@@ -112,7 +140,7 @@ async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<Store
  * offset, so the segment can safely be rewritten between iterations.
  *
  * Each disk call waits for a turn of the event loop, which takes milliseconds on a busy server. So an iteration loads
- * several groups of index rows at once.
+ * several groups of index rows at once. They all begin within `copyStepBytes`, so large batches are loaded singly.
  */
 async function* batchesIn(
   segment: Segment,
@@ -124,7 +152,10 @@ async function* batchesIn(
     let found: readonly FoundBatch[] = [];
     offset = await segment.reading(async () => {
       const rows = await segment.partRows(id, from, INDEX_ROWS_MAX + 1);
-      const wanted = rows.slice(0, INDEX_ROWS_MAX).filter((row) => row.offset < endOffset);
+      const endPosition = (rows[0]?.position ?? 0) + limits.copyStepBytes;
+      const wanted = rows
+        .slice(0, INDEX_ROWS_MAX)
+        .filter((row) => row.offset < endOffset && row.position < endPosition);
       const groups = groupsOf(wanted).slice(0, GROUPS_MAX);
       found = (await Promise.all(groups.map((group) => intactBatches(segment, group, id)))).flat();
       return Math.max(from + 1, rows[groups.flat().length]?.offset ?? Infinity);
