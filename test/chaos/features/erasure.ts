@@ -16,10 +16,10 @@ const ERASURE_MS_MAX = 60_000;
 const ERASED = "erased records of transactions";
 const BY_KEY = "erased keys";
 /**
- * A new leader does not resume an erasure, and searches get slower as the run continues. If faults interrupt the early
- * attempts, none would ever finish. A wait with timeouts makes the faults leave one leader in place.
+ * A new leader does not resume an erasure, and searches get slower as the log grows. On a slow machine, they soon take
+ * longer than a term lasts in a storm. The faults begin only after this wait, so that each run has an erased key.
  */
-const FIRST_BY_KEY = { name: "the first erasure by key", timeoutsMs: ERASURE_MS_MAX };
+const FIRST_BY_KEY = { name: "the first erasure by key" };
 
 export function erasure(scene: Scene): Part {
   const { journal, waits, signal } = scene;
