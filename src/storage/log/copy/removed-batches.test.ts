@@ -29,6 +29,19 @@ async function scattered(liveBytes: number) {
   return { disk, search: () => removedOffsets(rig) };
 }
 
+async function inSmallSegments() {
+  const { disk, log } = await newLog();
+  const rig = rigOf(log);
+  for (let n = 0; n < COUNT; n++) rig.produce(undefined, "busy/0", 1, 500);
+  rig.removeBefore("busy/0", COUNT);
+  await rig.commit();
+  const files = disk.medium.names(DIRECTORY).filter((name) => name.endsWith(".log"));
+  assert.ok(files.length > 24, `${files.length} segments`);
+  const holdRead = (at: number) =>
+    disk.hold({ kind: "read", path: new RegExp(files.toSorted()[at] as string) });
+  return { rig, holdRead };
+}
+
 describe("a search of removed batches", () => {
   test("reads nearby batches together", async () => {
     const { disk, search } = await scattered(5_000);
@@ -51,27 +64,29 @@ describe("a search of removed batches", () => {
     await rig.commit();
     const before = disk.callCount;
     const batches = log.entries.committed.removedBatches([rig.at("busy/0").topicId]);
-    assert.equal((await batches[Symbol.asyncIterator]().next()).done, false);
-    const calls = disk.callCount - before;
-    assert.ok(calls > 0 && calls < GROUPS_MAX, `${calls} disk calls before the first batch`);
+    const calls = [];
+    for await (const _ of batches) calls.push(disk.callCount - before);
+    assert.equal(new Set(calls).size, GROUPS_MAX, "disk calls precede each batch");
   });
 
   test("reads small segments concurrently", async () => {
-    const { disk, log } = await newLog();
-    const rig = rigOf(log);
-    for (let n = 0; n < COUNT; n++) rig.produce(undefined, "busy/0", 1, 500);
-    rig.removeBefore("busy/0", COUNT);
-    await rig.commit();
-    const files = disk.medium.names(DIRECTORY).filter((name) => name.endsWith(".log"));
-    assert.ok(files.length > 24, `${files.length} segments`);
-    const holds = files
-      .toSorted()
-      .slice(20, 24)
-      .map((name) => disk.hold({ kind: "read", path: new RegExp(name) }));
+    const { rig, holdRead } = await inSmallSegments();
+    const holds = [20, 21, 22, 23].map(holdRead);
     const searching = removedOffsets(rig);
     await Promise.all(holds.map(({ arrived }) => arrived));
     for (const hold of holds) hold.release();
     assert.deepEqual(await searching, OFFSETS);
+  });
+
+  test("keeps only the batches of the segments that it has read ahead", async () => {
+    const { rig } = await inSmallSegments();
+    const batches = rig.log.entries.committed.removedBatches([rig.at("busy/0").topicId]);
+    const spareBytes = [];
+    for await (const { batch } of batches) spareBytes.push(batch.buffer.byteLength - batch.length);
+    assert.deepEqual(
+      spareBytes,
+      OFFSETS.map(() => 0),
+    );
   });
 
   test("omits only a damaged batch", async () => {

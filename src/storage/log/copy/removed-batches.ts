@@ -44,7 +44,10 @@ export async function* removedBatches(
   const ahead = new SegmentsAhead(deps.segments, aheadBudget, async (segment) => {
     if (segment.sizeBytes > limits.searchAheadSegmentBytesMax) return undefined;
     const batches: StoredBatch[] = [];
-    for await (const batch of search(segment)) batches.push(batch);
+    // Copy each batch, or it would keep the whole buffer of its disk read alive, once for each partition.
+    for await (const found of search(segment)) {
+      batches.push({ ...found, batch: new Uint8Array(found.batch) });
+    }
     return batches;
   });
   try {
@@ -157,7 +160,9 @@ async function* batchesIn(
         .slice(0, INDEX_ROWS_MAX)
         .filter((row) => row.offset < endOffset && row.position < endPosition);
       const groups = groupsOf(wanted).slice(0, GROUPS_MAX);
-      found = (await Promise.all(groups.map((group) => intactBatches(segment, group, id)))).flat();
+      const reads = groups.map((group) => intactBatches(segment, group, id));
+      await Promise.allSettled(reads);
+      found = (await Promise.all(reads)).flat();
       return Math.max(from + 1, rows[groups.flat().length]?.offset ?? Infinity);
     });
     for (const { batch, origin, from: first } of found) {

@@ -27,3 +27,23 @@ test("the result of a segment that has changed is dropped, and the budget return
   budget.add("", 3);
   assert.equal(await ahead.take(segments[3]), undefined);
 });
+
+test("a reader continues if an edit removes the last segment that is being read ahead", async () => {
+  const segmentAt = (firstIndex: number): Segment => {
+    const throwIfRemoved = (): void => assert.ok(list.has(segment), "the segment was removed");
+    const fields = { firstIndex, end: { index: firstIndex + 1 }, indexMemoryBytes: 0 };
+    const segment = { ...fields, throwIfRemoved } as unknown as Segment;
+    return segment;
+  };
+  const list = new SegmentList([0, 1, 2, 3].map(segmentAt));
+  const ahead = new SegmentsAhead(list, new Quota(8), ({ firstIndex }) =>
+    Promise.resolve(firstIndex),
+  );
+  ahead.widen();
+  ahead.widen();
+  assert.equal(await ahead.take(list.first), 0);
+  list.replace(list.all.slice(2, 3), [segmentAt(2)]);
+  for (const segment of list.all.slice(1)) {
+    assert.equal(await ahead.take(segment), segment.firstIndex);
+  }
+});

@@ -28,7 +28,7 @@ export class SegmentsAhead<T> {
     this.#read = read;
   }
 
-  /** Increases the read-ahead by one segment. Call this after a prefetched result was useful. */
+  /** Increases the read-ahead by one segment. Call this when prefetched results are likely to be used. */
   widen(): void {
     this.#width = Math.min(this.#width + 1, limits.segmentsAheadMax);
   }
@@ -41,6 +41,8 @@ export class SegmentsAhead<T> {
     if (this.#begun.length > 0 && this.#begun[0]?.segment !== segment) await this.drop();
     while (this.#begun.length < this.#width) {
       const last = this.#begun.at(-1)?.segment;
+      // An edit has removed that segment. The reader will reach its replacement, and prefetching then starts again.
+      if (last !== undefined && !this.#segments.has(last)) break;
       const next = last === undefined ? segment : this.#segments.after(last);
       if (next === undefined || next.isCold || !this.#budget.admits("", 1)) break;
       this.#budget.add("", 1);

@@ -79,6 +79,7 @@ export type MergeResult =
   | { readonly kind: "merged"; readonly segment: Segment }
   /**
    * The inputs lack records whose removal this replica has not committed yet. `Merge.reading` is the affected input.
+   * If it is undefined, the removal was committed during the merge, which can be repeated at once.
    */
   | { readonly kind: "behind" }
   /** The merged file turned out larger than estimated, and is too large for one segment. */
@@ -196,7 +197,8 @@ export class Merge {
       if (this.#isBehind) return undefined;
       if (!segment.isCold) segments.markIndexesUsed(segment);
       wanted = wanted.concat(ranges);
-      // A repair's ranges include the other inputs, so their gaps are known only after the last one.
+      // A repair's ranges include the other inputs, so their gaps are known only after the last one. Records that were
+      // removed before their own input was copied then count as absent too, which at worst repeats the repair.
       if (this.#isRepair && segment !== this.#inputs.at(-1)) continue;
       await this.#noteAbsent(wanted, found);
       [wanted, found] = [[], new Coverage()];
