@@ -12,6 +12,8 @@ export interface WaitKind {
   readonly name: string;
   /** Timeouts that have to expire first, such as that of a session. They are added to the limits. */
   readonly timeoutsMs?: number;
+  /** The faults begin only after this wait has ended, even if it has timeouts. */
+  readonly precedesFaults?: boolean;
 }
 
 export interface WaitLimits {
@@ -94,10 +96,11 @@ export class Waits {
     for (const open of this.#open) this.#judge(open);
   }
 
-  /** Whether a wait without timeouts that began before this time of the journal is still open. */
+  /** Whether a wait that delays the next faults began before this time of the journal, and is still open. */
   hasOpenBefore(ms: number): boolean {
     return [...this.#open].some(
-      ({ beganMs, kind }) => beganMs < ms && kind.timeoutsMs === undefined,
+      ({ beganMs, kind }) =>
+        beganMs < ms && (kind.timeoutsMs === undefined || kind.precedesFaults === true),
     );
   }
 

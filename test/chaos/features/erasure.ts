@@ -19,7 +19,11 @@ const BY_KEY = "erased keys";
  * A new leader does not resume an erasure, and searches get slower as the log grows. On a slow machine, they soon take
  * longer than a term lasts in a storm. The faults begin only after this wait, so that each run has an erased key.
  */
-const FIRST_BY_KEY = { name: "the first erasure by key" };
+const FIRST_BY_KEY = {
+  name: "the first erasure by key",
+  timeoutsMs: ERASURE_MS_MAX,
+  precedesFaults: true,
+};
 
 export function erasure(scene: Scene): Part {
   const { journal, waits, signal } = scene;
