@@ -1,6 +1,7 @@
 /** X4: removed records leave the disks in the end, without a request, and although the servers restart meanwhile. */
 import { chance, TOPICS_LEVEL } from "../../src/base/index.ts";
 import { recordsAt } from "../../src/cluster/replica/index.ts";
+import { FENCE_BYTES } from "../../src/storage/log/index.ts";
 import { type Play, restartAll } from "../harness/index.ts";
 import type { ReplicaCluster } from "./cluster.ts";
 import { segmentNames } from "./disk-log.ts";
@@ -78,7 +79,8 @@ function unfreedOf(
     if (Number.parseInt(files[at + 1] as string, 10) > heldIndex) return [];
     const bytes = disk.medium.bytes(`${DIRECTORY}/${file}`);
     const removedBytes = fullLog.removedBytesIn(bytes);
-    if (removedBytes <= REMOVED_FRACTION_MAX * bytes.length) return [];
+    // A rewrite can add a fence, and is then discarded because it would enlarge a tiny segment.
+    if (removedBytes - FENCE_BYTES <= REMOVED_FRACTION_MAX * bytes.length) return [];
     return `${removedBytes} of the ${bytes.length} bytes of ${file} on ${name} are removed records`;
   });
 }
