@@ -89,6 +89,18 @@ test("a round that is sent just before a slow one commits does not open the wind
   assert.equal(window.bytesMax, limits.commitWindowBytesMin);
 });
 
+test("a round that is sent between two commits of one fsync does not open the window", () => {
+  const window = new CommitWindow();
+  window.sent(1, MB, MB, 0);
+  window.sent(2, MB, MB, 0);
+  window.committed(1, 1_000);
+  window.sent(3, 200, 200, 1_000);
+  window.committed(2, 1_001);
+  assert.equal(window.bytesMax, limits.commitWindowBytesMin);
+  window.committed(3, 1_003);
+  assert.equal(window.bytesMax, limits.commitWindowBytesMin);
+});
+
 test("uncommitted control entries do not keep the window closed for a probe", () => {
   const window = new CommitWindow();
   window.sent(1, MB, 0, 0);

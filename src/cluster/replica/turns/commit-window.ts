@@ -14,6 +14,11 @@ interface Flight {
    * that is sent just before an earlier one commits has a short latency, which alone would suggest a huge rate.
    */
   readonly busySinceMs: number;
+  /**
+   * How long the leader took to send `totalBytes`: since it sent the last round that was committed by then. If one fsync
+   * covers several rounds, their commits arrive together, and `busySinceMs` suggests a huge rate too.
+   */
+  readonly sendingMs: number;
 }
 
 /**
@@ -34,6 +39,7 @@ export class CommitWindow {
   #bytes = 0;
   #dataBytes = 0;
   #busySinceMs = 0;
+  #sendingSinceMs = 0;
   /** The last two samples of the base latency. The lower one counts, so that one slow fsync does not. */
   #baseMs: [number, number] = [Infinity, Infinity];
   #baseAtMs = -Infinity;
@@ -61,7 +67,7 @@ export class CommitWindow {
 
   /** Records a round of `bytes`, of which `dataBytes` count towards the window. */
   sent(lastIndex: number, bytes: number, dataBytes: number, nowMs: number): void {
-    if (this.#flights.length === 0) this.#busySinceMs = nowMs;
+    if (this.#flights.length === 0) this.#busySinceMs = this.#sendingSinceMs = nowMs;
     this.#bytes += bytes;
     this.#dataBytes += dataBytes;
     this.#flights.push({
@@ -71,6 +77,7 @@ export class CommitWindow {
       dataBytes,
       totalBytes: this.#bytes,
       busySinceMs: this.#busySinceMs,
+      sendingMs: nowMs - this.#sendingSinceMs,
     });
     // Control entries never stop, so a probe cannot wait until they are committed too. It then gives no sample.
     if (this.#bytes > limits.smallAppendBytesMax && !this.isProbeDue) return;
@@ -85,6 +92,7 @@ export class CommitWindow {
       this.#bytes -= first.bytes;
       this.#dataBytes -= first.dataBytes;
       this.#busySinceMs = nowMs;
+      this.#sendingSinceMs = first.sentAtMs;
       this.#adapt(first, nowMs);
     }
   }
@@ -102,7 +110,7 @@ export class CommitWindow {
     return baseMs === Infinity ? 0 : baseMs;
   }
 
-  #adapt({ totalBytes: bytes, sentAtMs, busySinceMs }: Flight, nowMs: number): void {
+  #adapt({ totalBytes: bytes, sentAtMs, busySinceMs, sendingMs }: Flight, nowMs: number): void {
     const latencyMs = nowMs - sentAtMs;
     const [, latestMs] = this.#baseMs;
     const isSmall = bytes <= limits.smallAppendBytesMax;
@@ -113,8 +121,10 @@ export class CommitWindow {
     // A prompt commit shows only a lower bound for the rate. A large window is not kept without proof, because the next
     // burst may meet a disk that has become slow.
     const keptBytes = isLate ? 0 : Math.min(this.#bytesMax, limits.commitWindowBytesInitial);
-    const busyMs = nowMs - busySinceMs;
-    const measuredBytes = busyMs > 0 ? (bytes * targetMs) / busyMs : Infinity;
+    const windowFor = (ms: number): number => (ms > 0 ? (bytes * targetMs) / ms : Infinity);
+    // The window grows only as far as the sending rate confirms, as in BBR.
+    const confirmedBytes = Math.max(this.#bytesMax, windowFor(sendingMs));
+    const measuredBytes = Math.min(windowFor(nowMs - busySinceMs), confirmedBytes);
     const wantedBytes = Math.max(measuredBytes, keptBytes, limits.commitWindowBytesMin);
     this.#bytesMax = Math.min(wantedBytes, limits.raftInflightBytesMax);
   }
