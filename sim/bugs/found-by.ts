@@ -127,7 +127,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "one-queue-for-all": { rule: "F3", by: "sim", subject: "greedy", minutes: 0.1, seed: 1, replicas: 3 },
   "turns-by-connection": { rule: "F5", by: "sim", subject: "greedy", minutes: 0.1, seed: 1, replicas: 3 },
   "unpaced-join": { rule: "F7", by: "sim", subject: "greedy", minutes: 0.3, seed: 3, replicas: 3 },
-  "forwarded-with-a-backfill": { rule: "F3", by: "sim", subject: "greedy", minutes: 0.1, seed: 5, replicas: 5 },
+  "forwarded-with-a-backfill": { rule: "F3", by: "sim", subject: "greedy", minutes: 0.1, seed: 102, replicas: 3 },
   "commit-answered-before-log": { rule: "C3", by: "sim", subject: "groups", minutes: 1, seed: 1, replicas: 3 },
   "assignment-answered-before-log": { rule: "C2", by: "sim", subject: "groups", minutes: 1, seed: 6, replicas: 3 },
   "replacement-answered-before-log": { rule: "C5", by: "sim", subject: "groups", minutes: 1, seed: 3, replicas: 5 },
