@@ -23,6 +23,9 @@ type Consumer = (backlog: Backlog, partition: number, from: number) => AsyncGene
 
 const PASSES_MAX = 1_000;
 const ELECTION_WAIT_MS = 200;
+/** A slowed consumer rests this long after each `SLOWED_STEP_BYTES`. */
+const SLOWED_REST_MS = 250;
+const SLOWED_STEP_BYTES = 50_000;
 /** Positions in the header of a record batch. */
 const BATCH = { length: 8, afterLength: 12, lastOffsetDelta: 23 };
 
@@ -68,11 +71,13 @@ const overHttp: Consumer = async function* ({ address, topic }, partition, from)
 
 const MIX = [overKafka, overGrpc, overKafka, overGrpc, overHttp];
 const receivedBytes: number[] = [];
+let isSlowed = false;
 
 async function consume(backlog: Backlog, n: number): Promise<void> {
   const { partitions, records, consumers } = backlog;
   const consumer = MIX[n % MIX.length] as Consumer;
   receivedBytes[n] = 0;
+  let unrestedBytes = 0;
   for (let pass = 0; pass < PASSES_MAX; pass++) {
     try {
       for await (const bytes of consumer(
@@ -81,6 +86,10 @@ async function consume(backlog: Backlog, n: number): Promise<void> {
         Math.floor((n * records) / consumers),
       )) {
         receivedBytes[n] += bytes;
+        unrestedBytes += bytes;
+        for (; unrestedBytes >= SLOWED_STEP_BYTES; unrestedBytes -= SLOWED_STEP_BYTES) {
+          if (isSlowed) await sleep(SLOWED_REST_MS);
+        }
       }
     } catch (error) {
       // After an election, the server is a follower. While it lags, it redirects readers, but these must stay with it.
@@ -95,6 +104,7 @@ answerParent(
     start: (backlog: Backlog) => {
       for (let n = 0; n < backlog.consumers; n++) void consume(backlog, n);
     },
+    setSlowed: (value: boolean) => void (isSlowed = value),
     receivedBytes: () => receivedBytes,
   },
   () => Promise.resolve(),

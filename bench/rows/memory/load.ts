@@ -8,6 +8,7 @@ import { EVENTS, Writers } from "./writers.ts";
 
 const MiB = 2 ** 20;
 const POLL_MS = 200;
+const LAG_MS_MAX = 1_000;
 /** The backlog begins larger than the local part of the log, so that consumers need the archive. */
 const SEGMENTS = { local: 8, backlog: 12 } as const;
 /** The row fails unless each of these has grown. */
@@ -64,7 +65,11 @@ export async function runLoad(
       records,
       consumers: count,
     });
-    while (!isOver()) await sleep(POLL_MS);
+    while (!isOver()) {
+      // Consumers take all the CPU time that they can get, so they give way if the writers cannot keep their rate.
+      await consumers.call("setSlowed", writers.lagMs > LAG_MS_MAX);
+      await sleep(POLL_MS);
+    }
     return (await consumers.call("receivedBytes")) as number[];
   };
   const [received] = await Promise.all([

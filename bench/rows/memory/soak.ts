@@ -12,7 +12,7 @@ import { assertEvidence, runLoad, tieringFlags, writeBacklog } from "./load.ts";
 
 const NAME = "long mixed load in 256 MiB";
 const LIMIT_MIB = 256;
-/** More consumers would leave the producers too little of two cores to append the bytes in time. */
+/** The fewest that cover gRPC, Kafka and HTTP. */
 const CONSUMERS = 5;
 /** The load ends when it has reached both its duration and its appended bytes. */
 const SIZES = {

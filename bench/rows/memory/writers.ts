@@ -33,6 +33,13 @@ export class Writers {
     );
   }
 
+  /** How far the writers are behind the rate of `limitRate`. It is negative if they are ahead, and 0 without a limit. */
+  get lagMs(): number {
+    const { fromMs, fromBytes, bytesPerMs } = this.#pace;
+    if (bytesPerMs === Infinity) return 0;
+    return performance.now() - fromMs - (this.appendedBytes - fromBytes) / bytesPerMs;
+  }
+
   /** Limits the average rate of all writers together, from now on. */
   limitRate(bytesPerMs: number): void {
     this.#pace = { fromMs: performance.now(), fromBytes: this.appendedBytes, bytesPerMs };
@@ -119,9 +126,8 @@ export class Writers {
   }
 
   async #keepPace(): Promise<void> {
-    const { fromMs, fromBytes, bytesPerMs } = this.#pace;
-    const aheadMs = fromMs + (this.appendedBytes - fromBytes) / bytesPerMs - performance.now();
-    if (aheadMs > 0) await sleep(aheadMs);
+    const { lagMs } = this;
+    if (lagMs < 0) await sleep(-lagMs);
   }
 
   #nextEvent(): { key: string; value: Buffer } {
