@@ -56,6 +56,7 @@ export async function runLoad(
   const kafkaAddresses = servers.map(({ kafkaAddress }) => kafkaAddress);
   const backlog = writers.events;
   const records = (0.9 * backlog) / EVENTS.partitions;
+  let slowedMs = 0;
   const read = async (): Promise<number[]> => {
     await using consumers = await Child.start("catching-up-consumers");
     await consumers.call("start", {
@@ -67,8 +68,11 @@ export async function runLoad(
     });
     while (!isOver()) {
       // Consumers take all the CPU time that they can get, so they give way if the writers cannot keep their rate.
-      await consumers.call("setSlowed", writers.lagMs > LAG_MS_MAX);
+      const isSlowed = writers.lagMs > LAG_MS_MAX;
+      const fromMs = performance.now();
+      await consumers.call("setSlowed", isSlowed);
       await sleep(POLL_MS);
+      if (isSlowed) slowedMs += performance.now() - fromMs;
     }
     return (await consumers.call("receivedBytes")) as number[];
   };
@@ -86,7 +90,8 @@ export async function runLoad(
   if (slowest < MiB) throw new Error(`a consumer has received only ${slowest} bytes`);
   return (
     `in ${seconds} s, producers appended ${mb((writers.events - backlog) * EVENTS.valueBytes)} and ${writers.jobs} validated jobs; ` +
-    `${count} consumers read ${mb(received.reduce((sum, bytes) => sum + bytes))}, the slowest ${mb(slowest)}`
+    `${count} consumers read ${mb(received.reduce((sum, bytes) => sum + bytes))}, the slowest ${mb(slowest)}, ` +
+    `and were slowed for ${Math.round(slowedMs / 1_000)} s`
   );
 }
 

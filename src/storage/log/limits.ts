@@ -228,8 +228,8 @@ export const mergedReadBytesMax: number = 1 * MiB;
 /** The maximum number of segment files that are kept open for reading. */
 export const openSegmentsMax = 64;
 /**
- * The maximum number of segments being read ahead, across all readers of a log. Its searches for removed batches share
- * a second budget of this size. Each segment costs an open file and the memory for its batches.
+ * The maximum number of segments being read ahead, across all readers of a log. Searches for removed batches share a
+ * second budget of this size. Each segment costs an open file and the memory for its batches.
  */
 export const segmentsAheadMax = 12;
 /** A search for removed batches reads ahead only in segments up to this size, because it keeps all that it finds. */

@@ -61,6 +61,18 @@ for (const [before, earlier] of Object.entries(PATHS)) {
   });
 }
 
+test("the window recovers quickly from frequent slow commits", () => {
+  const path = PATHS["a distant follower"];
+  const backfill = new Backfill();
+  backfill.run(5_000, path);
+  for (let stalls = 0; stalls < 10; stalls++) {
+    backfill.run(100, { ...path, latencyMs: 500 });
+    backfill.run(500 + 10 * path.latencyMs, path);
+    const { used } = backfill.run(1_000, path);
+    assert.ok(used > 0.9, `after stall ${stalls}: ${used}`);
+  }
+});
+
 test("a busy log gets at most two probes per second", () => {
   const { probes } = new Backfill().run(10_000, PATHS["a disk of 50 MB/s"]);
   assert.ok(probes > 0 && probes <= 20, String(probes));

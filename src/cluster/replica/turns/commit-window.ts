@@ -15,8 +15,8 @@ interface Flight {
    */
   readonly busySinceMs: number;
   /**
-   * How long the leader took to send `totalBytes`: since it sent the last round that was committed by then. If one fsync
-   * covers several rounds, their commits arrive together, and `busySinceMs` suggests a huge rate too.
+   * The time between sending the newest committed round and sending this one; 0 if the log was idle. It limits the
+   * measured rate, which would be huge if one fsync covered several rounds and their commits arrived together.
    */
   readonly sendingMs: number;
 }

@@ -44,7 +44,7 @@ export async function* removedBatches(
   const ahead = new SegmentsAhead(deps.segments, aheadBudget, async (segment) => {
     if (segment.sizeBytes > limits.searchAheadSegmentBytesMax) return undefined;
     const batches: StoredBatch[] = [];
-    // Copy each batch, or it would keep the whole buffer of its disk read alive, once for each partition.
+    // A batch is a view of its read buffer, and each partition has its own buffers. Copy it so that they can be freed.
     for await (const found of search(segment)) {
       batches.push({ ...found, batch: new Uint8Array(found.batch) });
     }
@@ -161,6 +161,7 @@ async function* batchesIn(
         .filter((row) => row.offset < endOffset && row.position < endPosition);
       const groups = groupsOf(wanted).slice(0, GROUPS_MAX);
       const reads = groups.map((group) => intactBatches(segment, group, id));
+      // Wait for all reads even if one fails, so that none outlives the search.
       await Promise.allSettled(reads);
       found = (await Promise.all(reads)).flat();
       return Math.max(from + 1, rows[groups.flat().length]?.offset ?? Infinity);

@@ -78,8 +78,8 @@ export interface MergeDeps extends LogParts {
 export type MergeResult =
   | { readonly kind: "merged"; readonly segment: Segment }
   /**
-   * The inputs lack records whose removal this replica has not committed yet. `Merge.reading` is the affected input.
-   * If it is undefined, the removal was committed during the merge, which can be repeated at once.
+   * The inputs lack records whose removal this replica had not committed when it copied them. If the removal is still
+   * uncommitted, `Merge.reading` is the affected input. If it was committed during the merge, that is undefined.
    */
   | { readonly kind: "behind" }
   /** The merged file turned out larger than estimated, and is too large for one segment. */
