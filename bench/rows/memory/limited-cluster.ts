@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Client, connect } from "../../../src/clients/node/index.ts";
+import { type Client, ClusterClient, connect } from "../../../src/clients/node/index.ts";
 import { LimitedServer } from "./limited-server.ts";
 
 const POLL_MS = 200;
@@ -33,6 +33,11 @@ export class LimitedCluster implements AsyncDisposable {
     const server = await LimitedServer.start(this.#directory, name, limitMiB, this.#flags);
     this.servers.push(server);
     return server;
+  }
+
+  async makeLeader({ name, address }: LimitedServer): Promise<void> {
+    await using operator = new ClusterClient(address);
+    await operator.ask("TransferLeadership", { to: name });
   }
 
   /** The row's time limit ends the wait. */

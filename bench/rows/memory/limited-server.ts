@@ -33,6 +33,7 @@ export const ALLOCATOR: { readonly name: string; readonly env: object } = spawnS
  * row needs no cgroup, and can show by how much a server exceeds it.
  */
 export class LimitedServer implements AsyncDisposable {
+  readonly name: string;
   readonly address: string;
   readonly gossipAddress: string;
   readonly kafkaAddress: string;
@@ -41,7 +42,8 @@ export class LimitedServer implements AsyncDisposable {
   readonly #exited: Promise<unknown>;
   #output = "";
 
-  private constructor(child: ChildProcess, ports: readonly number[]) {
+  private constructor(name: string, child: ChildProcess, ports: readonly number[]) {
+    this.name = name;
     [this.address = "", this.gossipAddress = "", this.kafkaAddress = ""] = ports.map(
       (port) => `127.0.0.1:${port}`,
     );
@@ -86,7 +88,7 @@ export class LimitedServer implements AsyncDisposable {
       env,
       stdio: ["ignore", "ignore", "pipe", "ipc"],
     });
-    const server = new LimitedServer(child, ports);
+    const server = new LimitedServer(name, child, ports);
     await new Promise<unknown>((resolve) => {
       child.stderr?.setEncoding("utf8").on("data", (text: string) => {
         server.#output = (server.#output + text).slice(-OUTPUT_CHARS_MAX);

@@ -20,6 +20,8 @@ const SIZES = {
   quick: { segmentMiB: 32, loadMs: 120_000, bytes: 7e8 },
 } as const;
 const SAMPLES_PER_LOAD = 120;
+/** The share of the load for which a server leads before the next one takes over. */
+const TURN = 1 / 12;
 /** The heap includes the requests in progress, so even its median varies by a few percent. */
 const GROWTH_MAX = 1.05;
 
@@ -47,6 +49,7 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
   const [done, heaps] = await Promise.all([
     runLoad(servers, writers, { consumers: CONSUMERS, isOver }),
     Promise.all(servers.map(sampleHeap)),
+    leadInTurn(cluster, TURN * loadMs),
   ]);
   for (const server of servers) server.assertRunning();
   await assertEvidence(servers);
@@ -74,6 +77,17 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
       { is: "<=", bound: GROWTH_MAX },
     ),
   ];
+}
+
+/**
+ * A server's heap grows by a third when it first leads, mostly with compiled code. Without a turn for each server, an
+ * election in the second half would look like a leak.
+ */
+async function leadInTurn(cluster: LimitedCluster, turnMs: number): Promise<void> {
+  for (const server of cluster.servers) {
+    await cluster.makeLeader(server);
+    await sleep(turnMs);
+  }
 }
 
 /** Compares the median of the last eighth of the samples with that of the eighth after the middle. */
