@@ -90,8 +90,8 @@ export interface TestServerOptions {
    * retries, schedules, deduplication, `ratePerSecond` and retention are then exact to the millisecond, and
    * independent of the machine's speed. Leases, sessions, elections, quotas and timeouts still use real time.
    * As in production, a new leader starts without credit for `ratePerSecond`, and remembers ended job ids
-   * for another day. `Date.now()` does not follow this clock, so compute `at` from `server.now()`, or set
-   * `fakeDate`.
+   * for another day. With more than 1,024 unfinished jobs, an ended id can be remembered up to an hour longer.
+   * `Date.now()` does not follow this clock, so compute `at` from `server.now()`, or set `fakeDate`.
    * @defaultValue `"real"`: the clock also runs by itself
    */
   readonly clock?: "real" | "manual" | undefined;

@@ -287,9 +287,9 @@ export class Consumers implements ConsumerControl, WorkControl {
     await clearWork((await this.#state.loaded()).leadership);
   }
 
-  /** Notes which jobs have ended by now, because a test server is about to move its clock. */
-  async noteEndedJobs(): Promise<void> {
-    await this.#current?.leadership.delays.topics.jobRoom.noteEnded();
+  /** Notes which jobs have ended by now, because a test server is about to move its clock to `nextMs`. */
+  async noteEndedJobs(nextMs: number): Promise<void> {
+    await this.#current?.leadership.delays.topics.jobRoom.noteEnded(nextMs);
   }
 
   /** Checks for due work immediately, because a test server has moved its clock. */

@@ -10,6 +10,7 @@ import { bytes, headersOf, KEY, resultOf, withRig } from "../testing/rig.ts";
 import type { Rig } from "../testing/rig.ts";
 import { JobEndings } from "./job-endings.ts";
 import { JobRoom } from "./job-room.ts";
+import { JobRows } from "./job-rows.ts";
 import * as limits from "./limits.ts";
 
 /** One topic's share is 14 ids. */
@@ -41,6 +42,15 @@ async function finish(rig: Rig, group: string = KEY.group): Promise<void> {
 
 async function stateOf(rig: Rig, job: ScheduleResult | { jobId: string }): Promise<string> {
   return (await (await rig.consumers.jobs()).stateOf(KEY, job, CALLER)).state;
+}
+
+/** Announces a step of a manual clock, as a test server does. */
+function stepManualClock(rig: Rig, ms = 1): Promise<void> {
+  return rig.consumers.noteEndedJobs(rig.clock.now() + ms);
+}
+
+async function addBacklog(rig: Rig, count: number): Promise<void> {
+  for (let at = 0; at < count; at += 256) await addMany(rig, `${at}-`, 256);
 }
 
 async function storedRows(rig: Rig): Promise<number> {
@@ -215,11 +225,11 @@ test("a step of a manual clock reviews neither delayed nor ended jobs", (t) =>
   withRig(async (rig) => {
     await addMany(rig, "ended", 5);
     await finish(rig);
-    await rig.consumers.noteEndedJobs();
+    await stepManualClock(rig);
     await add(rig, { jobId: "delayed", delayMs: 60_000 });
     await addMany(rig, "waiting", 2);
     const reviews = t.mock.method(JobEndings.prototype, "of");
-    await rig.consumers.noteEndedJobs();
+    await stepManualClock(rig);
     assert.equal(reviews.mock.callCount(), 2);
   }));
 
@@ -229,11 +239,44 @@ test("a step of a manual clock notes the end of a job in a topic without ids", (
     await rig.pass(5);
     await finish(rig);
     const reviews = t.mock.method(JobEndings.prototype, "of");
-    await rig.consumers.noteEndedJobs();
+    await stepManualClock(rig);
     assert.deepEqual(
       reviews.mock.calls.map(({ result }) => result),
       ["ended"],
     );
+  }));
+
+test("a manual clock reviews a large backlog only every few steps, and before a long step", (t) =>
+  withRig(async (rig) => {
+    await addBacklog(rig, 3 * limits.reviewsPerManualStep);
+    const reviews = t.mock.method(JobRows.prototype, "reviewUnfinished");
+    const counts: number[] = [];
+    for (const ms of [1, 1, 1, 1, 1, 1, limits.partlyReviewedMsMax + 1]) {
+      await stepManualClock(rig, ms);
+      counts.push(reviews.mock.callCount());
+    }
+    assert.deepEqual(counts, [0, 0, 1, 1, 1, 2, 3]);
+  }));
+
+test("short steps of a manual clock add up to a long one", (t) =>
+  withRig(async (rig) => {
+    await addBacklog(rig, 3 * limits.reviewsPerManualStep);
+    const reviews = t.mock.method(JobRows.prototype, "reviewUnfinished");
+    await stepManualClock(rig, limits.partlyReviewedMsMax);
+    assert.equal(reviews.mock.callCount(), 0);
+    await rig.pass(limits.partlyReviewedMsMax);
+    await stepManualClock(rig);
+    assert.equal(reviews.mock.callCount(), 1);
+  }));
+
+test("each step of a manual clock notes the ends of a large backlog's oldest jobs", (t) =>
+  withRig(async (rig) => {
+    await addBacklog(rig, 2 * limits.reviewsPerManualStep);
+    await rig.report(resultOf(await rig.leaseOne()));
+    const reviews = t.mock.method(JobEndings.prototype, "of");
+    await stepManualClock(rig);
+    assert.equal(reviews.mock.calls[0]?.result, "ended");
+    assert.ok(reviews.mock.callCount() < limits.reviewsPerManualStep);
   }));
 
 test("a job that a reset has just revived is not evicted", () =>

@@ -28,6 +28,8 @@ export class JobRoom {
   #rowCount = 0;
   #review: Promise<void> | undefined;
   #nextReviewAtMs = 0;
+  /** The steps of a manual clock since the last one that reviewed all unfinished jobs, and the time of the first. */
+  #manualSteps: { count: number; readonly firstAtMs: number } | undefined;
 
   constructor(deps: Dependencies) {
     const { jobIdsMax = memoryPlan().jobRows } = deps.delayLimits;
@@ -71,13 +73,23 @@ export class JobRoom {
     await (this.#review ??= this.#reviewAll().finally(() => (this.#review = undefined)));
   }
 
-  /** Notes which jobs have ended by now. A manual clock calls this at every step, so it skips delayed and ended rows. */
-  async noteEnded(): Promise<void> {
-    for (const rows of this.#topics.keys()) {
-      if (rows.size === 0) continue;
-      await rows.loaded().catch(failureOf);
-      if (this.#isUsable(rows)) rows.reviewUnfinished();
+  /** Notes which jobs have ended by now, before a manual clock moves to `nextMs`. Skips delayed and ended rows. */
+  async noteEnded(nextMs: number): Promise<void> {
+    const used = [...this.#topics.keys()].filter(({ size }) => size > 0);
+    for (const rows of used) await rows.loaded().catch(failureOf);
+    const usable = used.filter((rows) => this.#isUsable(rows));
+    const unfinished = usable.reduce((sum, rows) => sum + rows.unfinishedCount, 0);
+    const steps = (this.#manualSteps ??= { count: 0, firstAtMs: this.#deps.clock.now() });
+    steps.count += 1;
+    if (
+      unfinished > steps.count * limits.reviewsPerManualStep &&
+      nextMs - steps.firstAtMs <= limits.partlyReviewedMsMax
+    ) {
+      for (const rows of usable) rows.reviewOldest(limits.sweptRowsMin);
+      return;
     }
+    this.#manualSteps = undefined;
+    for (const rows of usable) rows.reviewUnfinished();
   }
 
   sweep(): void {

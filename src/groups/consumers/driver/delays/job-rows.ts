@@ -71,6 +71,11 @@ export class JobRows implements AttachmentIndex {
     return this.#table.sizeOf(DELAYED) + this.#table.sizeOf(UNFINISHED);
   }
 
+  /** The number of jobs that `reviewUnfinished` would review. */
+  get unfinishedCount(): number {
+    return this.#table.sizeOf(UNFINISHED) + this.#table.sizeOf(FOLLOWED);
+  }
+
   /** Reads the partition. After a failure, the next call continues where this one stopped. */
   async load(): Promise<void> {
     const { reader, records, deps } = this.#options;

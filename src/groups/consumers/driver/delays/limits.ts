@@ -27,3 +27,10 @@ export const removedRowsPerStep = 512;
 export const retryMarginMs = 2_000;
 /** How often a call waits for a dead-letter index before it is decided. */
 export const indexWaitsMax = 8;
+/**
+ * A step of a manual clock reviews all unfinished jobs only if there are at most this many for each step since the last
+ * such review. Otherwise a backlog that takes one step per job would need quadratic time.
+ */
+export const reviewsPerManualStep = 1_024;
+/** A manual clock moves at most this far past a step that reviewed only the oldest jobs, before all are reviewed. */
+export const partlyReviewedMsMax = 3_600_000;
