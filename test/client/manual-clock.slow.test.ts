@@ -229,6 +229,25 @@ test("a manual clock ends the retention of tombstones", async () => {
   await assertChangeAfter(server, 1_000, count, [2, 1]);
 });
 
+test("an id that ends behind a large backlog is forgotten after 24 to 25 hours", async () => {
+  await using server = await start();
+  const jobs = server.client().topic("jobs");
+  const ids = Array.from({ length: 3_500 }, (_, at) => `job-${at}`);
+  await Promise.all(ids.map((jobId) => jobs.produce({ value: null }, { jobId })));
+  const worker = jobs.consumer("g", { ratePerSecond: 1 });
+  void worker.run(() => undefined);
+  await server.idle();
+  await worker.close();
+  const job = { jobId: "job-3000" };
+  await jobs.cancelJob("g", job);
+  const state = async (): Promise<string> => (await jobs.jobState("g", job)).state;
+  await server.advance(HOUR_MS / 2);
+  await server.advance(DAY_MS - HOUR_MS / 2 - 1);
+  assert.equal(await state(), "cancelled");
+  await server.advance(HOUR_MS + 1);
+  assert.equal(await state(), "unknown");
+});
+
 test("clear() does not make the server reject the retries of calls with a jobId", async () => {
   await using server = await start();
   await server.client().topic("jobs").produce({ value: "a" }, { jobId: "a" });

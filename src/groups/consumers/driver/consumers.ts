@@ -287,7 +287,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     await clearWork((await this.#state.loaded()).leadership);
   }
 
-  /** Notes which jobs have ended by now, because a test server is about to move its clock to `nextMs`. */
+  /** Looks for ended jobs, because a test server is about to move its clock to `nextMs`. */
   async noteEndedJobs(nextMs: number): Promise<void> {
     await this.#current?.leadership.delays.topics.jobRoom.noteEnded(nextMs);
   }

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { DELAYS_LEVEL, JOB_ID_HEADER, JOB_ROWS_PARTITION, ProglogError } from "#base";
 import type { ScheduleChange, ScheduleResult } from "#base";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
@@ -246,37 +246,50 @@ test("a step of a manual clock notes the end of a job in a topic without ids", (
     );
   }));
 
-test("a manual clock reviews a large backlog only every few steps, and before a long step", (t) =>
+/** Takes steps of a manual clock, and returns for each whether it reviewed all jobs. */
+async function fullReviews(t: TestContext, rig: Rig, stepsMs: number[]): Promise<boolean[]> {
+  const { mock } = t.mock.method(JobRows.prototype, "reviewUnfinished");
+  const results: boolean[] = [];
+  for (const ms of stepsMs) {
+    await stepManualClock(rig, ms);
+    results.push(mock.calls.at(-1)?.arguments[0] === Infinity);
+  }
+  mock.restore();
+  return results;
+}
+
+test("a manual clock reviews a large backlog of all topics only every few steps", (t) =>
   withRig(async (rig) => {
-    await addBacklog(rig, 3 * limits.reviewsPerManualStep);
-    const reviews = t.mock.method(JobRows.prototype, "reviewUnfinished");
-    const counts: number[] = [];
-    for (const ms of [1, 1, 1, 1, 1, 1, limits.partlyReviewedMsMax + 1]) {
-      await stepManualClock(rig, ms);
-      counts.push(reviews.mock.callCount());
-    }
-    assert.deepEqual(counts, [0, 0, 1, 1, 1, 2, 3]);
+    await addBacklog(rig, limits.reviewsPerManualStep);
+    assert.deepEqual(await fullReviews(t, rig, [1, 1]), [true, true]);
+    await add(rig, { jobId: "one more" }, "other");
+    assert.deepEqual(await fullReviews(t, rig, [1, 1, 1, 1]), [false, true, false, true]);
   }));
 
-test("short steps of a manual clock add up to a long one", (t) =>
+test("a manual clock reviews a large backlog before its steps add up to more than an hour", (t) =>
   withRig(async (rig) => {
     await addBacklog(rig, 3 * limits.reviewsPerManualStep);
-    const reviews = t.mock.method(JobRows.prototype, "reviewUnfinished");
-    await stepManualClock(rig, limits.partlyReviewedMsMax);
-    assert.equal(reviews.mock.callCount(), 0);
-    await rig.pass(limits.partlyReviewedMsMax);
-    await stepManualClock(rig);
-    assert.equal(reviews.mock.callCount(), 1);
+    const hourMs = limits.partlyReviewedMsMax;
+    assert.deepEqual(await fullReviews(t, rig, [hourMs + 1, hourMs]), [true, false]);
+    await rig.pass(hourMs);
+    assert.deepEqual(await fullReviews(t, rig, [1]), [true]);
   }));
 
-test("each step of a manual clock notes the ends of a large backlog's oldest jobs", (t) =>
+test("each step of a manual clock notes the ends of a backlog's oldest jobs, however slowly", (t) =>
   withRig(async (rig) => {
     await addBacklog(rig, 2 * limits.reviewsPerManualStep);
-    await rig.report(resultOf(await rig.leaseOne()));
+    const leases = await rig.lease({ maxLeases: 100 });
+    await rig.work({ results: leases.map((lease) => resultOf(lease)) });
     const reviews = t.mock.method(JobEndings.prototype, "of");
+    let nowMs = rig.clock.monotonic();
+    const slow = t.mock.method(rig.clock, "monotonic", () => (nowMs += limits.reviewMsMax));
     await stepManualClock(rig);
-    assert.equal(reviews.mock.calls[0]?.result, "ended");
-    assert.ok(reviews.mock.callCount() < limits.reviewsPerManualStep);
+    slow.mock.restore();
+    const endings = reviews.mock.calls.map(({ result }) => result);
+    assert.deepEqual(endings, [
+      ...Array<string>(100).fill("ended"),
+      ...Array<string>(limits.manualStepMissesMax).fill("unfinished"),
+    ]);
   }));
 
 test("a job that a reset has just revived is not evicted", () =>

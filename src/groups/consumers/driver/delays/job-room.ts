@@ -73,7 +73,7 @@ export class JobRoom {
     await (this.#review ??= this.#reviewAll().finally(() => (this.#review = undefined)));
   }
 
-  /** Notes which jobs have ended by now, before a manual clock moves to `nextMs`. Skips delayed and ended rows. */
+  /** Looks for ended jobs before a manual clock moves to `nextMs`. In a large backlog, most steps check only the oldest. */
   async noteEnded(nextMs: number): Promise<void> {
     const used = [...this.#topics.keys()].filter(({ size }) => size > 0);
     for (const rows of used) await rows.loaded().catch(failureOf);
@@ -81,15 +81,12 @@ export class JobRoom {
     const unfinished = usable.reduce((sum, rows) => sum + rows.unfinishedCount, 0);
     const steps = (this.#manualSteps ??= { count: 0, firstAtMs: this.#deps.clock.now() });
     steps.count += 1;
-    if (
-      unfinished > steps.count * limits.reviewsPerManualStep &&
-      nextMs - steps.firstAtMs <= limits.partlyReviewedMsMax
-    ) {
-      for (const rows of usable) rows.reviewOldest(limits.sweptRowsMin);
-      return;
-    }
-    this.#manualSteps = undefined;
-    for (const rows of usable) rows.reviewUnfinished();
+    const isFull =
+      unfinished <= steps.count * limits.reviewsPerManualStep ||
+      nextMs - steps.firstAtMs > limits.partlyReviewedMsMax;
+    if (isFull) this.#manualSteps = undefined;
+    const missesMax = isFull ? Infinity : limits.manualStepMissesMax;
+    for (const rows of usable) rows.reviewUnfinished(missesMax);
   }
 
   sweep(): void {

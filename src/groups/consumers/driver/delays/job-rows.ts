@@ -71,7 +71,7 @@ export class JobRows implements AttachmentIndex {
     return this.#table.sizeOf(DELAYED) + this.#table.sizeOf(UNFINISHED);
   }
 
-  /** The number of jobs that `reviewUnfinished` would review. */
+  /** An upper bound for the number of unfinished jobs, with or without an id, that are not delayed. */
   get unfinishedCount(): number {
     return this.#table.sizeOf(UNFINISHED) + this.#table.sizeOf(FOLLOWED);
   }
@@ -176,12 +176,12 @@ export class JobRows implements AttachmentIndex {
     this.account();
   }
 
-  /** Reviews every job that can have ended since its last review, without a time limit. Only test servers use this. */
-  reviewUnfinished(): void {
+  /** Like `reviewOldest`, for a manual clock: without limits that would make the result depend on the machine's speed. */
+  reviewUnfinished(missesMax: number): void {
     for (const list of [UNFINISHED, FOLLOWED]) {
-      for (let slot = this.#table.firstOf(list); slot !== NONE;) {
+      for (let slot = this.#table.firstOf(list), misses = 0; slot !== NONE && misses < missesMax;) {
         const next = this.#table.after(slot);
-        void this.#review(slot);
+        if (this.#review(slot) !== "ended") misses += 1;
         slot = next;
       }
     }

@@ -28,9 +28,14 @@ export const retryMarginMs = 2_000;
 /** How often a call waits for a dead-letter index before it is decided. */
 export const indexWaitsMax = 8;
 /**
- * A step of a manual clock reviews all unfinished jobs only if there are at most this many for each step since the last
- * such review. Otherwise a backlog that takes one step per job would need quadratic time.
+ * The average number of reviews per step of a manual clock. A larger backlog is reviewed fully only every few steps,
+ * because it can take one step per job.
  */
 export const reviewsPerManualStep = 1_024;
-/** A manual clock moves at most this far past a step that reviewed only the oldest jobs, before all are reviewed. */
+/** The other steps stop reviewing a list after this many unfinished jobs. */
+export const manualStepMissesMax = 16;
+/**
+ * The longest time by which a manual clock notes a job's end late, as its `clock` option promises. Steps that are this
+ * far apart therefore each review the whole backlog.
+ */
 export const partlyReviewedMsMax = 3_600_000;
