@@ -138,7 +138,7 @@ export class Delays implements PlanContext {
   }
 
   get hasWork(): boolean {
-    return this.#queue.length > 0;
+    return this.#queue.length > 0 || this.topics.jobRoom.hasWork;
   }
 
   /**

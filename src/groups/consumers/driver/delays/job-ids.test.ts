@@ -292,6 +292,29 @@ test("each step of a manual clock notes the ends of a backlog's oldest jobs, how
     ]);
   }));
 
+test("with a manual clock, one sweep removes all expired rows, even if that takes several entries", (t) =>
+  withRig(async (rig) => {
+    Object.assign(rig.clock, { isManual: true });
+    const count = 3 * limits.removedRowsPerStep;
+    await addBacklog(rig, count);
+    for (let left = count; left > 0; left -= 100) await finish(rig);
+    await stepManualClock(rig, limits.endedRowMs);
+    rig.clock.advance(limits.endedRowMs);
+    // As on a slow machine, an entry has time for only one step of removals.
+    const removals: number[] = [];
+    const expired = JobRows.prototype.expired;
+    t.mock.method(JobRows.prototype, "expired", function (this: JobRows, most: number) {
+      rig.clock.advance(limits.reviewMsMax);
+      const tombstones = expired.call(this, most);
+      removals.push(tombstones.length);
+      return tombstones;
+    });
+    rig.consumers.followClock();
+    await rig.until(() => rig.consumers.activity([])?.isBusy === false);
+    assert.equal(await storedRows(rig), 0);
+    assert.deepEqual(removals, [count / 3, count / 3, count / 3, 0]);
+  }));
+
 test("a job that a reset has just revived is not evicted", () =>
   withRig(async (rig) => {
     await rig.failOver(FEW_IDS);
