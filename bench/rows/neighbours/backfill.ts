@@ -14,6 +14,8 @@ export const CALLS_PER_SECOND = 25;
 
 /** A group stores one commit at a time, so the commits are spread until those of one group no longer overlap. */
 const GROUPS = 5;
+const METADATA_POLL_MS = 100;
+const METADATA_ATTEMPTS_MAX = 300;
 
 export type Writer = "Java" | "kafkajs" | "proglog";
 
@@ -51,6 +53,21 @@ export async function createTopics(target: Target, replicas?: number[]): Promise
   });
   await admin.createTopics({ topics, waitForLeaders: false });
   await admin.disconnect();
+}
+
+/** Kafka's brokers learn of a new topic after its creation has returned, and kafkajs does not retry until then. */
+export async function untilTopicsKnown(broker: Target): Promise<void> {
+  const admin = kafkaAt(broker).admin();
+  try {
+    for (let attempt = 0; attempt < METADATA_ATTEMPTS_MAX; attempt++) {
+      const known = await admin.listTopics();
+      if (Object.values(TOPICS).every((topic) => known.includes(topic))) return;
+      await sleep(METADATA_POLL_MS);
+    }
+    throw new Error(`the broker at ${broker.kafkaAddress} does not list the new topics`);
+  } finally {
+    await admin.disconnect();
+  }
 }
 
 /** Resolves with the MB/s of values after the warm-up. */

@@ -9,7 +9,7 @@ import { Child } from "../../processes/child.ts";
 import type { Link } from "../../processes/slow-links-process.ts";
 import { AgentCluster } from "../../support/cluster.ts";
 import { slowDisk } from "../../support/slow-disk.ts";
-import { createTopics } from "./backfill.ts";
+import { createTopics, untilTopicsKnown } from "./backfill.ts";
 import type { Target } from "./backfill.ts";
 
 export interface Deployment {
@@ -81,6 +81,7 @@ export async function withKafka<T>(
       target,
       setups.map((_, at) => at + 1),
     );
+    for (const { address } of setups) await untilTopicsKnown({ kafkaAddress: address });
     return await work(target);
   } finally {
     await Promise.all(brokers.map((broker) => broker[Symbol.asyncDispose]()));
