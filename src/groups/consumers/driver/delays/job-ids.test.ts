@@ -301,17 +301,13 @@ test("with a manual clock, one sweep removes all expired rows, even if that take
     await stepManualClock(rig, limits.endedRowMs);
     rig.clock.advance(limits.endedRowMs);
     // As on a slow machine, an entry has time for only one step of removals.
-    const removals: number[] = [];
-    const expired = JobRows.prototype.expired;
-    t.mock.method(JobRows.prototype, "expired", function (this: JobRows, most: number) {
-      rig.clock.advance(limits.reviewMsMax);
-      const tombstones = expired.call(this, most);
-      removals.push(tombstones.length);
-      return tombstones;
-    });
+    const { mock } = t.mock.method(JobRows.prototype, "expired");
+    const startMs = rig.clock.monotonic();
+    t.mock.method(rig.clock, "monotonic", () => startMs + mock.callCount() * limits.reviewMsMax);
     rig.consumers.followClock();
     await rig.until(() => rig.consumers.activity([])?.isBusy === false);
     assert.equal(await storedRows(rig), 0);
+    const removals = mock.calls.map(({ result }) => result?.length);
     assert.deepEqual(removals, [count / 3, count / 3, count / 3, 0]);
   }));
 
