@@ -44,8 +44,9 @@ async function stateOf(rig: Rig, job: ScheduleResult | { jobId: string }): Promi
   return (await (await rig.consumers.jobs()).stateOf(KEY, job, CALLER)).state;
 }
 
-/** Announces a step of a manual clock, as a test server does. */
+/** Makes the clock a manual one, and announces its next step as a test server does. */
 function stepManualClock(rig: Rig, ms = 1): Promise<void> {
+  Object.assign(rig.clock, { isManual: true });
   return rig.consumers.noteEndedJobs(rig.clock.now() + ms);
 }
 
@@ -248,7 +249,7 @@ test("a step of a manual clock notes the end of a job in a topic without ids", (
 
 /** Takes steps of a manual clock, and returns for each whether it reviewed all jobs. */
 async function fullReviews(t: TestContext, rig: Rig, stepsMs: number[]): Promise<boolean[]> {
-  const { mock } = t.mock.method(JobRows.prototype, "reviewUnfinished");
+  const { mock } = t.mock.method(JobRows.prototype, "reviewOldest");
   const results: boolean[] = [];
   for (const ms of stepsMs) {
     await stepManualClock(rig, ms);
@@ -294,7 +295,6 @@ test("each step of a manual clock notes the ends of a backlog's oldest jobs, how
 
 test("with a manual clock, one sweep removes all expired rows, even if that takes several entries", (t) =>
   withRig(async (rig) => {
-    Object.assign(rig.clock, { isManual: true });
     const count = 3 * limits.removedRowsPerStep;
     await addBacklog(rig, count);
     for (let left = count; left > 0; left -= 100) await finish(rig);

@@ -90,8 +90,7 @@ export class JobRoom {
       unfinished <= steps.count * limits.reviewsPerManualStep ||
       nextMs - steps.firstAtMs > limits.partlyReviewedMsMax;
     if (isFull) this.#manualSteps = undefined;
-    const missesMax = isFull ? Infinity : limits.manualStepMissesMax;
-    for (const rows of usable) rows.reviewUnfinished(missesMax);
+    for (const rows of usable) rows.reviewOldest(isFull ? Infinity : limits.manualStepMissesMax);
   }
 
   sweep(): void {

@@ -163,25 +163,16 @@ export class JobRows implements AttachmentIndex {
 
   /** Reviews the oldest unfinished jobs, which are the likeliest to have ended. */
   reviewOldest(missesMax: number = limits.reviewMissesMax): void {
+    // With a manual clock, the result must not depend on the machine's speed.
+    const isBounded = this.#options.deps.clock.isManual !== true;
     for (const list of [UNFINISHED, FOLLOWED]) {
       const isOver = this.#timeLimit();
       let slot = this.#table.firstOf(list);
-      for (let left = limits.reviewedRowsMax, misses = 0; slot !== NONE && left > 0; left--) {
+      for (let left = limits.reviewedRowsMax, misses = 0; slot !== NONE; left--) {
         const next = this.#table.after(slot);
         if (this.#review(slot) !== "ended" && ++misses === missesMax) break;
-        if (left % limits.reviewsPerClockRead === 1 && isOver()) break;
-        slot = next;
-      }
-    }
-    this.account();
-  }
-
-  /** Like `reviewOldest`, for a manual clock: without limits that would make the result depend on the machine's speed. */
-  reviewUnfinished(missesMax: number): void {
-    for (const list of [UNFINISHED, FOLLOWED]) {
-      for (let slot = this.#table.firstOf(list), misses = 0; slot !== NONE && misses < missesMax;) {
-        const next = this.#table.after(slot);
-        if (this.#review(slot) !== "ended") misses += 1;
+        if (isBounded && left % limits.reviewsPerClockRead === 1 && isOver()) break;
+        if (isBounded && left === 1) break;
         slot = next;
       }
     }
