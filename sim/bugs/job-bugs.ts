@@ -4,14 +4,14 @@ import type { Mistake } from "./bug.ts";
 export const JOB_BUGS: readonly Mistake[] = [
   {
     name: "id-ignores-redrive",
-    file: "src/groups/consumers/driver/jobs/job-ends.ts",
+    file: "src/groups/consumers/driver/job-ids/job-endings.ts",
     find: "!isRedriving(group)",
     replace: "true",
     why: "an id starts a second job while its first is being redriven",
   },
   {
     name: "reused-id-forgets-call",
-    file: "src/groups/consumers/driver/delays/job-plans.ts",
+    file: "src/groups/consumers/driver/job-ids/job-plans.ts",
     find: "previous.hasToken || previous.wasDelayed",
     replace: "previous.wasDelayed",
     why: "a client's retry does not find its job after another call has reused the id",

@@ -7,7 +7,7 @@ import type { Failures } from "./failures.ts";
 import type { ServerLink } from "./link.ts";
 import { logsOf, namesOf } from "./partitions.ts";
 import type { Replicas, Running } from "./replicas.ts";
-import type { Waits } from "./waits.ts";
+import type { Waits } from "./idle-and-advance.ts";
 
 export async function clear(
   replicas: Replicas,

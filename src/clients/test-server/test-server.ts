@@ -28,7 +28,7 @@ import { ServerLink } from "./link.ts";
 import { awaitRecords } from "./records.ts";
 import { Replicas, type ReplicasOptions } from "./replicas.ts";
 import { checkTopics, type TestTopic } from "./topics.ts";
-import { type WaitRequest, Waits, type WaitsOptions } from "./waits.ts";
+import { type WaitRequest, Waits, type WaitsOptions } from "./idle-and-advance.ts";
 
 export type { TestTopic };
 

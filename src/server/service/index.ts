@@ -44,7 +44,7 @@ export type {
   ClientUsageSource,
   Traffic,
 } from "./clients/client-usage.ts";
-export type { ConnectionLimit, EvictableConnection } from "./connection-limit.ts";
+export type { ConnectionLimit, EvictableConnection } from "./evictable-connection.ts";
 export { checkOffsets, consume, readRecord, type ReadRequest } from "./consume.ts";
 export type {
   ConsumerChange,

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
-import type { Offered } from "./offer.ts";
+import type { Offered } from "./choose-leases.ts";
 import { applyResult } from "./results.ts";
 import { Fixture } from "./testing/fixture.ts";
 

@@ -14,7 +14,7 @@ import {
 } from "./lanes.ts";
 import { beginLease, endLease, grantFor } from "./leases.ts";
 import * as limits from "./limits.ts";
-import { resume } from "./offer.ts";
+import { resume } from "./choose-leases.ts";
 import { markUnknown, outcomesFrom } from "./outcomes.ts";
 import { endDrain } from "./probes.ts";
 import { sizeOf } from "./ranges.ts";

@@ -15,7 +15,7 @@
  * - A record is finished once: as done, as a dead letter, as cancelled, or as skipped if it no longer exists.
  * - The entries of `takeEntry`, read by `replay`, give a new leader the same lanes and leases.
  *
- * Begin with `values.ts` and `state.ts`; then `offer.ts` gives leases, and `results.ts` ends them.
+ * Begin with `values.ts` and `state.ts`; then `choose-leases.ts` gives leases, and `results.ts` ends them.
  */
 export { cancel, makeRoomToCancel, withoutCancelled } from "./cancel.ts";
 export { replay } from "./codec.ts";
@@ -36,7 +36,7 @@ export {
   skipHead,
   waitsForAttempt,
 } from "./lanes.ts";
-export { type Leased, leasesOfRequest, Offer, type Offered, type Poll } from "./offer.ts";
+export { type Leased, leasesOfRequest, Offer, type Offered, type Poll } from "./choose-leases.ts";
 export {
   type Found,
   holeAt,
@@ -50,7 +50,7 @@ export { type Due, isBefore, KEY_BYTES, type Position } from "./delays/positions
 export { NEVER, Timetable } from "./delays/timetable.ts";
 export { OffsetSet } from "./offset-set.ts";
 export { markUnknown } from "./outcomes.ts";
-export { unionOf, within, without } from "./ranges.ts";
+export { includes, unionOf, within, without } from "./ranges.ts";
 export {
   chooseLetters,
   isRedriveDue,

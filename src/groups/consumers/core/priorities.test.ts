@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ConsumerOrder, priorityOfPartition, ProglogError } from "#base";
 import { Dispatcher } from "./dispatcher.ts";
-import { Offer, type Offered, type Poll } from "./offer.ts";
+import { Offer, type Offered, type Poll } from "./choose-leases.ts";
 import { hasPrioritizedLanes } from "./priorities.ts";
 import { NO_KEY } from "./records.ts";
 import { LANE_LIMITS } from "./state.ts";

@@ -1,4 +1,5 @@
 /** Sets of offsets. */
+import { firstIndexWhere } from "#base";
 import type { GroupRange } from "#base";
 import type { Choice, Ranges } from "./values.ts";
 
@@ -21,6 +22,11 @@ export function within(ranges: Ranges, from: number, to: number): Ranges {
 
 export function without(ranges: Ranges, removed: Ranges): Ranges {
   return complementOf(unionOf(...complementOf(ranges), ...removed));
+}
+
+export function includes(ranges: Ranges, offset: number): boolean {
+  const at = firstIndexWhere(ranges.length, (each) => (ranges[each]?.to ?? 0) > offset);
+  return (ranges[at]?.from ?? Infinity) <= offset;
 }
 
 export function sizeOf(ranges: Ranges): number {

@@ -7,7 +7,8 @@ import { findPartition } from "#server/service";
 import type { ConsumerChange, ConsumerKey, PartitionReader } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
 import type { JobHost } from "./jobs/job-host.ts";
-import { countLetters, lettersOf } from "./progress.ts";
+import { lettersOf } from "./dead-topics.ts";
+import { countLetters } from "./progress.ts";
 import { attempt } from "./round.ts";
 
 /** Throws `UNKNOWN_GROUP`. */

@@ -23,6 +23,7 @@ import {
 import type { PlannedExpiry, TopicSettings, TopicState } from "#base";
 import type { Dispatcher, Group } from "#groups/consumers/core";
 import { failureOf, findPartition } from "#server/service";
+import type { PartitionReader, Topics } from "#server/service";
 import { isLetterOf } from "./dead-letter.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -310,4 +311,8 @@ function notOwn(group: Owned): ProglogError {
     `the group "${name}" cannot write dead letters: the topic "${deadTopicOf(group)}" was not created as its dead-letter topic, so ${owner || "the owner of the group"} needs permission to produce to it. Choose another name for the group, or grant that permission`,
     { details: { group: name } },
   );
+}
+
+export function lettersOf(topics: Topics, group: Group): PartitionReader | undefined {
+  return topics.partition({ topic: deadTopicOf(group), partition: 0 });
 }

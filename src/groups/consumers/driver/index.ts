@@ -2,8 +2,8 @@
  * # groups/consumers/driver: leases for workers, on the leader
  *
  * `../core` decides which worker gets which record. This folder drives it: it reads the records, adds the clock, and
- * stores the state in the internal topic `__proglog_consumers`. It also handles admin commands, and releases delayed
- * records (`delays/`).
+ * stores the state in the internal topic `__proglog_consumers`. It also handles admin commands, releases delayed
+ * records (`delays/`), and tracks job ids (`job-ids/`).
  *
  * Invariants:
  *

@@ -8,7 +8,7 @@ import { ActiveGroups } from "./active-groups.ts";
 import { type Activity, activityOf, type GroupName } from "./activity.ts";
 import type { PendingResponse, Call } from "./call.ts";
 import { Delays } from "./delays/delays.ts";
-import { jobProgressOf } from "./delays/job-endings.ts";
+import { jobProgressOf } from "./job-ids/job-endings.ts";
 import { recordOfError } from "./error-records.ts";
 import { isErasedIn } from "./gone-heads.ts";
 import * as baseLimits from "../../../base/limits.ts";

@@ -21,6 +21,7 @@ import type {
   Topics,
 } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
+import { lettersOf } from "./dead-topics.ts";
 import { isErasedIn } from "./gone-heads.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -97,10 +98,6 @@ function lagOf(topics: Topics, group: Group): number {
     lag += topics.countRecords(letters, from, to);
   }
   return lag + Math.min(dead.pending, Math.max(0, dead.cursor - lowestOffset));
-}
-
-export function lettersOf(topics: Topics, group: Group): PartitionReader | undefined {
-  return topics.partition({ topic: deadTopicOf(group), partition: 0 });
 }
 
 export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {

@@ -24,7 +24,7 @@ import { leaseLost } from "./call.ts";
 import type { PendingResponse, Call } from "./call.ts";
 import { writeDeadLetters } from "./dead-letter-writer.ts";
 import type { Delays, OutputTopics } from "./delays/delays.ts";
-import { type Draft, Undecided } from "./delays/job-plans.ts";
+import { type Draft, Undecided } from "./job-ids/job-plans.ts";
 import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 import { IdsFull, noRoom, type PlaceOutputs, targetsOf } from "./waiting-results.ts";

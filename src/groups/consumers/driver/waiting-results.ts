@@ -13,7 +13,7 @@ import type { Dispatcher, Group, Lane, Source } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import type { Topics } from "#server/service";
 import type { Attachment, Attachments } from "./attachments.ts";
-import { Undecided } from "./delays/job-plans.ts";
+import { Undecided } from "./job-ids/job-plans.ts";
 import { isErasedIn } from "./gone-heads.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as consumerLimits from "../core/limits.ts";

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { below, chance, seededRandom } from "#base";
 import type { ConsumerOrder, Random, WorkOutcome } from "#base";
 import { finish, laneKeyOf, requeue } from "../lanes.ts";
-import type { Offered } from "../offer.ts";
+import type { Offered } from "../choose-leases.ts";
 import { NO_KEY } from "../records.ts";
 import type { Source } from "../state.ts";
 import type { LaneValue } from "../values.ts";

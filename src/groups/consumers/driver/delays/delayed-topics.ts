@@ -21,8 +21,8 @@ import * as limits from "../limits.ts";
 import { type Dependencies, type OwnTopicChange, roomIn } from "../options.ts";
 import { DelayedTopic } from "./delayed-topic.ts";
 import type { DelayHost } from "./delayed-topic.ts";
-import { prepareClaims } from "./job-plans.ts";
-import { JobRoom } from "./job-room.ts";
+import { prepareClaims } from "../job-ids/job-plans.ts";
+import { JobRoom } from "../job-ids/job-room.ts";
 
 /**
  * Creates, finds and deletes the internal topics that store delayed records. Also enforces the memory limit that their

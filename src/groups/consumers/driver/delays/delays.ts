@@ -12,6 +12,9 @@
  *     lookups.ts          finds a pending record by its id
  *     listing.ts          lists pending records in pages
  *     occurrences.ts      implements `overlap`, and repairs schedules after the clock was set back
+ *
+ * Job ids use the same topic and entries. Their code is in `../job-ids`:
+ *
  *     job-plans.ts        decides about a `jobId`, and computes the rows that say where a job is
  *     job-rows.ts         keeps a topic's rows in memory; `job-room.ts` shares that memory among topics
  *     references.ts       finds a job by its id or receipt
@@ -49,17 +52,17 @@ import { checkScheduled } from "../output-validation.ts";
 import { loadCron } from "./cron.ts";
 import type { DelayedTopic } from "./delayed-topic.ts";
 import { DelayedTopics } from "./delayed-topics.ts";
-import type { JobProgress } from "./job-endings.ts";
-import { planFollow, Undecided } from "./job-plans.ts";
-import type { Draft, PlannedResult } from "./job-plans.ts";
-import * as jobLimits from "./limits.ts";
+import type { JobProgress } from "../job-ids/job-endings.ts";
+import { planFollow, Undecided } from "../job-ids/job-plans.ts";
+import type { Draft, PlannedResult } from "../job-ids/job-plans.ts";
+import * as jobLimits from "../job-ids/limits.ts";
 import type { Found, Watch } from "./lookups.ts";
 import { checkTimes, planChanges, planMove, planOffset, planRelease, planRepair } from "./plans.ts";
 import type { Plan, PlanContext } from "./plans.ts";
-import { isJob, References } from "./references.ts";
+import { isJob, References } from "../job-ids/references.ts";
 import { decodeMarker, keyOf } from "./stored.ts";
-import { decodeDelayReceipt, pendingIdOf } from "./tickets.ts";
-import type { JobName } from "./tickets.ts";
+import { decodeDelayReceipt, pendingIdOf } from "../job-ids/tickets.ts";
+import type { JobName } from "../job-ids/tickets.ts";
 
 interface Decision {
   readonly topic: DelayedTopic;

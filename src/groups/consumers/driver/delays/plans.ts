@@ -19,13 +19,20 @@ import * as limits from "../limits.ts";
 import { type Dependencies, nextTurn } from "../options.ts";
 import { loadCron, occurrenceAfter } from "./cron.ts";
 import type { DelayedTopic, Fetched } from "./delayed-topic.ts";
-import { Claim, loadedRowsOf, locatedAt, planFollow, planFreedId, withJobId } from "./job-plans.ts";
-import type { Draft, PlannedResult } from "./job-plans.ts";
+import {
+  Claim,
+  loadedRowsOf,
+  locatedAt,
+  planFollow,
+  planFreedId,
+  withJobId,
+} from "../job-ids/job-plans.ts";
+import type { Draft, PlannedResult } from "../job-ids/job-plans.ts";
 import type { Found, Watch } from "./lookups.ts";
 import { bounded, groupBehind, previousOf, repairOf } from "./occurrences.ts";
 import { encodeMarker, encodePending, keyOf } from "./stored.ts";
 import type { Located, Pending, Terms } from "./stored.ts";
-import { pendingIdOf, randomTicket, receiptWithOrigin } from "./tickets.ts";
+import { pendingIdOf, randomTicket, receiptWithOrigin } from "../job-ids/tickets.ts";
 
 /** Reserves the space of a marker whose job has no offset yet. No real one is longer. */
 const LONGEST_MARKER = new Uint8Array(288);

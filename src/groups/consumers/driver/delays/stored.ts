@@ -27,7 +27,7 @@ export interface Terms {
    */
   readonly overlap?: string | undefined;
   readonly previous?: Previous | undefined;
-  /** See `tickets.ts`. Stored only in topics that have job rows, and never for a schedule. */
+  /** See `../job-ids/tickets.ts`. Stored only in topics that have job rows, and never for a schedule. */
   readonly ticket?: number | undefined;
 }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Lease } from "#base";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
-import { JobRoom } from "../delays/job-room.ts";
+import { JobRoom } from "../job-ids/job-room.ts";
 import * as limits from "../limits.ts";
 import { later, send } from "../testing/delays.ts";
 import { CALLER, statesOf } from "../testing/jobs.ts";

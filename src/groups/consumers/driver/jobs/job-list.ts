@@ -21,7 +21,7 @@ import type { ConsumerKey, PartitionReader } from "#server/service";
 import type { Chunk } from "../chunk.ts";
 import { jobOfLetter, originOfLetter } from "../dead-letter.ts";
 import { chunkBytesMax, chunkBytesMin, headReadBytes } from "../limits.ts";
-import { lettersOf } from "../progress.ts";
+import { lettersOf } from "../dead-topics.ts";
 import type { JobHost } from "./job-host.ts";
 import { contentOf, JobView, stateOfHead } from "./job-lookup.ts";
 import type { JobCaller } from "./job-lookup.ts";

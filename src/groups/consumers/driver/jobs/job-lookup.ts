@@ -5,8 +5,9 @@
  * index, it returns a `Read`. The caller runs the read to load the missing data, and then repeats the lookup.
  */
 import type { JobReport, JobState, LeasedRecord } from "#base";
-import { firstIndexWhere, ProglogError } from "#base";
+import { ProglogError } from "#base";
 import {
+  includes,
   indexAt,
   isPostponed,
   laneKeyOf,
@@ -14,12 +15,12 @@ import {
   NO_KEY,
   settledOf,
 } from "#groups/consumers/core";
-import type { Group, Lane, Ranges, Source } from "#groups/consumers/core";
+import type { Group, Lane, Source } from "#groups/consumers/core";
 import type { ConsumerKey, PartitionReader, ReadCaller } from "#server/service";
 import type { ActiveGroups } from "../active-groups.ts";
 import { failureOfLetter } from "../dead-letter.ts";
+import { lettersOf } from "../dead-topics.ts";
 import * as limits from "../limits.ts";
-import { lettersOf } from "../progress.ts";
 import type { LetterIndex, LetterIndexes } from "./letter-index.ts";
 import { readChunk } from "./read-chunk.ts";
 
@@ -300,11 +301,6 @@ function findingOfHead(lane: Lane, isLeased: boolean): Finding {
 
 export function contentOf({ headers }: LeasedRecord, keyHash: number): Tracked["content"] {
   return { keyHash, ...failureOfLetter(headers) };
-}
-
-export function includes(ranges: Ranges, offset: number): boolean {
-  const at = firstIndexWhere(ranges.length, (each) => (ranges[each]?.to ?? 0) > offset);
-  return (ranges[at]?.from ?? Infinity) <= offset;
 }
 
 export function keepsChanging(): ProglogError {

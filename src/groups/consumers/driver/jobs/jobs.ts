@@ -6,7 +6,7 @@ import type { ActiveGroups } from "../active-groups.ts";
 import * as limits from "../limits.ts";
 import { JobChanges } from "./job-changes.ts";
 import type { JobChanger } from "./job-changes.ts";
-import { JobEnds } from "./job-ends.ts";
+import { GroupEndings } from "../job-ids/job-endings.ts";
 import type { JobHost } from "./job-host.ts";
 import { JobList } from "./job-list.ts";
 import type { JobQuery } from "./job-list.ts";
@@ -24,7 +24,7 @@ interface Wait {
 
 /** Reports, awaits, lists, cancels and retries jobs. Results reflect everything committed before the call. */
 export class Jobs {
-  readonly ends: JobEnds;
+  readonly ends: GroupEndings;
   readonly #groups: ActiveGroups;
   readonly #host: JobHost;
   readonly #changes: JobChanges;
@@ -39,7 +39,7 @@ export class Jobs {
     this.#host = host;
     this.#groups = host.groups;
     this.#changes = new JobChanges(host, this.#indexes);
-    this.ends = new JobEnds(host.groups, this.#indexes);
+    this.ends = new GroupEndings(host.groups, this.#indexes);
   }
 
   groupOf({ group, topic }: ConsumerKey): Group | undefined {

@@ -1,16 +1,19 @@
-/** Computes the job rows that accompany a change (see `plans.ts`). A row always shares the entry of its record. */
+/**
+ * Computes the job rows that accompany a change (see `../delays/plans.ts`). A row always shares the entry of its
+ * record.
+ */
 import { encodeReceipt, hasCompactPolicy, hashBytes, JOB_ID_HEADER, ProglogError } from "#base";
 import type { RecordInput, ScheduleChange, ScheduleResult } from "#base";
 import { isRedriving, NO_KEY } from "#groups/consumers/core";
 import type { WorkCaller } from "#server/service";
 import type { Attachment, Placement } from "../attachments.ts";
-import type { DelayedTopic } from "./delayed-topic.ts";
+import type { DelayedTopic } from "../delays/delayed-topic.ts";
 import { encodeRow, newRow, UNPLACED } from "./job-row.ts";
 import type { Row } from "./job-row.ts";
 import type { JobRows } from "./job-rows.ts";
 import * as limits from "./limits.ts";
-import { keyOf } from "./stored.ts";
-import type { Located, Terms } from "./stored.ts";
+import { keyOf } from "../delays/stored.ts";
+import type { Located, Terms } from "../delays/stored.ts";
 import {
   nameInPendingId,
   nameOfPending,

@@ -1,14 +1,17 @@
-/** Decides whether a job has ended for all groups of its topic. */
-import { hasFinished } from "#groups/consumers/core";
+/** Decides whether a job has ended, so that its id can start a new one. */
+import { hasFinished, includes, isRedriving } from "#groups/consumers/core";
 import type { Dispatcher, Group } from "#groups/consumers/core";
+import { failureOf } from "#server/service";
 import type { PartitionReader } from "#server/service";
+import { lettersOf } from "../dead-topics.ts";
+import type { PendingLog } from "../delays/pending-log.ts";
+import type { LetterIndex, LetterIndexes } from "../jobs/letter-index.ts";
 import { readChunk } from "../jobs/read-chunk.ts";
 import * as limits from "../limits.ts";
 import type { Dependencies } from "../options.ts";
 import type { RecordCache } from "../record-cache.ts";
 import { UNPLACED } from "./job-row.ts";
 import type { Whereabouts } from "./job-row.ts";
-import type { PendingLog } from "./pending-log.ts";
 
 /** What job ids need to know about consumer groups and their records. */
 export interface JobProgress {
@@ -32,6 +35,7 @@ export interface EndingsHost {
 /** The row of a job that is `gone` must be removed. A promise is that of `JobProgress.hasEnded`. */
 export type Ending = "unfinished" | "ended" | "gone" | Promise<void>;
 
+/** Decides for all groups of a topic. */
 export class JobEndings {
   readonly #host: EndingsHost;
   readonly #topic: string;
@@ -84,6 +88,55 @@ export class JobEndings {
 
 function hasPassed(group: Group, partition: number, offset: number, keyHash: number): boolean {
   return hasFinished(group.partitions[partition], { from: offset, to: offset + 1 }, keyHash);
+}
+
+/** The part of `ActiveGroups` that is needed to read dead letters. */
+interface LettersHost {
+  readonly deps: Dependencies;
+  readonly cache: RecordCache;
+}
+
+/** Decides for one group. */
+export class GroupEndings {
+  readonly #host: LettersHost;
+  readonly #indexes: LetterIndexes;
+  readonly #loads = new Map<LetterIndex, Promise<void>>();
+
+  constructor(host: LettersHost, indexes: LetterIndexes) {
+    this.#host = host;
+    this.#indexes = indexes;
+  }
+
+  /**
+   * Whether the job is finished, cancelled, or dead and not being redriven. During a redrive, this can return a promise
+   * instead: ask again once it has resolved. It rejects if the dead letters cannot be read.
+   */
+  hasEnded(group: Group, partition: number, offset: number, hash: number): boolean | Promise<void> {
+    const { partitions, dead, choice } = group;
+    const source = partitions[partition];
+    if (!source || !hasFinished(source, { from: offset, to: offset + 1 }, hash)) return false;
+    if (offset >= source.outcomes.deadBelow || !isRedriving(group)) return true;
+    const log = lettersOf(this.#host.deps.topics, group);
+    if (log?.topicId !== dead.redriveTopicId) return true;
+    const index = this.#indexes.of(group, log);
+    const end = Math.min(dead.redriveTo, log.stableOffset);
+    if (index.end < end) return this.#loads.get(index) ?? this.#load(index, end, group.owner);
+    const letter = index.find(partition, offset);
+    if (typeof letter !== "number" || letter >= end) return true;
+    if (letter < log.lowestOffset || log.isErased(letter)) return true;
+    if (choice !== undefined && !includes(choice.redriven, letter)) return true;
+    return hasFinished(dead, { from: letter, to: letter + 1 }, hash);
+  }
+
+  #load(index: LetterIndex, end: number, subject: string): Promise<void> {
+    const load = this.#indexes
+      .extend(index, end, this.#host.cache, { subject })
+      .finally(() => this.#loads.delete(index));
+    // Not every caller waits.
+    load.catch(failureOf);
+    this.#loads.set(index, load);
+    return load;
+  }
 }
 
 export function jobProgressOf(

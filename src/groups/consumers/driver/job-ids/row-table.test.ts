@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { seededRandom } from "#base";
 import { decodeRow, encodeRow, newRow } from "./job-row.ts";
 import { NONE, RowTable } from "./row-table.ts";
-import { keyOf } from "./stored.ts";
+import { keyOf } from "../delays/stored.ts";
 
 test("the table agrees with a Map while it grows and shrinks", () => {
   const random = seededRandom(1);

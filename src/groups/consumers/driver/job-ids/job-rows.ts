@@ -8,11 +8,11 @@ import type { Ending, JobEndings } from "./job-endings.ts";
 import { decodeRow, decodeWhereabouts, holdsIdAt, stageAt } from "./job-row.ts";
 import type { Row } from "./job-row.ts";
 import * as limits from "./limits.ts";
-import { readBatches } from "./pending-log.ts";
-import type { PendingLog, ReadOptions } from "./pending-log.ts";
+import { readBatches } from "../delays/pending-log.ts";
+import type { PendingLog, ReadOptions } from "../delays/pending-log.ts";
 import { NONE, RowTable } from "./row-table.ts";
-import { decodeForgotten, encodeForgotten } from "./stored.ts";
-import type { Forgotten } from "./stored.ts";
+import { decodeForgotten, encodeForgotten } from "../delays/stored.ts";
+import type { Forgotten } from "../delays/stored.ts";
 import { ticketKeyOf } from "./tickets.ts";
 import type { JobName } from "./tickets.ts";
 

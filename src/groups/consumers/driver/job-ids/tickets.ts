@@ -5,8 +5,8 @@
  */
 import { decodeReceipt, describeValue, invalid, randomId } from "#base";
 import type { EntryId, Random } from "#base";
-import { keyOf } from "./stored.ts";
-import type { Terms } from "./stored.ts";
+import { keyOf } from "../delays/stored.ts";
+import type { Terms } from "../delays/stored.ts";
 
 export interface JobName {
   readonly key: Uint8Array;

@@ -2,13 +2,13 @@
 import { encodeReceipt, JOB_ID_HEADER } from "#base";
 import type { RecordInput } from "#base";
 import type { WorkCaller } from "#server/service";
-import type { DelayedTopic } from "./delayed-topic.ts";
-import type { DelayedTopics } from "./delayed-topics.ts";
+import type { DelayedTopic } from "../delays/delayed-topic.ts";
+import type { DelayedTopics } from "../delays/delayed-topics.ts";
 import { UNPLACED } from "./job-row.ts";
 import type { JobRows } from "./job-rows.ts";
-import { queryOf } from "./listing.ts";
-import { decodePending, keyOf } from "./stored.ts";
-import type { Pending } from "./stored.ts";
+import { queryOf } from "../delays/listing.ts";
+import { decodePending, keyOf } from "../delays/stored.ts";
+import type { Pending } from "../delays/stored.ts";
 import { decodeDelayReceipt, nameOfPending, receiptOf } from "./tickets.ts";
 import type { DelayReceipt, JobName } from "./tickets.ts";
 
